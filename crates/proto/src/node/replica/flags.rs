@@ -192,6 +192,12 @@ impl ReplicaCx<'_> {
         self.notify_flag(&name, flag.as_ref());
     }
 
+    /// Handles a flag that was deleted while this node was away, so there is no tombstone.
+    pub(crate) fn flag_removed(&mut self, name: &Arc<[u8]>) {
+        self.replica.flags.watch(name, None);
+        self.notify_flag(name, None);
+    }
+
     /// Reports the value for this node if it has changed.
     fn notify_flag(&mut self, name: &Arc<[u8]>, flag: Option<&Flag>) {
         let me = self.swim.me();

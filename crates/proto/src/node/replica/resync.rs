@@ -15,6 +15,7 @@ use crate::node::replica::ReplicaCx;
 use crate::node::requests::{PendingRequest, RequestKind};
 use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
+use crate::state::flag;
 use crate::state::garbage::PeerEntries;
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::{DecodeError, Reader, put_u64};
@@ -236,6 +237,9 @@ impl ReplicaCx<'_> {
                 dot: entry.dot,
                 timestamp: entry.timestamp,
             });
+            if *entry.keyspace == *flag::KEYSPACE {
+                self.flag_removed(&entry.key);
+            }
         }
         for slot in changed {
             self.env.stats.entries_removed_by_resync += 1;
