@@ -94,7 +94,7 @@ pub fn facts(data: &[u8]) {
     assert_eq!(&f.bytes[..], data, "the bytes changed");
     let again = Facts::new(f.id, &f.name, f.addr, f.boot, f.accepted, f.replaces, &f.tags)
         .expect("accepted facts can be encoded");
-    let same = Facts { bytes: f.bytes.clone(), content: f.content, ..again };
+    let same = Facts { bytes: f.bytes.clone(), content: f.content, protocol: f.protocol, ..again };
     assert_eq!(same, f);
 }
 

@@ -173,7 +173,7 @@ fn timeout(text: &str) -> Result<Duration, String> {
 
 /// Checks how many members have to acknowledge a write.
 fn receipt(text: &str) -> Result<String, String> {
-    match text.parse::<tidings::Receipt>() {
+    match text.parse::<tidings::receipt::Receipt>() {
         Ok(_) => Ok(text.to_owned()),
         Err(error) => Err(error.to_string()),
     }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
-use tidings::{Policy, PolicyError};
+use tidings::kv::{Policy, PolicyError};
 use tidings_proto::Config;
 use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;

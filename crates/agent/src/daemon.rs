@@ -6,7 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::{CommandError, Config, Node, Rekeyed, StartError, Zones};
+use tidings::config::Zones;
+use tidings::errors::CommandError;
+use tidings::keyring::Rekeyed;
+use tidings::{Config, Node, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -213,7 +216,7 @@ async fn start(settings: &Settings) -> Result<Node, Failure> {
 }
 
 /// The latest time that an entry bears.
-fn newest_ms(view: &tidings::View<'_>) -> u64 {
+fn newest_ms(view: &tidings_proto::View<'_>) -> u64 {
     let keyspaces = view.keyspaces();
     let entries = keyspaces.iter().flat_map(|name| view.entries(name, b""));
     entries.map(|entry| entry.timestamp.wall_ms()).max().unwrap_or(0)

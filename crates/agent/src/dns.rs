@@ -17,7 +17,8 @@ use hickory_proto::rr::rdata::opt::EdnsCode;
 use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV, TXT};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use ipnet::IpNet;
-use tidings::{Health, Instance, Member, Node, NodeId, Status};
+use tidings::services::{Health, Instance};
+use tidings::{Member, Node, NodeId, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::{self, AbortHandle, JoinSet};
@@ -477,7 +478,7 @@ impl Zone {
     }
 
     async fn member(&self, name: String) -> Option<Member> {
-        let find = move |view: &tidings::View<'_>| {
+        let find = move |view: &tidings_proto::View<'_>| {
             // Names keep their case, and DNS does not.
             let named = |m: &Member| m.name.eq_ignore_ascii_case(&name) && m.status != Status::Left;
             view.member(&name).filter(named).or_else(|| view.members().find(named))

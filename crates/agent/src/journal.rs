@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use serde::Serialize;
-use tidings::{Alarm, Change, Event, UserEvent, What};
+use tidings::Event;
+use tidings::watch::{Alarm, Change, UserEvent, What};
 use tokio::sync::watch;
 
 /// User events kept, as many as in Consul.

@@ -9,6 +9,7 @@ use crate::limits::Limits;
 /// How this node comes to suspect a member. All nodes of a cluster should use the same detector. A
 /// member that sends no heartbeats is judged by probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Detector {
     /// A probe that receives no answer. The cost does not depend on the size of the cluster.
     Swim,
@@ -20,6 +21,7 @@ pub enum Detector {
 
 /// The distribution of intervals between heartbeats that phi assumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum PhiForm {
     /// A fixed period with normal jitter and some lost heartbeats. Stays accurate under loss.
     LossAware,
@@ -58,6 +60,7 @@ impl FromStr for Detector {
 
 /// How a sync finds the differences between the states of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Reconciliation {
     /// The method that needs the fewest bytes for the estimated number of differences.
     Auto,
@@ -94,6 +97,7 @@ impl FromStr for Reconciliation {
 
 /// How a node chooses the live members to which it sends in a round of gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum PeerChoice {
     /// At random.
     Uniform,
@@ -167,6 +171,7 @@ impl FromStr for Zones {
 /// When a node stops sending an update (Demers et al. 1987, section 1.4). It sends it at most as
 /// often as `transmit_factor` allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Damping {
     /// After a number of sends, whether or not the receivers knew the update (blind counter).
     Sends,
@@ -203,6 +208,7 @@ impl FromStr for Damping {
 
 /// How user events reach all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Broadcast {
     /// By gossip to random members. Each member receives several copies.
     Gossip,
@@ -231,6 +237,7 @@ impl FromStr for Broadcast {
 /// Which side of a network split may continue to own resources that need a single owner. Membership
 /// does not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum SplitPolicy {
     /// Every side.
     None,
@@ -272,6 +279,7 @@ impl FromStr for SplitPolicy {
 /// Settings of one node. Start from [`Config::lan`], [`Config::wan`] or [`Config::local`], and
 /// change only what you need. [`Config::check`] reports settings that are out of bounds.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Config {
     /// Name of the cluster. Nodes of other clusters are refused.
     pub cluster: String,
@@ -454,9 +462,18 @@ pub struct Config {
     pub clock_bound: Duration,
     /// Whether local writes are acknowledged and published only when they are durable. The driver
     /// sets it if there is a data directory.
+    #[doc(hidden)]
     pub durable: bool,
     /// Not a setting; tests lower these limits.
+    #[doc(hidden)]
     pub limits: Limits,
+}
+
+/// The same as [`Config::lan`].
+impl Default for Config {
+    fn default() -> Config {
+        Config::lan()
+    }
 }
 
 impl Config {
@@ -569,9 +586,30 @@ impl Config {
         }
     }
 
+    /// Sets the timers of failure detection, so that a member that stops answering is usually
+    /// declared failed within `time`. The shortest time is 200 ms.
+    ///
+    /// A node then probes ten times in `time`, and tolerates pauses of 0.4 times `time`. Round trips
+    /// should take less than a twentieth of it. Probes choose members at random, so this is not a
+    /// guarantee.
+    #[must_use]
+    pub fn detect_within(self, time: Duration) -> Config {
+        let period = time / 10;
+        Config {
+            probe_period: period,
+            probe_timeout: period / 2,
+            pause_tolerated: period * 4,
+            suspicion_alpha: 1.5,
+            refused_wait: period / 2,
+            tick: self.tick.min(period / 2),
+            cut_quiet: period * 3,
+            ..self
+        }
+    }
+
     /// Checks all bounds and relations. The error names the setting, its value and the expected
     /// range.
-    pub fn check(&self) -> Checked {
+    pub fn check(&self) -> Result<(), ConfigError> {
         if self.cluster.is_empty() || self.cluster.len() > 128 {
             return Err(ConfigError {
                 setting: "cluster",
@@ -666,6 +704,7 @@ impl Config {
     /// Bytes per second that failure detection may need: in each period a ping and its answer, a
     /// failed probe that asks helpers, the same help for another node, and heartbeats if the
     /// detector sends them.
+    #[doc(hidden)]
     pub fn least_bytes_per_second(&self) -> usize {
         let probes = PROBE_BYTES * (3 + 3 * self.indirect_probes);
         let beats = match self.detector {
@@ -676,6 +715,7 @@ impl Config {
     }
 
     /// Whether the node chooses its gossip interval, fanout and number of sends by itself.
+    #[doc(hidden)]
     pub fn adapts(&self) -> bool {
         !self.spread_target.is_zero() || self.bytes_per_second > 0
     }
@@ -703,6 +743,7 @@ macro_rules! takes_effect {
 
         impl Config {
             /// The settings that have another value in `newer`, in order.
+            #[doc(hidden)]
             pub fn differing(&self, newer: &Config) -> Vec<(&'static str, TakesEffect)> {
                 // This names every field, so a new setting does not compile without its entry.
                 let Config { $($name,)* limits: _ } = self;
@@ -762,9 +803,13 @@ fn number(setting: &'static str, value: f64, min: f64, max: f64) -> Checked {
 
 /// A setting that is out of bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct ConfigError {
+    /// The name of the setting.
     pub setting: &'static str,
+    /// The value that was given.
     pub value: String,
+    /// What would have been valid.
     pub expected: String,
 }
 

@@ -5,8 +5,12 @@
 
 mod alarm;
 mod errors;
+#[cfg(feature = "serde")]
+mod serialize;
+mod stats;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::str::FromStr;
@@ -22,6 +26,7 @@ use crate::base::session::Session;
 use crate::config::Config;
 
 pub use errors::{CommandError, JoinFailure};
+pub use stats::Stats;
 
 /// Matches a command with its [`Output::Reply`]. The caller chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -133,6 +138,8 @@ pub enum Command {
     /// Turn a failed member into one that has left. With `prune` its identity can also never join
     /// again.
     ForceLeave { name: String, prune: bool },
+    /// Probe this member now, because the program could not reach it.
+    Probe { member: NodeId },
     /// Change the tags of this node.
     SetTags { set: Vec<(String, String)>, unset: Vec<String> },
     /// Write keys of one keyspace as one atomic group; `None` deletes a key.
@@ -203,6 +210,7 @@ pub enum Awaited {
 /// The number of members that a receipt needs, including this node. The text form is `all`,
 /// `certified`, `quorum`, a share with a decimal point such as `0.9`, or a count.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Receipt {
     /// All live members that this node knows.
     All,
@@ -274,6 +282,7 @@ pub enum Reply {
 
 /// Which members meet the condition of a receipt, and which do not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Receipted {
     /// The writes; `None` if the condition was agreement.
     pub writes: Option<Run>,
@@ -285,6 +294,7 @@ pub struct Receipted {
     pub missing: Vec<Missing>,
     /// Names of members that failed or left in the meantime. They no longer count.
     pub unreachable: Vec<String>,
+    /// How long the wait took.
     pub elapsed: Duration,
     /// Present if every live member meets the condition and all of them know the same members.
     pub certificate: Option<Certificate>,
@@ -292,8 +302,11 @@ pub struct Receipted {
 
 /// A member that meets the condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Holder {
+    /// The identity of the member.
     pub id: NodeId,
+    /// The name of the member.
     pub name: String,
     /// Whether the writes are on its disk.
     pub durable: bool,
@@ -310,17 +323,23 @@ pub struct Holder {
 
 /// A live member that has not confirmed the condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Missing {
+    /// The identity of the member.
     pub id: NodeId,
+    /// The name of the member.
     pub name: String,
+    /// Why it does not count.
     pub why: MissingReason,
 }
 
 /// Why a member does not count for a receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum MissingReason {
     /// It has not answered yet.
     NoAnswer,
+    /// It has not applied the writes yet.
     NotApplied,
     /// It has applied the writes but has no data directory.
     NoDisk,
@@ -331,6 +350,7 @@ pub enum MissingReason {
 }
 
 impl MissingReason {
+    /// The reason in a few words.
     pub fn as_str(self) -> &'static str {
         match self {
             MissingReason::NoAnswer => "no answer",
@@ -344,6 +364,7 @@ impl MissingReason {
 
 /// How a member received a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Path {
     /// The write was made there.
     Own,
@@ -356,6 +377,7 @@ pub enum Path {
 impl Path {
     const ALL: [Path; 3] = [Path::Own, Path::Gossip, Path::Sync];
 
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Path::Own => "own",
@@ -364,10 +386,12 @@ impl Path {
         }
     }
 
+    #[doc(hidden)]
     pub fn code(self) -> u8 {
         Path::ALL.iter().position(|&p| p == self).expect("all paths are listed") as u8
     }
 
+    #[doc(hidden)]
     pub fn from_code(code: u8) -> Option<Path> {
         Path::ALL.get(usize::from(code)).copied()
     }
@@ -377,7 +401,9 @@ impl Path {
 /// members as alive when it answered. A node that restarts without its disk has a new identity, so
 /// the certificate says nothing about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Certificate {
+    /// The writes that all members have applied.
     pub writes: Vec<Run>,
     /// Sorted by identity, including this node.
     pub members: Vec<NodeId>,
@@ -390,9 +416,13 @@ pub struct Certificate {
 /// A change that a user may want to see at once. Events come in order, and the core never merges
 /// them.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Event {
+    /// A member has changed.
     Member {
+        /// What has happened.
         change: MemberChange,
+        /// The member after the change.
         member: Arc<Member>,
     },
     /// Members that failed or left within a short time, as one event. The loss of a rack, for
@@ -400,29 +430,41 @@ pub enum Event {
     Cut(Arc<Partition>),
     /// After a network split, the right of this side to own resources changed.
     Ownership(Ownership),
+    /// A member has sent a user event.
     User(Arc<UserEvent>),
+    /// A key was written, was deleted or has expired.
     Key {
+        /// The name of the keyspace.
         keyspace: Arc<str>,
+        /// The key.
         key: Arc<[u8]>,
+        /// The new value; `None` if the key is gone.
         value: Option<Arc<[u8]>>,
         /// Set if the value is mergeable; `value` is then its encoded form.
         kind: Option<Kind>,
+        /// The identity of the write.
         dot: Dot,
+        /// The time of the write.
         timestamp: Hlc,
     },
     /// The value of a flag that applies to this node; `None` if the flag was deleted.
     Flag {
+        /// The name of the flag.
         name: Arc<str>,
+        /// The type of its value.
         kind: Option<ValueType>,
+        /// The new value, as text.
         value: Option<Arc<str>>,
     },
     /// Last-writer-wins discarded a write that was concurrent with the kept one.
     Conflict(Arc<Conflict>),
+    /// Something needs the attention of an operator.
     Alarm(Alarm),
 }
 
 /// Whether this side of a network split may own resources that need a single owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Ownership {
     /// No member is missing, or this side continues. It may take over what the lost members owned.
     Yes,
@@ -433,6 +475,7 @@ pub enum Ownership {
 }
 
 impl Ownership {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Ownership::Yes => "yes",
@@ -444,6 +487,7 @@ impl Ownership {
 
 /// Several losses reported as one. An [`Event::Member`] has already reported each of them.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Partition {
     /// The lost members, sorted by identity, with their last known records.
     pub gone: Vec<Arc<Member>>,
@@ -453,11 +497,15 @@ pub struct Partition {
 
 /// A write that lost to a concurrent one. Only the node where the two writes first met reports it.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Conflict {
+    /// The name of the keyspace.
     pub keyspace: Arc<str>,
+    /// The key.
     pub key: Arc<[u8]>,
     /// The write that was kept; `None` if it may be a delete that has been garbage-collected.
     pub kept: Option<(Dot, Hlc)>,
+    /// The write that lost.
     pub discarded: (Dot, Hlc),
     /// The discarded value, up to
     /// [`CONFLICT_VALUE_BYTES_MAX`](crate::limits::CONFLICT_VALUE_BYTES_MAX) bytes; `None` if it
@@ -467,18 +515,28 @@ pub struct Conflict {
     pub value_len: usize,
 }
 
+/// What has happened to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum MemberChange {
+    /// It has joined, or has returned.
     Join,
+    /// Its record has changed, for example its tags.
     Update,
+    /// It is suspected of having failed.
     Suspect,
+    /// It has refuted a suspicion.
     Refute,
+    /// It was declared failed.
     Failed,
+    /// It leaves, or has left.
     Leave,
+    /// It was removed from the member list.
     Reap,
 }
 
 impl MemberChange {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             MemberChange::Join => "join",
@@ -492,18 +550,31 @@ impl MemberChange {
     }
 }
 
+impl fmt::Display for MemberChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// The status of a member as users see it. If [`Member::confirmed`] is false, `Failed` is only the
 /// opinion of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Status {
+    /// It answers probes.
     Alive,
+    /// It has missed a probe, and fails unless it refutes the suspicion in time.
     Suspect,
+    /// It was declared dead. It may return.
     Failed,
+    /// It has announced that it leaves, and is handing over its writes.
     Leaving,
+    /// It has left the cluster.
     Left,
 }
 
 impl Status {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Status::Alive => "alive",
@@ -515,30 +586,58 @@ impl Status {
     }
 }
 
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
 /// A member as users see it: an immutable snapshot of its record.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Member {
+    /// The identity of the member.
     pub id: NodeId,
+    /// Its name, which no other live member has.
     pub name: String,
+    /// Its address for gossip.
     pub addr: SocketAddr,
+    /// What it says about itself, such as its zone or its load.
     pub tags: BTreeMap<String, String>,
+    /// Whether this node considers it alive.
     pub status: Status,
+    /// Rises when the member restarts, changes its tags or refutes a suspicion.
     pub incarnation: u64,
     /// Whether other members agree with the status. Only `Failed` can be unconfirmed.
     pub confirmed: bool,
     /// Whether it left and came back so often that its updates are suppressed.
     pub suppressed: bool,
+    /// The newest version of the protocol that it understands.
+    pub protocol: u8,
+}
+
+impl Member {
+    /// The value of one tag.
+    pub fn tag(&self, name: &str) -> Option<&str> {
+        self.tags.get(name).map(String::as_str)
+    }
 }
 
 /// A user event. Each node delivers it exactly once, and in order for each sender.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct UserEvent {
+    /// The identity of the sender.
     pub origin: NodeId,
     /// Name of the sender, or its identity if this node does not know the name.
     pub from: String,
+    /// The number of the event at its sender.
     pub seq: u64,
+    /// The name that the sender chose, at most 128 bytes.
     pub name: String,
+    /// The content, at most 700 bytes.
     pub payload: Vec<u8>,
+    /// When it was sent.
     pub timestamp: Hlc,
 }
 
@@ -549,139 +648,185 @@ pub enum Alarm {
     /// Two live members have the same name, and `loser` cannot stay in the cluster. If this node is
     /// the loser, it raises the alarm once more when it has left, and stops.
     NameConflict {
+        /// The name that both claim.
         name: String,
+        /// The member that keeps it.
         holder: NodeId,
+        /// The member that has to stop.
         loser: NodeId,
     },
     /// Another process uses, or may use, the identity of this node, or peers have seen more writes
     /// of it than it has itself. The driver draws a new identity and puts this one into `replaces`.
     IdentityTaken {
+        /// The identity that this node gives up.
         id: NodeId,
     },
     /// None of the members that this node remembers answered when it started, so it continues
     /// alone. Its disk may be an older copy, so the driver draws a new identity in this case too.
     Alone {
+        /// The identity that this node gives up.
         id: NodeId,
     },
     /// No seed answers, so this node is not ready. Contains the first seed and the reason; without an
     /// address, the name of a seed does not resolve.
     NoSeed {
+        /// The first seed.
         addr: Option<SocketAddr>,
+        /// Why it failed.
         reason: JoinFailure,
     },
     /// A write of this node has a timestamp that is ahead of the local wall clock by more than the
     /// bound.
     ClockAhead {
+        /// How far it is ahead.
         by: Duration,
+        /// The node that made the write.
         writer: NodeId,
     },
     /// A received incarnation was refused because it rose faster than a correct node raises it.
     IncarnationJump {
+        /// The identity of the member.
         id: NodeId,
+        /// The incarnation that this node knows.
         from: u64,
+        /// The incarnation that it refused.
         to: u64,
     },
     /// A packet from this address says that this node accused a member, which it did not.
     ForgedAccusation {
+        /// The name of the accused member.
         name: String,
+        /// The address of the sender.
         from: SocketAddr,
     },
     /// Two copies of one write have different values.
     TwoValues {
+        /// The name of the keyspace.
         keyspace: Arc<str>,
+        /// The key.
         key: Arc<[u8]>,
+        /// The node that made the write.
         writer: NodeId,
     },
     /// More packets or requests arrive from this address than one sender may send.
     Flood {
+        /// The address of the sender.
         from: SocketAddr,
     },
     /// This member answers over streams but not over datagrams.
     DatagramsBlocked {
+        /// The name of the member.
         name: String,
     },
     /// This member answers over datagrams but not over streams, so large values and syncs fail.
     StreamsBlocked {
+        /// The name of the member.
         name: String,
     },
     /// This member answers over streams again.
     StreamsRestored {
+        /// The name of the member.
         name: String,
     },
     /// A member leaves and comes back so often that its updates are suppressed from now on.
     Flapping {
+        /// The name of the member.
         name: String,
     },
     /// This process did not run for some time.
     Paused {
+        /// The length of the pause.
         lasted: Duration,
     },
     /// This node and a peer have equal version vectors but different entries. They compare all
     /// entries.
     StateFault {
+        /// The identity of the peer.
         peer: NodeId,
     },
     /// The data directory refused a write. The node refuses writes until it works again.
     DiskFailed,
+    /// The data directory accepts writes again.
     DiskRecovered,
     /// Packets of another cluster arrive.
     ForeignCluster {
+        /// The address of the sender.
         from: SocketAddr,
     },
     /// A keyspace was declared in two ways; `stands` is the declaration that applies.
     PolicyConflict {
+        /// The name of the keyspace.
         keyspace: String,
+        /// The declaration that applies.
         stands: Policy,
     },
     /// An entry in memory is corrupt. The node fetches it again.
     BitRot {
+        /// The name of the keyspace.
         keyspace: Arc<str>,
+        /// The key.
         key: Arc<[u8]>,
     },
     /// The corrupt entry was replaced by a peer's copy.
     BitRotMended {
+        /// The name of the keyspace.
         keyspace: Arc<str>,
+        /// The key.
         key: Arc<[u8]>,
     },
     /// Packets or requests arrive that are encrypted with a key that this node does not hold, or in
     /// plaintext (`key` is `plain`). `packets`: how many came from this address since the last
     /// alarm about it.
     UnknownKey {
+        /// The address of the sender.
         from: SocketAddr,
+        /// The id of the key, or `plain`.
         key: String,
+        /// The number of packets since the last alarm about this address.
         packets: u64,
     },
     /// Packets from this address cannot be decrypted although they name a key of this node, or
     /// another program sent them. `packets`: as in `UnknownKey`.
     BrokenPacket {
+        /// The address of the sender.
         from: SocketAddr,
+        /// The number of packets since the last alarm about this address.
         packets: u64,
     },
     /// This address opens connections, but does not prove that it has a key. Without encryption: it
     /// sends no whole request.
     UnprovenConnection {
+        /// The address of the sender.
         from: SocketAddr,
+        /// The number of connections since the last alarm about this address.
         connections: u64,
     },
     /// An entry from a peer was refused because this limit is reached. Replicas differ until there
     /// is capacity again.
     Full {
+        /// What is limited.
         what: &'static str,
+        /// The limit.
         max: usize,
     },
     /// The application's merge function for this keyspace failed on this key. The value was not
     /// changed.
     MergeHook {
+        /// The name of the keyspace.
         keyspace: Arc<str>,
+        /// The key.
         key: Arc<[u8]>,
+        /// Why it failed.
         reason: Arc<str>,
     },
 }
 
 impl Alarm {
+    #[doc(hidden)]
     pub const KINDS: usize = 26;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
+    #[doc(hidden)]
     pub fn kind(&self) -> usize {
         match self {
             Alarm::NameConflict { .. } => 0,
@@ -712,148 +857,4 @@ impl Alarm {
             Alarm::UnprovenConnection { .. } => 25,
         }
     }
-}
-
-macro_rules! counters {
-    ($($(#[doc = $doc:literal])* $name:ident),* $(,)?) => {
-        /// Counters since the start. They are the source of `/metrics`.
-        #[derive(Clone, Debug, Default, PartialEq, Eq)]
-        pub struct Stats { $($(#[doc = $doc])* pub $name: u64,)* }
-
-        impl Stats {
-            /// All counters with their names, in order of declaration.
-            pub fn each(&self) -> impl Iterator<Item = (&'static str, u64)> {
-                [$((stringify!($name), self.$name)),*].into_iter()
-            }
-
-            /// The description of each counter, in the same order. Counters without a comment of
-            /// their own share the description of the group that they are in.
-            pub fn explained() -> impl Iterator<Item = (&'static str, &'static str)> {
-                let mut group = "";
-                [$((stringify!($name), concat!($($doc),*))),*].into_iter().map(move |(name, own)| {
-                    if !own.is_empty() {
-                        group = own.trim();
-                    }
-                    (name, group)
-                })
-            }
-        }
-    };
-}
-
-impl Stats {
-    /// All bytes sent.
-    pub fn bytes_sent(&self) -> u64 {
-        let probing = self.bytes_probe + self.bytes_repeat + self.bytes_heartbeats;
-        let sessions = self.bytes_digest + self.bytes_sketch + self.bytes_delta + self.bytes_pull;
-        let others = self.bytes_join + self.bytes_receipts + self.bytes_aggregates;
-        self.bytes_gossip + probing + sessions + others
-    }
-}
-
-counters! {
-    /// Datagrams and their payload bytes, sent and received.
-    datagrams_sent, datagrams_received, datagram_bytes_sent, datagram_bytes_received,
-    /// Stream requests and stream bytes, sent and received.
-    requests_sent, requests_received, requests_failed, stream_bytes_sent, stream_bytes_received,
-    /// Bytes sent, by purpose; the sum is everything that was sent. Purposes: probes and their
-    /// answers, repeated probes, heartbeats, gossip updates, joins, receipts, aggregates, digests
-    /// of syncs, coded symbols of syncs, entries that syncs return, and entries that were pulled.
-    bytes_probe, bytes_repeat, bytes_heartbeats, bytes_gossip, bytes_join, bytes_receipts, bytes_aggregates,
-    bytes_digest, bytes_sketch, bytes_delta, bytes_pull,
-    /// Bytes of entries sent by gossip, by the spread mode of their keyspace, including the
-    /// requests of pulls.
-    bytes_mode_push, bytes_mode_pull, bytes_mode_push_pull,
-    /// Bytes of received updates that this node had already.
-    bytes_duplicate,
-    /// Packets dropped, by reason.
-    drop_truncated, drop_version, drop_foreign_cluster, drop_checksum, drop_malformed,
-    drop_impersonated, drop_own, drop_oversized, drop_limited, drop_unknown_response,
-    drop_unproven,
-    /// Packets and requests dropped before anything else was read of them: in plaintext where keys
-    /// are required, encrypted with a key that this node does not hold, broken or forged, and sent
-    /// again.
-    drop_plain, drop_unknown_key, drop_broken, drop_replayed,
-    /// Connections closed because their peer did not prove that it has a key; without encryption,
-    /// because it sent no whole request.
-    connections_unproven,
-    /// Updates not accepted because their member exceeded its limits: entries and events, and rises
-    /// of incarnations.
-    limited_writes, limited_rises,
-    /// Frames and records not applied, by reason.
-    frame_unknown, record_checksum, record_limit, record_incarnation_jump, record_expired,
-    entry_checksum, entry_limit, entry_future, entries_contradicted, event_limit, suspicion_limit,
-    coordinates_refused,
-    /// Probes: pings sent, repeated, answered, failed and voided; the same for indirect and stream
-    /// probes; negative answers of helpers (nacks); answers of another identity (not_me); probes
-    /// that check an accusation; and members found to answer only over streams or only over
-    /// datagrams.
-    probes_sent, probes_repeated, probes_acked, probes_failed, probes_voided, indirect_sent, indirect_acked,
-    nacks_sent, nacks_received, stream_probes_sent, stream_probes_acked, not_me_sent,
-    not_me_received, witness_probes, datagrams_blocked, streams_blocked,
-    /// Heartbeat datagrams, counters that rose suspiciously fast, suspicions that this node started
-    /// itself (with any detector), and suspicions that it did not announce because it is unhealthy
-    /// and was wrong before.
-    heartbeats_sent, heartbeat_jumps, own_suspicions, suspicions_withheld,
-    /// Accusations sent, suspicions started, refutations by this node and by others, failure
-    /// verdicts (confirmed, unconfirmed and reversed), forged accusations, pauses of this process,
-    /// and simultaneous losses of several members.
-    accusations_sent, suspicions, refutations_own, refutations_seen, rebuttals_unproven, verdicts, verdicts_unconfirmed,
-    verdicts_reopened, accusations_forged, pauses, cuts,
-    /// Members that came back or refuted a suspicion, members suppressed for doing so too often,
-    /// and their updates that were not forwarded.
-    flaps, flaps_suppressed, flaps_not_forwarded,
-    /// Members that joined, left and were deleted; name conflicts; and attempts to contact lost
-    /// members and seeds.
-    joins, leaves, members_reaped, name_conflicts, recontacts, seed_contacts,
-    /// Updates sent by gossip, by class, and received updates that this node had already.
-    member_updates_sent, entry_updates_sent, event_updates_sent, updates_duplicate,
-    /// Events sent down the broadcast tree: retransmitted, moved to another member, left to syncs,
-    /// and sent without tracking because too many acknowledgements were pending.
-    branches_retransmitted, branches_moved, branches_given_up, branches_untracked,
-    /// Live changes of settings; changes of the adaptive gossip pace; and effects of the byte
-    /// budget: rounds delayed, requests not answered, and bytes sent beyond it.
-    reconfigured, pace_changes, budget_waits, budget_unanswered, bytes_over_budget,
-    /// Gossip packets, pull requests, updates damped early, peers replaced by preferred ones, and
-    /// reports and updates sent because a member reads a key often.
-    gossip_packets_sent, pulls_sent, updates_damped, peers_replaced, interest_sent, reader_updates_sent,
-    /// Updates dropped because the queue of their class was full (`queue_max`), by class; syncs
-    /// bring them later. Local writes and events refused for the same reason.
-    shed_accusations, shed_members, shed_state, shed_events, overloaded,
-    /// Session reads and writes answered at once, answered after a wait, and refused as stale; and
-    /// requests to peers for writes that a session had seen.
-    session_served, session_waited, session_stale, session_asked,
-    /// Local writes and refused writes; passes of garbage collection and their results; and
-    /// received entries by outcome: applied, held back, stale, expired, or discarded for a
-    /// concurrent write.
-    writes, writes_refused, gc_passes, gc_passes_abandoned, gc_requests, tombstones_collected,
-    writers_collected, resyncs, entries_removed_by_resync, entries_ignored, entries_applied, entries_held,
-    entries_stale, entries_ended, conflicts_discarded, state_faults,
-    clock_alarms, disk_failures,
-    /// Deltas of mergeable values: applied, and not applied because earlier writes were missing.
-    deltas_applied, deltas_gapped,
-    /// Exchanges about aggregates that were answered, and those refused because of the limit on
-    /// aggregates.
-    aggregate_exchanges, aggregate_limit,
-    /// User events sent, delivered on this node, received as duplicates, and expired before they
-    /// arrived.
-    events_sent, events_delivered, events_duplicate, events_expired,
-    /// Receipts: questions and answers sent, questions dropped because the queue was full, receipts
-    /// completed and timed out, and certificates issued.
-    receipt_requests_sent, answers_sent, receipt_requests_refused, receipts, receipts_late, certificates,
-    /// Syncs: probes that showed different members or state, syncs started for it, records and
-    /// entries that they sent and received, and large entries fetched.
-    member_mismatches, state_mismatches, member_syncs, state_syncs, sync_records_sent,
-    sync_entries_sent, sync_records_received, sync_entries_received, sync_bytes,
-    fetches,
-    /// Entries that this node examined for requests of peers without sending them. They count
-    /// against the allowance of the peer.
-    entries_looked_at,
-    /// Syncs of state by method: no difference, one entry, coded symbols, hash trees, version
-    /// vectors. Coded symbols received, and syncs in which symbols or trees gave a wrong result.
-    syncs_equal, syncs_single, syncs_sketch, syncs_merkle, syncs_digest,
-    sketch_symbols, sketch_failures, merkle_failures,
-    /// Entries in memory checked for corruption, complete cycles, corrupt entries, and repaired
-    /// entries.
-    scrub_checked, scrub_cycles, scrub_faults, scrub_repaired,
 }

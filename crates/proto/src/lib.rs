@@ -1,5 +1,7 @@
 //! The Tidings protocol: a state machine without I/O.
 //!
+//! Most programs use the crate [`tidings`](https://docs.rs/tidings), which runs this one on tokio.
+//!
 //! The caller passes each [`Input`](io::Input) to [`Node::handle`], drains the
 //! [`Outbox`](io::Outbox), and calls again at [`Node::next_deadline`]. Time and randomness are
 //! arguments, so equal inputs give equal outputs, byte for byte.

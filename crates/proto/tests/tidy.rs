@@ -45,11 +45,12 @@ const BANNED: [(&str, &str); 7] = [
 const ALLOWED: [(&str, &str); 2] =
     [("crates/sim/src/setup.rs", "std::env"), ("crates/sim/src/script.rs", "std::env")];
 
-const PROTO_DEPENDENCIES: [&str; 5] = ["rand", "siphasher", "xxhash-rust", "blake3", "libm"];
+const PROTO_DEPENDENCIES: [&str; 6] =
+    ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
 const DIRECTION: [(&str, &[&str]); 7] = [
-    ("proto", &[]),
+    ("proto", &["tidings-proto"]), // its tests use its feature `exhaustive`
     ("tidings", &["tidings-proto", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
@@ -278,8 +279,8 @@ fn is_function(line: &str) -> bool {
 
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
-const BUDGET: [(&str, usize); 14] = [
-    ("", 2500), // `wire`, `peers` and the files beside the folders
+const BUDGET: [(&str, usize); 15] = [
+    ("", 2150), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
     ("base/", 1150),
@@ -287,6 +288,7 @@ const BUDGET: [(&str, usize); 14] = [
     ("detection/", 1300),
     ("dissemination/", 1250),
     ("flow/", 700),
+    ("io/", 750),
     ("membership/", 1050),
     ("node/", 4300),
     ("node/gossip/", 650),

@@ -5,16 +5,14 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::{Config, Node, Receipt};
+use tidings::receipt::Receipt;
+use tidings::{Config, Node};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let writer = Node::builder("writer").config(Config::local()).start().await?;
-    let reader = Node::builder("reader")
-        .config(Config::local())
-        .join([writer.addr().to_string()])
-        .start()
-        .await?;
+    let reader =
+        Node::builder("reader").config(Config::local()).join([writer.addr()]).start().await?;
 
     // Any bytes, and several keys as one group: all of them arrive, or none yet.
     let token = writer

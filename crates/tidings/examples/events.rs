@@ -5,18 +5,17 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::{Config, Event, MemberChange, Node, What};
+use tidings::members::MemberChange;
+use tidings::watch::What;
+use tidings::{Config, Event, Node};
 use tokio::time::timeout;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let sender = Node::builder("sender").config(Config::local()).start().await?;
     let mut members = sender.watch_members();
-    let receiver = Node::builder("receiver")
-        .config(Config::local())
-        .join([sender.addr().to_string()])
-        .start()
-        .await?;
+    let receiver =
+        Node::builder("receiver").config(Config::local()).join([sender.addr()]).start().await?;
     let mut inbox = receiver.watch();
 
     let story = async {

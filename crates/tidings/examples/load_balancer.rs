@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 
-use tidings::{Config, Health, Instance, Node, Service};
+use tidings::services::{Health, Instance};
+use tidings::{Config, Node, Service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -5,7 +5,9 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::{Config, Event, MemberChange, Node, What};
+use tidings::members::MemberChange;
+use tidings::watch::What;
+use tidings::{Config, Event, Node};
 use tokio::time::timeout;
 
 #[tokio::main(flavor = "current_thread")]
@@ -16,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let second =
         Node::builder("second").config(Config::local()).tag("role", "example").start().await?;
-    second.join(vec![first.addr()]).await?;
+    second.join([first.addr()]).await?;
     second.leave().await?;
     second.stop().await;
 
@@ -28,13 +30,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
                     println!("members at the start: {}", names.join(", "));
                 }
                 What::Event(Event::Member { change, member }) => {
-                    println!("{:8} {} {:?}", change.as_str(), member.name, member.tags);
+                    println!("{change:8} {} {:?}", member.name, member.tags);
                     if change == MemberChange::Leave {
                         return Ok(());
                     }
                 }
-                What::Event(_) => {}
                 What::Lagged { missed } => println!("read too slowly: {missed} changes missed"),
+                _ => {}
             }
         }
         Err("the node ended early".into())

@@ -6,7 +6,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::{Config, Node, Session};
+use tidings::session::Session;
+use tidings::{Config, Node};
 use tokio::time::sleep;
 
 #[tokio::main(flavor = "current_thread")]
@@ -78,11 +79,11 @@ async fn cluster(n: usize) -> Result<Vec<Node>, Box<dyn Error>> {
     let mut nodes: Vec<Node> = Vec::new();
     for i in 0..n {
         let builder = Node::builder(format!("n{i}")).config(Config::local());
-        let seeds: Vec<String> = nodes.iter().map(|node| node.addr().to_string()).collect();
-        nodes.push(builder.join(seeds).start().await?);
+        nodes.push(builder.join(nodes.iter().map(Node::addr)).start().await?);
     }
     for node in &nodes {
-        while !node.query(move |view, _| view.alive() == n && view.synced()).await? {
+        node.joined().await?;
+        while node.members().len() < n {
             sleep(Duration::from_millis(10)).await;
         }
     }

@@ -10,8 +10,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::Command;
 use std::time::Duration;
 
+use tidings::flags::ValueType;
+use tidings::services::Health;
 use tidings::testing::Network;
-use tidings::{Health, Node, Service, ValueType, Watch};
+use tidings::{Node, Service, Watch};
 use tokio::time::{sleep, timeout};
 
 /// A node from its start to its end, and what it reports.

@@ -6,7 +6,8 @@
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::{Config, Consistency, Node, Policy};
+use tidings::kv::{Consistency, Policy};
+use tidings::{Config, Node};
 use tokio::time::sleep;
 
 #[tokio::main(flavor = "current_thread")]
@@ -16,13 +17,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
     let nodes = cluster(4).await?;
-    let policy = Policy { consistency: Consistency::Causal, ..Policy::default() };
+    let policy = Policy::default().consistency(Consistency::Causal);
     nodes[0].declare("feed", policy).await?;
-    for node in &nodes {
-        while node.query(|view, _| view.declared("feed").is_none()).await? {
-            sleep(Duration::from_millis(5)).await;
-        }
-    }
+    nodes[0].agreement().timeout(Duration::from_secs(10)).await?;
     let reader = tokio::spawn(read(nodes[3].clone()));
     for n in 0..200 {
         let (author, friend) = (&nodes[n % 3], &nodes[(n + 1) % 3]);
@@ -41,15 +38,12 @@ pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
 /// Looks at the feed until all replies are there.
 async fn read(node: Node) -> Result<usize, String> {
     for looks in 1.. {
-        // One moment of the node: replies and posts together.
-        let question = |view: &tidings::View<'_>, _: &tidings::Stats| {
-            let numbers = |prefix: &str| -> Vec<Vec<u8>> {
-                let keys = view.entries("feed", prefix.as_bytes());
-                keys.map(|e| e.key[prefix.len()..].to_vec()).collect()
-            };
-            (numbers("reply/"), numbers("post/"))
+        // One list has the replies and the posts of the same moment.
+        let feed = node.keyspace("feed").list("").await.map_err(|e| e.to_string())?;
+        let numbers = |prefix: &[u8]| -> Vec<&[u8]> {
+            feed.iter().filter_map(|entry| entry.key.strip_prefix(prefix)).collect()
         };
-        let (replies, posts) = node.query(question).await.map_err(|e| e.to_string())?;
+        let (replies, posts) = (numbers(b"reply/"), numbers(b"post/"));
         if let Some(early) = replies.iter().find(|reply| !posts.contains(reply)) {
             return Err(format!("reply {:?} without its post", String::from_utf8_lossy(early)));
         }
@@ -66,11 +60,11 @@ async fn cluster(n: usize) -> Result<Vec<Node>, Box<dyn Error>> {
     let mut nodes: Vec<Node> = Vec::new();
     for i in 0..n {
         let builder = Node::builder(format!("n{i}")).config(Config::local());
-        let seeds: Vec<String> = nodes.iter().map(|node| node.addr().to_string()).collect();
-        nodes.push(builder.join(seeds).start().await?);
+        nodes.push(builder.join(nodes.iter().map(Node::addr)).start().await?);
     }
     for node in &nodes {
-        while !node.query(move |view, _| view.alive() == n && view.synced()).await? {
+        node.joined().await?;
+        while node.members().len() < n {
             sleep(Duration::from_millis(10)).await;
         }
     }

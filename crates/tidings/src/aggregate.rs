@@ -1,22 +1,28 @@
 //! Aggregates: numbers that are computed over all members.
 
-use tidings_proto::aggregation::tally::Outcome;
+pub use tidings_proto::aggregation::message::Extreme;
+pub use tidings_proto::aggregation::tally::Outcome;
 use tidings_proto::io::{Command, Contribution};
 
-use crate::cluster::Node;
 use crate::errors::{Error, Stopped};
+use crate::node::Node;
 
 /// The sum, mean, extremes, count and quantiles of the numbers that the members contribute under
 /// one name. Each member contributes one number, which counts until the member withdraws it or
 /// leaves.
 ///
-/// ```no_run
-/// # async fn example(node: tidings::Node) -> Result<(), Box<dyn std::error::Error>> {
-/// let load = node.aggregate("load");
-/// load.put(0.7).await?;
-/// if let Some(cluster) = load.read().await? {
-///     println!("{} nodes, mean {:.2}, error {:.4}", cluster.count, cluster.mean, cluster.error);
-/// }
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let network = tidings::testing::Network::seeded(1);
+/// # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+/// # b.joined().await?;
+/// a.aggregate("load").put(0.25).await?;
+/// b.aggregate("load").put(0.75).await?;
+/// tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+///
+/// let load = a.aggregate("load").read().await?.expect("two members contribute");
+/// assert!(load.settled && (load.mean - 0.5).abs() < 0.01);
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]

@@ -12,15 +12,15 @@ use tidings_proto::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX};
 use tidings_proto::{Config, Identity, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::cluster::{Node, Shared, check_tag_name};
 use crate::departure::{Departure, DepartureWatch};
-use crate::disk::Recovered;
+use crate::disk::{Disk, Recovered};
 use crate::driver::{Driver, Order, Parts};
 use crate::errors::{DataDirFault, StartError};
-use crate::host::{Disk, Host};
+use crate::host::Host;
 use crate::laws;
 use crate::merge::{Hook, Hooks};
 use crate::net::{self, Losses};
+use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
 use crate::secure::keyring::Keyring;
 use crate::secure::{self, LastKey};
@@ -31,6 +31,23 @@ use crate::testing::Network;
 use crate::watch::{Audience, Indexes, Registry};
 
 /// The configuration of a node, made by [`Node::builder`].
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+/// use tidings::{Config, Node};
+///
+/// let node = Node::builder("web-1")
+///     .bind("127.0.0.1:0")
+///     .cluster("shop")
+///     .tag("zone", "eu-west")
+///     .config(Config::lan().detect_within(Duration::from_secs(3)))
+///     .start()
+///     .await?;
+/// assert_eq!(node.name(), "web-1");
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
@@ -80,26 +97,27 @@ impl Builder {
 
     /// Where to listen, UDP and TCP, as `IP:PORT`; port 0 picks a free one. Default: loopback.
     /// Anything else requires [`Builder::keyring`] or [`Builder::plaintext`].
-    pub fn bind(mut self, addr: impl Into<String>) -> Builder {
-        self.bind = addr.into();
+    pub fn bind(mut self, addr: impl ToString) -> Builder {
+        self.bind = addr.to_string();
         self
     }
 
     /// The address that other nodes use, as `IP:PORT` or `IP`. Default: the bound address; for a
     /// wildcard, the address of the default route.
-    pub fn advertise(mut self, addr: impl Into<String>) -> Builder {
-        self.advertise = Some(addr.into());
+    pub fn advertise(mut self, addr: impl ToString) -> Builder {
+        self.advertise = Some(addr.to_string());
         self
     }
 
-    /// Nodes to join, as `HOST:PORT`; retried forever.
-    pub fn join(mut self, seeds: impl IntoIterator<Item = impl Into<String>>) -> Builder {
-        self.seeds.extend(seeds.into_iter().map(Into::into));
+    /// Nodes to join, as `HOST:PORT` or as a [`SocketAddr`]. They are retried forever. All nodes
+    /// can have the same list, including their own address.
+    pub fn join(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Builder {
+        self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
         self
     }
 
     /// Encrypts all packets with the keys of this file, and accepts no others. All members need the
-    /// same file; `tidings keygen FILE` or [`add_key`](crate::add_key) creates it.
+    /// same file; `tidings keygen FILE` or [`add_key`](crate::keyring::add_key) creates it.
     pub fn keyring(mut self, file: impl Into<PathBuf>) -> Builder {
         self.keyring = Some(file.into());
         self
@@ -113,18 +131,20 @@ impl Builder {
     }
 
     /// Keeps the identity and the state in this directory. Without it, nothing is written to disk.
+    /// This needs the feature `disk`, except on a test network.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
         self.data_dir = Some(dir.into());
         self
     }
 
     /// Adds a tag, which describes this node to the others.
-    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Builder {
-        self.tags.push((key.into(), value.into()));
+    pub fn tag(mut self, key: impl Into<String>, value: impl ToString) -> Builder {
+        self.tags.push((key.into(), value.to_string()));
         self
     }
 
-    /// The protocol settings. Default: [`Config::lan`].
+    /// The protocol settings. The default, [`Config::lan`], detects a killed process in about two
+    /// seconds and a silent host in about seven. [`Config::detect_within`] changes that.
     pub fn config(mut self, config: Config) -> Builder {
         self.config = config;
         self
@@ -147,7 +167,7 @@ impl Builder {
     /// Declares a keyspace as soon as the node is synced, unless a declaration exists. A different
     /// one stays in force and is reported ([`Alarm::PolicyConflict`]).
     ///
-    /// [`Alarm::PolicyConflict`]: crate::Alarm::PolicyConflict
+    /// [`Alarm::PolicyConflict`]: crate::watch::Alarm::PolicyConflict
     pub fn keyspace(mut self, name: impl Into<String>, policy: Policy) -> Builder {
         self.keyspaces.push((name.into(), policy));
         self
@@ -155,7 +175,7 @@ impl Builder {
 
     /// Merges concurrent writes to a keyspace with the program's own function, whenever this node
     /// reads or writes a key. The keyspace is declared to hold registers. The start fails if the
-    /// function breaks one of the [`laws`](crate::laws) for the samples or for merges of them.
+    /// function breaks one of the [laws](crate::merge::Law) for the samples or for merges of them.
     pub fn merge<S: AsRef<[u8]>>(
         mut self,
         keyspace: impl Into<String>,
@@ -164,13 +184,14 @@ impl Builder {
     ) -> Builder {
         let samples = samples.iter().map(|sample| sample.as_ref().to_vec()).collect();
         let keyspace = keyspace.into();
-        let registers = Policy { values: Values::Merging(Kind::Register), ..Policy::default() };
+        let registers = Policy::default().values(Values::Merging(Kind::Register));
         self.keyspaces.push((keyspace.clone(), registers));
         self.merges.insert(keyspace, (Arc::new(rule), samples));
         self
     }
 
-    /// Starts the node on the current tokio runtime, which needs time and I/O enabled.
+    /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
+    /// then looks for its cluster; [`Node::joined`] waits for that.
     pub async fn start(self) -> Result<Node, StartError> {
         let (config, bind, advertise) = self.checked()?;
         let keyring = self.read_keyring(bind, &config.cluster)?;
@@ -178,9 +199,8 @@ impl Builder {
         let (bound, fresh_id) = (host.bind(bind)?, NodeId(random(&host)?));
         let (disk, recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
         let (ready, starting) = oneshot::channel();
-        let advertise = advertise.filter(|_| host.is_real());
-        let (addr, losses) = (advertised(advertise, bound.addr), Arc::new(Losses::default()));
-        let seeds = self.find_seeds(&host).await;
+        let addr = advertised(advertise.filter(|_| host.is_real()), bound.addr);
+        let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let identity = self.identity(&host, &keyring, addr, &recovered, fresh_id)?;
         let Recovered { pairs, last_key, .. } = recovered;
         let (orders, orders_in) = mpsc::channel(ORDERS_WAITING_MAX);
@@ -218,7 +238,7 @@ impl Builder {
         driver.expect(self.keyspaces.clone());
         self.find_cluster(&host, &mut driver, seeds, &orders);
         let publisher = self.publisher(links, leaving.subscribe(), &orders, &id);
-        let services = publisher.start(driver.offers());
+        let (services, mirror) = (publisher.start(driver.offers()), driver.mirror());
         host.runs(tokio::spawn(driver.run(ended_out)).abort_handle());
         let node = Node::from_shared(Shared {
             name: self.name.clone(),
@@ -226,6 +246,7 @@ impl Builder {
             host,
             id,
             orders,
+            mirror,
             registry,
             watch_buffer: self.watch_buffer,
             indexes,
@@ -331,7 +352,7 @@ impl Builder {
         host: &Host,
         keyring: &Keyring,
         fresh_id: NodeId,
-    ) -> Result<(Option<Disk>, Recovered), StartError> {
+    ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
         let (disk, recovered) = open_disk(host, self.data_dir.clone(), fresh_id).await?;
         match (self.check_last_key(keyring, recovered.last_key), disk) {
             (Ok(()), disk) => Ok((disk, recovered)),
@@ -444,7 +465,7 @@ async fn open_disk(
     host: &Host,
     dir: Option<PathBuf>,
     fresh_id: NodeId,
-) -> Result<(Option<Disk>, Recovered), StartError> {
+) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
     match dir {
         Some(dir) => {
             host.open_disk(dir, fresh_id).await.map(|(disk, recovered)| (Some(disk), recovered))

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tidings_proto::base::policy::Policy;
 use tidings_proto::io::{
-    Alarm, Command, CommandError, CommandId, Event, Input, Member, Outbox, Output, Persist, Reply,
+    Alarm, Command, CommandError, CommandId, Event, Input, Outbox, Output, Persist, Reply,
     RequestId, Stats,
 };
 use tidings_proto::membership::facts::FactStore;
@@ -28,9 +28,11 @@ use self::connections::Connections;
 use self::keys::{KeyOrder, KeyWatch};
 use self::renewal::{Renewal, identity_taken};
 use crate::alarms::AlarmLog;
-use crate::disk::DiskEvent;
+use crate::disk::{Disk, DiskEvent};
 use crate::errors::DataDirFault;
-use crate::host::{Bound, Datagrams, Disk, Host, Listener};
+use crate::host::{Bound, Datagrams, Host, Listener};
+use crate::members::hide_reserved_tags;
+use crate::mirror::{Mirror, MirrorWriter};
 use crate::net::Losses;
 use crate::net::stream::{self, Incoming, Received, Unanswered};
 use crate::net::udp::DATAGRAM_BYTES_MAX;
@@ -81,7 +83,7 @@ pub(crate) struct Parts {
     pub(crate) last_key: Option<LastKey>,
     pub(crate) host: Host,
     pub(crate) bound: Bound,
-    pub(crate) disk: Option<Disk>,
+    pub(crate) disk: Option<Box<dyn Disk>>,
     /// Signalled when the first reserved numbers are on disk, or with the error.
     pub(crate) ready: Option<oneshot::Sender<Result<(), DataDirFault>>>,
     pub(crate) orders: mpsc::Receiver<Order>,
@@ -117,7 +119,7 @@ pub(crate) struct Driver {
     asking: JoinSet<()>,
     losses: Arc<Losses>,
 
-    disk: Option<Disk>,
+    disk: Option<Box<dyn Disk>>,
     ready: Option<oneshot::Sender<Result<(), DataDirFault>>>,
     /// Without a disk, a transaction counts as stored at once.
     forgotten: Option<u64>,
@@ -138,8 +140,7 @@ pub(crate) struct Driver {
     alarms: AlarmLog,
     audience: Audience,
     bell: mpsc::Receiver<()>,
-    snapshot: Option<TakenSnapshot>,
-    snapshot_wanted: bool,
+    mirror: MirrorWriter,
     events_seen: u64,
     indexes: watch::Sender<Indexes>,
     synced: watch::Sender<bool>,
@@ -154,13 +155,6 @@ pub(crate) struct Driver {
 struct Waiting {
     leaving: bool,
     reply: oneshot::Sender<Result<Reply, CommandError>>,
-}
-
-struct TakenSnapshot {
-    members: Arc<Vec<Member>>,
-    taken: Instant,
-    /// False after a member has changed.
-    current: bool,
 }
 
 impl Driver {
@@ -213,8 +207,7 @@ impl Driver {
             alarms: AlarmLog::default(),
             audience: parts.audience,
             bell: parts.bell,
-            snapshot: None,
-            snapshot_wanted: false,
+            mirror: MirrorWriter::default(),
             events_seen: 0,
             indexes: parts.indexes,
             synced: parts.synced,
@@ -224,9 +217,14 @@ impl Driver {
             timer: bound.timer,
             ending: None,
         };
+        driver.mirror.restart(&driver.core.view());
         driver.feed(Input::Tick);
         driver.services.restart(&driver.core.view());
         Ok(driver)
+    }
+
+    pub(crate) fn mirror(&self) -> Arc<Mirror> {
+        self.mirror.shared.clone()
     }
 
     /// The services that this node offered before it restarted.
@@ -281,7 +279,7 @@ impl Driver {
         self.requests.shutdown().await;
         self.asking.shutdown().await;
         let disk = self.disk.take();
-        drop(self); // the sockets close, and who waits for a reply hears that there is none
+        drop(self); // the sockets close, and callers that wait for a reply get an error
         if let Some(disk) = disk {
             disk.close().await;
         }
@@ -302,7 +300,6 @@ impl Driver {
         }
         busy |= self.poll_orders(cx);
         busy |= self.poll_bell(cx);
-        busy |= self.show_members();
         if self.services.is_behind() {
             self.services.refresh(&self.core.view(), self.clock.now().wall_ms);
         }
@@ -522,7 +519,7 @@ impl Driver {
         if !matches!(self.bell.poll_recv(cx), Poll::Ready(Some(()))) {
             return false;
         }
-        self.snapshot_wanted |= self.audience.attend();
+        self.show_members();
         true
     }
 
@@ -535,10 +532,8 @@ impl Driver {
             Renewal::Due(at) => Some(at),
             _ => None,
         };
-        let shown = self.snapshot.as_ref().filter(|_| self.snapshot_wanted);
-        let snapshot = shown.map(|s| s.taken + SNAPSHOT_INTERVAL);
         let keys = self.key_watch.due();
-        [core, renewal, snapshot, keys, self.accept_after].into_iter().flatten().min()
+        [core, renewal, keys, self.accept_after].into_iter().flatten().min()
     }
 
     // ---- the core ----
@@ -548,6 +543,7 @@ impl Driver {
         let now = self.clock.now();
         self.core.handle(now, input, &mut self.outbox);
         let mut outbox = std::mem::take(&mut self.outbox);
+        self.mirror.update(&self.core.view(), &outbox.items, self.identity.id);
         self.security.next_outbox();
         for output in outbox.items.drain(..) {
             self.carry_out(output, &outbox.bytes, now);
@@ -613,25 +609,26 @@ impl Driver {
         }
     }
 
-    fn publish(&mut self, event: Event, now: Now) {
+    fn publish(&mut self, mut event: Event, now: Now) {
         self.services.note(&event, self.identity.id);
-        match &event {
+        match &mut event {
             Event::Member { change, member } => {
                 tracing::info!(name = member.name, addr = %member.addr, "{}", change.as_str());
-                if let Some(snapshot) = &mut self.snapshot {
-                    snapshot.current = false;
-                }
                 self.key_watch.member_changed();
+                hide_reserved_tags(Arc::make_mut(member));
             }
             Event::User(_) => self.events_seen += 1,
-            Event::Cut(_) | Event::Ownership(_) => {}
-            Event::Key { .. } | Event::Flag { .. } | Event::Conflict(_) => {}
+            Event::Cut(cut) => {
+                let gone = Arc::make_mut(cut).gone.iter_mut();
+                gone.for_each(|member| hide_reserved_tags(Arc::make_mut(member)));
+            }
             Event::Alarm(alarm) => {
                 if let Some(line) = self.alarms.line(alarm, Instant::now()) {
                     tracing::warn!("alarm: {line}");
                 }
                 self.react_to(alarm);
             }
+            _ => {}
         }
         self.audience.publish(event, now.wall_ms);
     }
@@ -716,29 +713,11 @@ impl Driver {
 
     // ---- readers ----
 
-    /// Gives a snapshot to the readers that wait for one. A new snapshot is built only after a
-    /// minimum interval.
-    fn show_members(&mut self) -> bool {
-        if !self.snapshot_wanted {
-            return false;
+    /// Gives a snapshot to the readers that wait for one.
+    fn show_members(&mut self) {
+        if self.audience.attend() {
+            self.audience.synchronise(&self.mirror.shared.members(), self.host.wall_ms());
         }
-        let fresh = self.snapshot.as_ref().filter(|s| s.taken.elapsed() < SNAPSHOT_INTERVAL);
-        let members = match fresh {
-            Some(s) if s.current => s.members.clone(),
-            Some(_) => return false, // the timer wakes when the next one may be built
-            None => {
-                let mut members: Vec<Member> = self.core.view().members().collect();
-                members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-                Arc::new(members)
-            }
-        };
-        if fresh.is_none() {
-            let (members, taken) = (members.clone(), Instant::now());
-            self.snapshot = Some(TakenSnapshot { members, taken, current: true });
-        }
-        self.audience.synchronise(&members, self.clock.now().wall_ms);
-        self.snapshot_wanted = false;
-        true
     }
 
     fn publish_indexes(&self) {
@@ -792,5 +771,4 @@ const ANSWERS_MAX: usize = 2 * stream::CONNECTIONS_MAX;
 /// Commands without a reply. If there are more, new ones are refused as busy.
 const REPLIES_MAX: usize = 8192;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(100);
 const OUTBOX_BYTES_KEPT: usize = 64 * 1024;

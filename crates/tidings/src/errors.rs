@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use tidings_proto::config::ConfigError;
-use tidings_proto::io::CommandError;
+pub use tidings_proto::io::{CommandError, JoinFailure};
 
 use crate::secure::keyring::KeyringFault;
 
@@ -18,31 +18,64 @@ pub enum StartError {
     Config(#[from] ConfigError),
     /// A name or an address that cannot be used.
     #[error("{what} {value:?}: expected {expected}")]
-    Address { what: &'static str, value: String, expected: &'static str },
+    Address {
+        /// Which setting is wrong, such as `seed`.
+        what: &'static str,
+        /// The value that was given.
+        value: String,
+        /// What would have been valid.
+        expected: &'static str,
+    },
     /// The node cannot listen on the address: it is in use, or not on this machine.
     #[error("cannot listen on {addr}: {source}")]
-    Bind { addr: SocketAddr, source: io::Error },
+    Bind {
+        /// The bind address.
+        addr: SocketAddr,
+        /// The error of the operating system.
+        source: io::Error,
+    },
     /// Other hosts can reach the address, and there is no keyring.
     #[error(
         "bind address \"{addr}\": others can reach it and there is no keyring: expected a keyring \
          (`tidings keygen FILE` makes one) or plaintext by choice"
     )]
-    Exposed { addr: SocketAddr },
+    Exposed {
+        /// The bind address.
+        addr: SocketAddr,
+    },
     /// The node of this data directory encrypts, and was started without a keyring.
     #[error(
         "data directory {}: its node encrypts: expected its keyring (--keyring FILE), or --plaintext \
          to give up encryption", path.display()
     )]
-    Encrypted { path: PathBuf },
+    Encrypted {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The keyring file cannot be used.
     #[error("keyring {}: {fault}", path.display())]
-    Keyring { path: PathBuf, fault: KeyringFault },
+    Keyring {
+        /// The path of the keyring file.
+        path: PathBuf,
+        /// What is wrong with the file.
+        fault: KeyringFault,
+    },
     /// The data directory cannot be used. It was not changed.
     #[error("data directory {}: {reason}", path.display())]
-    DataDir { path: PathBuf, reason: DataDirFault },
+    DataDir {
+        /// The data directory.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: DataDirFault,
+    },
     /// The program's own merge function breaks a law.
     #[error("merge of keyspace {keyspace:?}: {broken}")]
-    Merge { keyspace: String, broken: crate::laws::Broken },
+    Merge {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The law, with values that break it.
+        broken: crate::laws::Broken,
+    },
     /// The core refused the combination of name, address and tags.
     #[error("{0}")]
     Refused(CommandError),
@@ -55,7 +88,12 @@ pub enum StartError {
     ClockPaused,
     /// The system gave no random numbers, no thread or no socket registration.
     #[error("the system refused {what}: {source}")]
-    System { what: &'static str, source: io::Error },
+    System {
+        /// What the node asked for.
+        what: &'static str,
+        /// The error of the operating system.
+        source: io::Error,
+    },
 }
 
 impl StartError {
@@ -77,20 +115,36 @@ impl StartError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DataDirFault {
+    /// Another node has locked it.
     #[error("in use by another node")]
     InUse,
+    /// The path names a file.
     #[error("not a directory")]
     NotADirectory,
+    /// Permissions are missing, or the file system is read-only.
     #[error("unreadable: {0}")]
     Unreadable(io::Error),
+    /// Its content is damaged.
     #[error("corrupt: {0}")]
     Corrupt(String),
+    /// The disk or the quota is full.
     #[error("disk full: {0}")]
     Full(io::Error),
+    /// An incompatible release wrote it.
     #[error("written in format {found}, this version reads format {expected}")]
-    Format { found: u32, expected: u32 },
+    Format {
+        /// The format of the directory.
+        found: u32,
+        /// The format that this release reads.
+        expected: u32,
+    },
+    /// It was deleted or replaced while the node was running.
     #[error("deleted or replaced while the node was running: restart the node")]
     Gone,
+    /// The library was built without the feature `disk`.
+    #[error("this build cannot use one: expected the feature `disk` of the crate `tidings`")]
+    Unsupported,
+    /// Any other error of the operating system.
     #[error("{0}")]
     Io(io::Error),
 }
@@ -117,13 +171,38 @@ pub enum Error {
     Refused(#[from] CommandError),
     /// The program's own merge function failed; nothing was stored.
     #[error("{keyspace}/{}: {reason}", key.escape_ascii())]
-    Merge { keyspace: String, key: Vec<u8>, reason: String },
+    Merge {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The key.
+        key: Vec<u8>,
+        /// Why it failed.
+        reason: String,
+    },
+    /// A value does not have the type that the program expects.
+    #[error("{keyspace}/{}: {reason}", key.escape_ascii())]
+    Value {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The key.
+        key: Vec<u8>,
+        /// The expected type, and where the value differs from it.
+        reason: String,
+    },
     /// The program on another node did not answer a question.
     #[error("no answer from {name}")]
-    NoAnswer { name: String },
+    NoAnswer {
+        /// The name of the member.
+        name: String,
+    },
     /// A service that cannot be offered, or that this node does not offer.
     #[error("service {id:?}: expected {expected}")]
-    Service { id: String, expected: String },
+    Service {
+        /// The id of the service.
+        id: String,
+        /// What would have been valid.
+        expected: String,
+    },
     /// The node has ended.
     #[error("the node has stopped")]
     Stopped,
@@ -146,7 +225,12 @@ impl From<Stopped> for Error {
 pub enum JoinError {
     /// Another live member has the name of this node, so this node has ended.
     #[error("{reason}")]
-    NameTaken { name: String, reason: String },
+    NameTaken {
+        /// The name of this node.
+        name: String,
+        /// A message that identifies the other member.
+        reason: String,
+    },
     /// The node has stopped before it joined.
     #[error("the node has stopped")]
     Stopped,
@@ -156,6 +240,7 @@ pub enum JoinError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RekeyError {
+    /// The node was started without a keyring.
     #[error("this node runs without a keyring: expected a restart with one")]
     NoKeyring,
     /// The file cannot be used.
@@ -163,14 +248,25 @@ pub enum RekeyError {
         "keyring {}: {fault}; until then this node keeps its previous keys, and cannot restart",
         path.display()
     )]
-    Keyring { path: PathBuf, fault: KeyringFault },
+    Keyring {
+        /// The path of the keyring file.
+        path: PathBuf,
+        /// What is wrong with the file.
+        fault: KeyringFault,
+    },
     /// A live member has none of these keys.
     #[error(
         "keyring {}: it has no key that {member:?} holds: expected one, or `tidings reload --force` \
          to cut that member off; this node keeps its previous keys, but a restart uses this file",
         path.display()
     )]
-    CutsOff { path: PathBuf, member: String },
+    CutsOff {
+        /// The path of the keyring file.
+        path: PathBuf,
+        /// The name of that member.
+        member: String,
+    },
+    /// The node has ended.
     #[error("{0}")]
     Stopped(#[from] Stopped),
 }

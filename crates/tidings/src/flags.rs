@@ -1,14 +1,37 @@
 //! Flags: typed settings of the whole cluster, which change everywhere at once or in stages.
 
-use tidings_proto::base::flag::{FlagChange, Share, ValueType};
+use std::sync::Arc;
+
+use tidings_proto::base::clocks::{Dot, Hlc};
+pub use tidings_proto::base::flag::{FlagChange, FlagRefused, Share, ValueType};
 use tidings_proto::io::{Command, Reply};
 use tidings_proto::node::FlagView;
 
-use crate::cluster::{Node, Token};
-use crate::errors::{Error, Stopped};
+use crate::errors::Error;
+use crate::kv::Token;
+use crate::node::Node;
 
 /// The flags of the cluster. [`Node::watch`] reports each new value for this node once and in
 /// order, as [`Event::Flag`](crate::Event::Flag).
+///
+/// Reads never wait. Before [`Node::joined`], they return only what the data directory holds. After
+/// the node has stopped, they return the last values.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+/// use tidings::flags::{Share, ValueType};
+///
+/// let flags = node.flags();
+/// flags.set("dark-mode", ValueType::Bool, false).await?;
+/// assert_eq!(flags.get_bool("dark-mode"), Some(false));
+///
+/// flags.stage("dark-mode", true, Share::percent(10.0)).await?; // a tenth of the members
+/// flags.promote("dark-mode").await?; // all members
+/// assert_eq!(flags.get_bool("dark-mode"), Some(true));
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Flags {
     node: Node,
@@ -19,15 +42,19 @@ impl Flags {
         Flags { node }
     }
 
-    /// The flag as this node knows it; [`FlagView::value`] is the value for this node.
-    pub async fn get(&self, name: impl Into<String>) -> Result<Option<FlagView>, Stopped> {
-        let name = name.into();
-        self.node.query(move |view, _| view.flag(&name)).await
+    /// The flag as this node knows it now, or `None` if it is not set.
+    pub fn get(&self, name: &str) -> Option<Arc<Flag>> {
+        self.node.shared().mirror.flag(name)
     }
 
-    /// All flags, by name.
-    pub async fn list(&self) -> Result<Vec<FlagView>, Stopped> {
-        self.node.query(|view, _| view.flags()).await
+    /// The value for this node, or `None` unless the flag is set to `true` or `false`.
+    pub fn get_bool(&self, name: &str) -> Option<bool> {
+        self.get(name)?.value.parse().ok()
+    }
+
+    /// All flags, sorted by name.
+    pub fn list(&self) -> Vec<Arc<Flag>> {
+        self.node.shared().mirror.flags()
     }
 
     /// Gives a flag a type and one value for all members at once. This ends a stage.
@@ -35,9 +62,9 @@ impl Flags {
         &self,
         name: impl Into<String>,
         kind: ValueType,
-        value: impl Into<String>,
+        value: impl ToString,
     ) -> Result<Token, Error> {
-        self.change(name, FlagChange::Set { kind, value: value.into() }).await
+        self.change(name, FlagChange::Set { kind, value: value.to_string() }).await
     }
 
     /// Gives another value to a share of the members. Call it again to change the share. The stage
@@ -45,10 +72,10 @@ impl Flags {
     pub async fn stage(
         &self,
         name: impl Into<String>,
-        value: impl Into<String>,
+        value: impl ToString,
         share: Share,
     ) -> Result<Token, Error> {
-        self.change(name, FlagChange::Stage { value: value.into(), share }).await
+        self.change(name, FlagChange::Stage { value: value.to_string(), share }).await
     }
 
     /// Gives all members the staged value.
@@ -71,6 +98,7 @@ impl Flags {
         self.change(name, FlagChange::Stop { reason: reason.into() }).await
     }
 
+    /// Deletes a flag for all members.
     pub async fn delete(&self, name: impl Into<String>) -> Result<Token, Error> {
         self.change(name, FlagChange::Delete).await
     }
@@ -85,5 +113,61 @@ impl Flags {
             Reply::Written { dots, timestamp } => Ok(Token::new(dots, timestamp, &self.node)),
             other => unreachable!("a write is answered by its dots, not {other:?}"),
         }
+    }
+}
+
+/// A flag as one node knows it.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Flag {
+    /// The name of the flag.
+    pub name: String,
+    /// The type of its values.
+    pub kind: ValueType,
+    /// The value for this node, as text: the staged value if the stage includes it.
+    pub value: Arc<str>,
+    /// The value for members outside the stage.
+    pub base: Arc<str>,
+    /// The rollout of another value, if there is one.
+    pub stage: Option<Stage>,
+    /// Rises with each change.
+    pub revision: u64,
+    /// The number of concurrent changes that lost against this one.
+    pub concurrent: usize,
+    /// The identity of the last write.
+    pub dot: Dot,
+    /// The time of the last write.
+    pub timestamp: Hlc,
+}
+
+/// The rollout of a value to a share of the members.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Stage {
+    /// The new value, as text.
+    pub value: Arc<str>,
+    /// The members that get it.
+    pub share: Share,
+    /// Whether this node has the new value.
+    pub here: bool,
+    /// Why the stage was stopped. Empty while it runs.
+    pub stops: Vec<Arc<str>>,
+}
+
+impl Flag {
+    pub(crate) fn new(view: FlagView) -> Arc<Flag> {
+        let value = view.value().clone();
+        let (document, stops, here) = (view.flag.document, view.flag.stops, view.staged_here);
+        Arc::new(Flag {
+            name: view.name,
+            kind: document.kind,
+            value,
+            base: document.value,
+            stage: document.stage.map(|it| Stage { value: it.value, share: it.share, here, stops }),
+            revision: document.revision,
+            concurrent: view.flag.rivals,
+            dot: view.dot,
+            timestamp: view.timestamp,
+        })
     }
 }

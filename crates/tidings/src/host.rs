@@ -10,16 +10,14 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use tidings_proto::NodeId;
-use tidings_proto::io::Persist;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::disk::{self, DiskEvent, Recovered};
+use crate::disk::{Disk, Recovered};
 use crate::errors::StartError;
 use crate::net::{self, stream, udp};
-use crate::secure::LastKey;
 #[cfg(feature = "testing")]
 use crate::testing::machine::{self, Machine};
 use crate::timer::Timer;
@@ -119,20 +117,27 @@ impl Host {
         }
     }
 
+    #[cfg_attr(not(feature = "disk"), allow(unused_variables))]
     pub(crate) async fn open_disk(
         &self,
         dir: PathBuf,
         fresh_id: NodeId,
-    ) -> Result<(Disk, Recovered), StartError> {
+    ) -> Result<(Box<dyn Disk>, Recovered), StartError> {
         match self {
+            #[cfg(feature = "disk")]
             Host::Real { .. } => {
-                let (disk, recovered) = disk::Disk::open(dir, fresh_id).await?;
-                Ok((Disk::Files(disk), recovered))
+                let (disk, recovered) = crate::disk::files::DataDir::open(dir, fresh_id).await?;
+                Ok((disk, recovered))
+            }
+            #[cfg(not(feature = "disk"))]
+            Host::Real { .. } => {
+                let reason = crate::errors::DataDirFault::Unsupported;
+                Err(StartError::DataDir { path: dir, reason })
             }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => {
                 let (disk, recovered) = machine.open_disk(dir, fresh_id)?;
-                Ok((Disk::Memory(disk), recovered))
+                Ok((Box::new(disk), recovered))
             }
         }
     }
@@ -223,60 +228,6 @@ impl Listener {
                 let (stream, from) = ready!(listener.poll_accept(cx));
                 Poll::Ready(Ok((Box::new(stream), from)))
             }
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum Disk {
-    Files(disk::Disk),
-    #[cfg(feature = "testing")]
-    Memory(machine::Disk),
-}
-
-impl Disk {
-    /// Queues one transaction. Never waits.
-    pub(crate) fn persist(&mut self, persist: Persist) {
-        match self {
-            Disk::Files(disk) => disk.persist(persist),
-            #[cfg(feature = "testing")]
-            Disk::Memory(disk) => disk.persist(persist),
-        }
-    }
-
-    /// Queues a change of identity after all previous transactions.
-    pub(crate) fn renew(&mut self, id: NodeId, replaces: NodeId) {
-        match self {
-            Disk::Files(disk) => disk.renew(id, replaces),
-            #[cfg(feature = "testing")]
-            Disk::Memory(disk) => disk.renew(id, replaces),
-        }
-    }
-
-    /// Stores which key encrypts; `None`: this node sends plaintext.
-    pub(crate) fn remember_key(&mut self, key: Option<LastKey>) {
-        match self {
-            Disk::Files(disk) => disk.remember_key(key),
-            #[cfg(feature = "testing")]
-            Disk::Memory(disk) => disk.remember_key(key),
-        }
-    }
-
-    /// The next result, or `None` if the writer died.
-    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
-        match self {
-            Disk::Files(disk) => disk.poll_event(cx),
-            #[cfg(feature = "testing")]
-            Disk::Memory(disk) => disk.poll_event().map(Some),
-        }
-    }
-
-    /// Completes all queued transactions and frees the directory.
-    pub(crate) async fn close(self) {
-        match self {
-            Disk::Files(disk) => disk.close().await,
-            #[cfg(feature = "testing")]
-            Disk::Memory(disk) => disk.close(),
         }
     }
 }

@@ -31,6 +31,7 @@ pub enum Law {
 }
 
 impl Law {
+    /// The name of the law, and what breaks it.
     pub fn as_str(self) -> &'static str {
         match self {
             Law::Deterministic => "deterministic: the same values gave different ones",
@@ -44,7 +45,9 @@ impl Law {
 
 /// A broken law, with values that show it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub struct Broken {
+    /// The law that the function breaks.
     pub law: Law,
     /// `a`, `b` and `c`, as far as the law uses them.
     pub values: Vec<Vec<u8>>,

@@ -9,6 +9,7 @@
 //!     .join(["seed:7946"])
 //!     .start()
 //!     .await?;
+//! node.joined().await?;
 //! node.keyspace("config").set("feature/x", "on").await?;
 //! let mut members = node.watch_members(); // a snapshot, then every change, none lost silently
 //! while let Some(change) = members.next().await {
@@ -21,7 +22,7 @@
 //!
 //! | you want to share | use |
 //! |---|---|
-//! | what an instance is or does, such as its zone or load | tags: [`Node::set_tags`] |
+//! | what an instance is or does, such as its zone or load | tags: [`Node::set_tag`] |
 //! | where a service is, and whether it is healthy | [`Node::services`], [`Node::discover`] |
 //! | data that any instance may change | keys: [`Node::keyspace`] |
 //! | a key that disappears with its holder | [`Keyspace::lease`] |
@@ -42,72 +43,117 @@
 //! - **A write may still happen** after its future was dropped. So a timeout does not mean that
 //!   nothing was written. This concerns keys, tags, flags, events and leases; the key of a lease
 //!   expires after its lifetime.
-//! - [`Watch::next`] and [`InstanceWatch::next`] lose no change: the next call returns it.
-//! - Reads and waits, such as [`Keyspace::get`] and [`Token::receipt`], have no effect.
+//! - [`Watch::next`] and [`services::InstanceWatch::next`] lose no change: the next call returns it.
+//! - Reads and waits, such as [`Keyspace::get`] and [`kv::Token::receipt`], have no effect.
 //! - [`Node::leave`] and [`Node::stop`] may still take effect. Call them again to wait for the end.
+//!
+//! # Features
+//!
+//! | feature | default | adds |
+//! |---|---|---|
+//! | `disk` | yes | [`Builder::data_dir`] |
+//! | `encryption` | yes | [`Builder::keyring`]; needs a C compiler |
+//! | `serde` | no | `Keyspace::typed`, and `Serialize` for [`Members`] and [`stats::Stats`] |
+//! | `testing` | no | the module `testing` |
+//!
+//! # Upgrades
+//!
+//! A node works with the nodes and the data directories of the previous release, in both
+//! directions. So you can upgrade or downgrade a cluster one node at a time.
 //!
 //! The protocol itself is in [`tidings_proto`], without I/O; this crate runs it on tokio.
 
-mod aggregate;
+#![warn(missing_docs)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+pub mod aggregate;
+pub mod errors;
+pub mod flags;
+pub mod kv;
+pub mod members;
+pub mod merge;
+pub mod questions;
+pub mod receipt;
+pub mod services;
+pub mod session;
+#[cfg(feature = "testing")]
+pub mod testing;
+pub mod watch;
+
 mod alarms;
 mod builder;
-mod cluster;
 mod departure;
 mod disk;
 mod driver;
-mod errors;
-mod flags;
 mod host;
-pub mod laws;
-mod lease;
-mod merge;
+mod laws;
+mod mirror;
 mod net;
-mod questions;
-mod receipt;
+mod node;
 mod secure;
 mod seeds;
-mod services;
-mod session;
-#[cfg(feature = "testing")]
-pub mod testing;
 mod timer;
-mod watch;
 
-pub use aggregate::Aggregate;
-pub use builder::Builder;
-pub use cluster::{IoFaults, Keyspace, Node, Set, Token};
-pub use errors::{DataDirFault, Error, JoinError, RekeyError, StartError, Stopped};
-pub use flags::Flags;
-pub use lease::Lease;
-pub use questions::Question;
-pub use receipt::{Version, Waiting};
-pub use secure::keyring::{KeyringFault, add_key};
 #[cfg(feature = "encryption")]
 #[doc(hidden)]
 pub use secure::trials;
-pub use secure::{KeyStatus, Rekeyed};
-pub use services::{
-    Catalog, Check, Discovery, Health, Host, Instance, InstanceWatch, Listing, Names, Service,
-    Services, Weights,
+#[doc(inline)]
+pub use {
+    builder::Builder,
+    config::Config,
+    errors::{Error, JoinError, StartError, Stopped},
+    kv::Keyspace,
+    members::{Member, Members, NodeId, Status},
+    node::Node,
+    services::Service,
+    watch::{Event, Watch},
 };
-pub use session::{InSession, SESSION_WAIT};
-pub use watch::{Change, Indexes, Watch, What};
 
-pub use tidings_proto::aggregation::message::Extreme;
-pub use tidings_proto::aggregation::tally::Outcome;
-pub use tidings_proto::base::clocks::{Dot, Hlc, Run};
-pub use tidings_proto::base::context::Context;
-pub use tidings_proto::base::flag::{FlagChange, FlagRefused, Share, ValueType};
-pub use tidings_proto::base::operation::{Kind, Operation};
-pub use tidings_proto::base::policy::{Consistency, Policy, PolicyError, Values};
-pub use tidings_proto::base::session::{InvalidSession, Session};
-pub use tidings_proto::config::{ConfigError, SplitPolicy, Zones};
-pub use tidings_proto::detection::coordinates::{Coordinate, RoundTrip};
-pub use tidings_proto::io::{
-    Alarm, Certificate, CommandError, Conflict, Event, Holder, JoinFailure, Member, MemberChange,
-    Missing, MissingReason, Ownership, Partition, Path, Receipt, Receipted, Stats, Status,
-    UserEvent,
-};
-pub use tidings_proto::node::{Contact, EntryView, Evidence, FlagView, PaceStatus, SuspicionLevel};
-pub use tidings_proto::state::crdt::Merged;
-pub use tidings_proto::{Config, NodeId, View};
+/// The settings of the protocol. Start from a preset, and change only what you need.
+///
+/// ```
+/// use tidings::config::{Config, PeerChoice};
+///
+/// let mut config = Config::wan();
+/// config.peer_choice = PeerChoice::Zoned;
+/// assert!(config.check().is_ok());
+///
+/// config.fanout = 0;
+/// assert_eq!(config.check().unwrap_err().to_string(), "fanout = 0: expected 1 to 64");
+/// ```
+pub mod config {
+    pub use tidings_proto::config::{
+        Broadcast, Config, ConfigError, Damping, Detector, PeerChoice, PhiForm, Reconciliation,
+        SplitPolicy, Zones,
+    };
+}
+
+/// The keys that encrypt a cluster; see [`Builder::keyring`] and [`Node::reload_keyring`].
+pub mod keyring {
+    pub use crate::secure::keyring::{KeyringFault, add_key};
+    pub use crate::secure::{KeyStatus, Rekeyed};
+}
+
+/// Counters for your metrics.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+/// node.keyspace("config").set("limit", "250").await?;
+/// let stats = node.stats().await?;
+/// assert_eq!(stats.writes, 1);
+/// for (name, value) in stats.each() {
+///     println!("tidings_{name}_total {value}");
+/// }
+/// # Ok(()) }
+/// ```
+pub mod stats {
+    pub use tidings_proto::io::Stats;
+
+    pub use crate::node::IoFaults;
+}
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,6 +1,27 @@
-//! Merges values with a program's own function. The cluster keeps concurrent writes side by side,
-//! as siblings. They are merged when a node reads or writes the key, outside the core and outside
-//! its loop.
+//! Values that keep concurrent changes (CRDTs): counters, sets, registers, bounds and maps.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+//! # b.joined().await?;
+//! use tidings::merge::{Kind, Operation};
+//!
+//! a.keyspace("stats").update("visits", Kind::Counter, Operation::Add(3)).await?;
+//! b.keyspace("stats").update("visits", Kind::Counter, Operation::Add(4)).await?;
+//! b.agreement().await?;
+//!
+//! let visits = a.keyspace("stats").merged("visits").await?;
+//! assert_eq!(visits.and_then(|counter| counter.number()), Some(7));
+//! # Ok(()) }
+//! ```
+//!
+//! # Your own merge function
+//!
+//! With [`Builder::merge`](crate::Builder::merge), the cluster keeps concurrent writes side by side,
+//! as siblings. Your function merges them when a node reads or writes the key. It runs on the task
+//! of the caller, and it has to obey each [`Law`].
 //!
 //! No node stores a merged value by itself. So it does not matter which nodes have the function or
 //! read first: equal siblings give equal values. A write merges the new value with the known
@@ -11,14 +32,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tidings_proto::base::operation::{Kind, Operation};
+pub use tidings_proto::base::context::Context;
+pub use tidings_proto::base::operation::{Kind, Operation, OperationError};
 use tidings_proto::io::{Alarm, Command};
 use tidings_proto::limits::VALUE_BYTES_MAX;
-use tidings_proto::state::crdt::Merged;
+pub use tidings_proto::state::crdt::Merged;
 
-use crate::cluster::{Keyspace, Token};
 use crate::driver::Order;
 use crate::errors::Error;
+use crate::kv::{Keyspace, Token};
+pub use crate::laws::{Broken, Law, check};
 
 /// A program's merge function for two values.
 pub(crate) type Hook = Arc<dyn Fn(&[u8], &[u8]) -> Vec<u8> + Send + Sync>;

@@ -1,5 +1,21 @@
 //! Questions between the programs on two nodes: one message each way, over a stream of the cluster.
-//! The core does not see them.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+//! # b.joined().await?;
+//! let mut questions = a.questions().expect("this is the first call");
+//! tokio::spawn(async move {
+//!     while let Some(question) = questions.recv().await {
+//!         question.answer(b"pong".to_vec());
+//!     }
+//! });
+//! let limit = std::time::Duration::from_secs(1);
+//! assert_eq!(b.ask(a.id(), b"ping".to_vec(), limit).await?, b"pong");
+//! # Ok(()) }
+//! ```
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,14 +25,16 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::Node;
 use crate::driver::Order;
 use crate::errors::Error;
+use crate::node::Node;
 
 /// A question that another node has asked this program.
 #[derive(Debug)]
 pub struct Question {
+    /// The address of the sender.
     pub from: SocketAddr,
+    /// The question, in any encoding that the two programs share.
     pub text: Vec<u8>,
     pub(crate) answer: oneshot::Sender<Vec<u8>>,
 }

@@ -1,17 +1,36 @@
-//! Waits until other members have certain writes or the same state.
+//! Receipts: proof of which members have applied a write.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+//! # b.joined().await?;
+//! use tidings::receipt::Receipt;
+//!
+//! let token = b.keyspace("config").set("limit", "250").await?;
+//! let receipt = token.receipt(Receipt::All).await?;
+//! assert_eq!(receipt.have.len(), 2);
+//! assert!(a.keyspace("config").get("limit").await?.is_some());
+//! # Ok(()) }
+//! ```
 
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::time::Duration;
 
 use tidings_proto::base::clocks::{Dot, Hlc, Run};
-use tidings_proto::io::{Awaited, Command, Receipt, Receipted, Reply};
+use tidings_proto::io::{Awaited, Command, Reply};
+pub use tidings_proto::io::{
+    Certificate, Holder, Missing, MissingReason, Path, Receipt, Receipted,
+};
 
-use crate::cluster::{Keyspace, Node, Token};
 use crate::errors::Error;
+use crate::kv::{Keyspace, Token};
+use crate::node::Node;
 
 /// A wait that starts when it is awaited. Returns the members that have the data, or
-/// [`CommandError::NotEnough`](crate::CommandError::NotEnough), which names those that do not.
+/// [`CommandError::NotEnough`](crate::errors::CommandError::NotEnough), which names those that do not.
 #[derive(Clone, Debug)]
 #[must_use = "a wait begins when it is awaited"]
 pub struct Waiting {
@@ -51,6 +70,7 @@ impl IntoFuture for Waiting {
 
 /// The version of a key to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Version {
     /// This write, or one that replaced it.
     Write(Run),

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::base::operation::{Kind, Operation};
-use tidings_proto::base::session::Session;
+pub use tidings_proto::base::session::{InvalidSession, Session};
 use tidings_proto::io::{Command, CommandError};
 use tidings_proto::node::EntryView;
 use tidings_proto::state::crdt::Merged;
 
-use crate::cluster::{Keyspace, Token};
 use crate::errors::Error;
+use crate::kv::{Keyspace, Token};
 
 /// How long a node may take to catch up with a session.
 pub const SESSION_WAIT: Duration = Duration::from_secs(1);
@@ -20,9 +20,13 @@ pub const SESSION_WAIT: Duration = Duration::from_secs(1);
 /// any node. A node that lacks writes of the session requests them from the writer, or returns them
 /// as missing ([`CommandError::Stale`]).
 ///
-/// ```no_run
-/// # async fn example(a: tidings::Node, b: tidings::Node) -> Result<(), tidings::Error> {
-/// let mut session = tidings::Session::new();
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let network = tidings::testing::Network::seeded(1);
+/// # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+/// # b.joined().await?;
+/// let mut session = tidings::session::Session::new();
 /// a.keyspace("profiles").with(&mut session).set("ada", "Countess").await?;
 /// let there = b.keyspace("profiles").with(&mut session).get("ada").await?;
 /// assert_eq!(there.as_deref(), Some(&b"Countess"[..]));
@@ -50,18 +54,20 @@ impl InSession<'_> {
         self
     }
 
+    /// Reads a key, as [`Keyspace::get`] does.
     pub async fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        let entry = self.entry(key).await?;
-        Ok(entry.and_then(|e| e.value).map(|value| value.to_vec()))
+        let Some(entry) = self.entry(key).await? else { return Ok(None) };
+        self.keyspace.value_of(&entry).await
     }
 
+    /// Reads a value that merges, as [`Keyspace::merged`] does.
     pub async fn merged(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Arc<Merged>>, Error> {
         Ok(self.entry(key).await?.and_then(|e| e.merged))
     }
 
     /// The entry with its timestamp and positions; a deleted one has no value.
     pub async fn entry(&mut self, key: impl AsRef<[u8]>) -> Result<Option<EntryView>, Error> {
-        self.catch_up().await?;
+        self.catch_up_to_read().await?;
         let (key, session) = (key.as_ref().to_vec(), self.session.clone());
         let wanted = key.clone();
         let read = self.keyspace.read(move |view, name| {
@@ -78,7 +84,7 @@ impl InSession<'_> {
 
     /// All live entries whose key starts with `prefix`, sorted by key.
     pub async fn list(&mut self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
-        self.catch_up().await?;
+        self.catch_up_to_read().await?;
         let (prefix, session) = (prefix.as_ref().to_vec(), self.session.clone());
         let read = self.keyspace.read(move |view, name| {
             let entries: Vec<EntryView> = view.entries(name, &prefix).collect();
@@ -89,16 +95,22 @@ impl InSession<'_> {
         self.has_read(read.await?)
     }
 
+    /// Sets a key, as [`Keyspace::set`] does.
     pub async fn set(
         &mut self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<Token, Error> {
-        self.write(vec![(key.as_ref().to_vec(), Some(value.as_ref().to_vec()))]).await
+        self.catch_up_to_write().await?;
+        let token = self.keyspace.set(key, value).await?;
+        Ok(self.has_written(token))
     }
 
+    /// Deletes a key, as [`Keyspace::delete`] does.
     pub async fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<Token, Error> {
-        self.write(vec![(key.as_ref().to_vec(), None)]).await
+        self.catch_up_to_write().await?;
+        let token = self.keyspace.delete(key).await?;
+        Ok(self.has_written(token))
     }
 
     /// Writes several keys as one atomic group; `None` deletes.
@@ -120,18 +132,23 @@ impl InSession<'_> {
         Ok(self.has_written(token))
     }
 
-    /// Waits until this node has everything that the session has seen.
+    /// Waits until this node has everything that the session has seen. Fails if nobody has
+    /// declared the keyspace or written to it.
     pub async fn catch_up(&mut self) -> Result<(), Error> {
         let keyspace = self.keyspace.name().to_owned();
         let (session, wait) = (self.session.clone(), self.wait);
         self.keyspace.node.command(Command::CatchUp { keyspace, session, wait }).await.map(|_| ())
     }
 
-    /// As `catch_up`, but the keyspace need not exist, because the first write creates it.
     async fn catch_up_to_write(&mut self) -> Result<(), Error> {
         if !self.session.has_room(self.keyspace.node.id()) {
             return Err(Error::Refused(CommandError::SessionFull));
         }
+        self.catch_up_to_read().await
+    }
+
+    /// As `catch_up`, but the keyspace need not exist.
+    async fn catch_up_to_read(&mut self) -> Result<(), Error> {
         match self.catch_up().await {
             Err(Error::Refused(CommandError::UnknownKeyspace { .. })) => Ok(()),
             other => other,

@@ -1,46 +1,78 @@
-//! Delivers changes to readers: a snapshot, then every change in order. A reader that falls behind
-//! gets a notice and a new snapshot. No reader can delay the loop.
+//! Changes as they happen: a snapshot of the members, then every event in order.
+//!
+//! A reader that falls behind gets a notice and a new snapshot. No reader can delay the node.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use tidings_proto::io::{Event, Member};
+pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
+
+use crate::members::Members;
 
 /// An item that a [`Watch`] returns.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Change {
     /// The number of the event on this node. A snapshot has the number of the last event that it
     /// includes.
     pub seq: u64,
     /// Unix time in milliseconds.
     pub at_ms: u64,
+    /// What has happened.
     pub what: What,
 }
 
 /// The content of a [`Change`].
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum What {
     /// All members by name, this node included. The first change is always a snapshot.
-    Snapshot(Arc<Vec<Member>>),
+    Snapshot(Members),
+    /// One change since the snapshot.
     Event(Event),
     /// This many events were lost for this reader; a snapshot follows.
     Lagged {
+        /// The number of lost events.
         missed: u64,
     },
 }
 
 /// Counters that rise with every change of their kind, never 0. For blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Indexes {
+    /// Rises when a member changes.
     pub members: u64,
+    /// Rises when a key changes.
     pub entries: u64,
+    /// Rises when a user event arrives.
     pub events: u64,
 }
 
 /// Reads changes. Drop it to unsubscribe.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let network = tidings::testing::Network::seeded(1);
+/// # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+/// # b.joined().await?;
+/// use tidings::Event;
+/// use tidings::watch::What;
+///
+/// let mut watch = b.watch();
+/// a.emit("deploy", "v2").await?;
+/// while let Some(change) = watch.next().await {
+///     if let What::Event(Event::User(event)) = change.what {
+///         assert_eq!((&*event.from, &*event.payload), ("a", &b"v2"[..]));
+///         break;
+///     }
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct Watch {
     mailbox: Arc<Mailbox>,
@@ -163,7 +195,7 @@ impl Audience {
     }
 
     /// Gives a current snapshot to all readers that wait for one.
-    pub(crate) fn synchronise(&mut self, members: &Arc<Vec<Member>>, at_ms: u64) {
+    pub(crate) fn synchronise(&mut self, members: &Members, at_ms: u64) {
         let change = Change { seq: self.seq, at_ms, what: What::Snapshot(members.clone()) };
         for mailbox in &self.mailboxes {
             mailbox.synchronise(&change);
@@ -311,7 +343,6 @@ mod tests {
 
     use tidings_proto::NodeId;
     use tidings_proto::base::clocks::{Dot, Hlc};
-    use tidings_proto::io::Alarm;
 
     use super::*;
 
@@ -339,7 +370,7 @@ mod tests {
     fn synchronise(audience: &mut Audience) -> bool {
         let wanted = audience.attend();
         if wanted {
-            audience.synchronise(&Arc::default(), 0);
+            audience.synchronise(&Members::default(), 0);
         }
         wanted
     }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scene::{LIMIT, meet, next, node, pair, started, until};
-use tidings::{
-    Alarm, CommandError, Config, Error, Event, Hlc, MemberChange, MissingReason, NodeId, Path,
-    Receipt, Status, What,
-};
+use tidings::errors::CommandError;
+use tidings::kv::Hlc;
+use tidings::members::MemberChange;
+use tidings::receipt::{MissingReason, Path, Receipt};
+use tidings::watch::{Alarm, What};
+use tidings::{Config, Error, Event, NodeId, Status};
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -33,7 +35,7 @@ async fn two_nodes_meet_and_one_leaves() {
     let left = next(&mut watch, |c| member(&c.what, MemberChange::Leave)).await;
     assert_eq!(left.name, "b");
     until("it is listed as left", || async {
-        a.members().await.unwrap().iter().any(|m| m.name == "b" && m.status == Status::Left)
+        a.members().iter().any(|m| m.name == "b" && m.status == Status::Left)
     })
     .await;
     a.stop().await;
@@ -170,7 +172,8 @@ async fn indexes_rise_with_what_they_count() {
 #[tokio::test]
 async fn a_node_whose_name_is_taken_ends_and_says_why() {
     let period = Duration::from_millis(50);
-    let quick = Config { probe_period: period, probe_timeout: period / 2, ..Config::local() };
+    let mut quick = Config::local();
+    (quick.probe_period, quick.probe_timeout) = (period, period / 2);
     let a = started(node("a")).await;
     let second = started(node("a").config(quick).join([a.addr().to_string()])).await;
     let mut watch = second.watch();

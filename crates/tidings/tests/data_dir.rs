@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use scene::{LIMIT, node, started, until};
-use tidings::{DataDirFault, Error, Node, StartError};
+use tidings::errors::DataDirFault;
+use tidings::{Error, Node, StartError};
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -148,7 +149,7 @@ async fn a_full_disk_is_named_and_the_node_goes_on_when_there_is_room() {
     std::fs::write(&ballast, vec![0; 8 << 20]).unwrap_err();
     let refused = fill(&a).await;
     assert!(matches!(refused, Error::Refused(_)), "{refused}");
-    assert_eq!(a.members().await.unwrap().len(), 1, "it goes on");
+    assert_eq!(a.members().len(), 1, "it goes on");
 
     std::fs::remove_file(&ballast).unwrap();
     until("writes are accepted again", || async { kv.set("after", "kept").await.is_ok() }).await;

@@ -6,7 +6,8 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use scene::{LIMIT, next, node, pair, started, until};
-use tidings::{Config, Error, Event, Node, StartError, Stopped, What};
+use tidings::watch::What;
+use tidings::{Config, Error, Event, Node, StartError, Stopped};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
@@ -33,13 +34,15 @@ async fn a_taken_port_is_named_for_tcp_and_for_udp() {
 
 #[tokio::test]
 async fn misuse_names_the_thing_the_value_and_what_was_expected() {
+    let mut no_fanout = Config::lan();
+    no_fanout.fanout = 0;
     let cases: [(tidings::Builder, &str); 6] = [
         (node("a").bind("nowhere"), "bind address \"nowhere\": expected IP:PORT"),
         (node("a").advertise("0.0.0.0"), "advertised address \"0.0.0.0\": expected"),
         (node("a").join(["seed"]), "seed \"seed\": expected HOST:PORT"),
         (node("a").join(["10.0.0.1:99999"]), "seed \"10.0.0.1:99999\": expected HOST:PORT"),
         (node(""), "name \"\": expected 1 to 128 bytes"),
-        (node("a").config(Config { fanout: 0, ..Config::lan() }), "fanout = 0: expected 1 to 64"),
+        (node("a").config(no_fanout), "fanout = 0: expected 1 to 64"),
     ];
     for (builder, text) in cases {
         let refused = builder.start().await.unwrap_err();
@@ -129,10 +132,11 @@ async fn a_slow_reader_is_told_and_gets_a_fresh_snapshot() {
 #[tokio::test]
 async fn a_queue_of_slow_questions_does_not_hold_up_probes() {
     let (probe_period, probe_timeout) = (Duration::from_secs(2), Duration::from_secs(1));
-    let patient = Config { probe_period, probe_timeout, ..Config::lan() };
+    let mut patient = Config::lan();
+    (patient.probe_period, patient.probe_timeout) = (probe_period, probe_timeout);
     let a = started(node("a").config(patient)).await;
     let b = started(node("b").join([a.addr().to_string()])).await;
-    until("both are here", async || a.members().await.unwrap().len() == 2).await;
+    until("both are here", async || a.members().len() == 2).await;
     let mut questions = tokio::task::JoinSet::new();
     for _ in 0..32 {
         let a = a.clone();
@@ -166,7 +170,7 @@ async fn after_stop_the_port_is_free_and_calls_say_so() {
     let mut watch = a.watch();
     timeout(LIMIT, a.stop()).await.unwrap();
     assert_eq!(other.stopped().await, None);
-    assert_eq!(other.members().await, Err(Stopped));
+    assert_eq!(other.stats().await, Err(Stopped));
     assert_eq!(other.emit("e", "").await, Err(Error::Stopped));
     while timeout(LIMIT, watch.next()).await.unwrap().is_some() {}
     let again = started(node("a").bind(addr.to_string())).await;
@@ -214,9 +218,9 @@ async fn a_programs_own_merge_is_checked_isolated_and_used() {
     carts.set("ada", "ax").await.unwrap();
     // Another writer, who had read nothing: a sibling.
     let value = b"q".to_vec();
-    let read = Some(tidings::Context::default());
-    let assign = tidings::Operation::Assign { value, read };
-    carts.update("ada", tidings::Kind::Register, assign).await.unwrap();
+    let read = Some(tidings::merge::Context::default());
+    let assign = tidings::merge::Operation::Assign { value, read };
+    carts.update("ada", tidings::merge::Kind::Register, assign).await.unwrap();
     assert_eq!(carts.get("ada").await.unwrap().as_deref(), Some(&b"abcqx"[..]));
     let failed = carts.set("ada", "!").await.unwrap_err().to_string();
     assert!(failed.contains("carts/ada") && failed.contains("no room for !"), "{failed}");
@@ -225,7 +229,10 @@ async fn a_programs_own_merge_is_checked_isolated_and_used() {
     let told = async {
         loop {
             let change = watch.next().await.expect("the node runs");
-            if matches!(change.what, What::Event(Event::Alarm(tidings::Alarm::MergeHook { .. }))) {
+            if matches!(
+                change.what,
+                What::Event(Event::Alarm(tidings::watch::Alarm::MergeHook { .. }))
+            ) {
                 break;
             }
         }

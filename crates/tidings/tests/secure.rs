@@ -12,7 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use scene::{meet, next, node, started, until};
-use tidings::{Alarm, Builder, Event, KeyringFault, Node, RekeyError, StartError, What, add_key};
+use tidings::errors::RekeyError;
+use tidings::keyring::{KeyringFault, add_key};
+use tidings::watch::{Alarm, What};
+use tidings::{Builder, Event, Node, StartError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -43,10 +46,8 @@ async fn in_use(node: &Node) -> String {
 }
 
 async fn drops(node: &Node) -> [u64; 4] {
-    let read = |_: &tidings::View<'_>, s: &tidings::Stats| {
-        [s.drop_plain, s.drop_unknown_key, s.drop_broken, s.drop_replayed]
-    };
-    node.query(read).await.unwrap()
+    let stats = node.stats().await.unwrap();
+    [stats.drop_plain, stats.drop_unknown_key, stats.drop_broken, stats.drop_replayed]
 }
 
 async fn agree(a: &Node, b: &Node, key: &str) {
@@ -106,11 +107,47 @@ async fn a_stranger_gets_no_answer_and_changes_nothing() {
     until("they are counted", || async { drops(&a).await.iter().sum::<u64>() >= 32 }).await;
     let answer = timeout(Duration::from_millis(300), udp.recv_from(&mut [0; 2048])).await;
     assert!(answer.is_err(), "no answer to a stranger");
-    assert_eq!(a.members().await.unwrap().len(), 2);
+    assert_eq!(a.members().len(), 2);
     agree(&a, &b, "still working").await;
     for node in [a, b, plain, keyed] {
         node.stop().await;
     }
+}
+
+/// An attacker poses as a seed that cannot encrypt, and sends packets of every version.
+#[tokio::test]
+async fn no_version_makes_a_node_fall_back_to_plaintext() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = keyring(dir.path(), "k", 1);
+    let (a, b) = pair(|name| node(name).keyring(&file)).await;
+    let before = (in_use(&a).await, a.members().protocol());
+
+    let seed = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let offer_plaintext = async {
+        loop {
+            let (mut stream, _) = seed.accept().await.unwrap();
+            assert_eq!(stream.read_u32().await.unwrap(), 0, "a plaintext request");
+            stream.write_all(&[0x80; 17]).await.unwrap(); // a challenge without keys
+        }
+    };
+    tokio::select! {
+        joined = a.join([seed.local_addr().unwrap()]) => {
+            assert!(joined.unwrap_err().to_string().contains("no key in common"));
+        }
+        () = offer_plaintext => {}
+    }
+
+    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let dropped = async || drops(&a).await.iter().sum::<u64>();
+    let earlier = dropped().await;
+    for version in 0..=u8::MAX {
+        udp.send_to(&[version; 72], a.addr()).await.unwrap();
+        until("it is dropped", async || dropped().await > earlier + u64::from(version)).await;
+    }
+    assert_eq!((in_use(&a).await, a.members().protocol()), before);
+    agree(&a, &b, "still encrypted").await;
+    assert_eq!(drops(&b).await[0], 0);
+    assert!(a.members().iter().all(|member| member.tags.is_empty()), "key ids are not shown");
 }
 
 /// Stands between a node `a` and all others, and sends each datagram to `a` on `copies` times.
@@ -404,8 +441,8 @@ async fn a_key_is_used_once_all_hold_it_and_not_before() {
     assert!(a.reload_keyring(false).await.unwrap().changed);
     assert!(!a.reload_keyring(false).await.unwrap().changed, "the same again");
     until("b hears of it", || async {
-        let members = b.members().await.unwrap();
-        members.iter().any(|m| m.name == "a" && m.tags[".keys"].contains(','))
+        let a = b.query(|view, _| view.member("a")).await.unwrap();
+        a.is_some_and(|a| a.tags[".keys"].contains(','))
     })
     .await;
     assert_eq!(in_use(&a).await, old);

@@ -6,7 +6,8 @@ mod scene;
 use std::sync::Arc;
 
 use scene::{LIMIT, meet, node, pair, started, until};
-use tidings::{Error, Health, Instance, InstanceWatch, Node, Service};
+use tidings::services::{Health, Instance, InstanceWatch};
+use tidings::{Error, Node, Service};
 use tokio::time::timeout;
 
 /// Waits until the watch returns what is expected, as `node health`.

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use tidings::members::MemberChange;
+use tidings::receipt::Receipt;
 use tidings::testing::Network;
-use tidings::{
-    Error, Event, JoinError, MemberChange, Node, Receipt, Service, StartError, Status, Watch, What,
-};
+use tidings::watch::What;
+use tidings::{Error, Event, JoinError, Node, Service, StartError, Status, Watch};
 use tokio::time::{Instant, sleep, timeout};
 
 #[allow(dead_code)] // it has a `main` of its own
@@ -17,8 +18,8 @@ async fn pass(seconds: f64) {
     sleep(Duration::from_secs_f64(seconds)).await;
 }
 
-async fn sees(node: &Node, other: &str, status: Status) -> bool {
-    let members = node.members().await.unwrap();
+fn sees(node: &Node, other: &str, status: Status) -> bool {
+    let members = node.members();
     members.iter().any(|member| member.name == other && member.status == status)
 }
 
@@ -32,7 +33,7 @@ async fn a_key_spreads_between_two_nodes_while_no_time_passes() {
     a.keyspace("kv").set("k", "v").await.unwrap();
     pass(600.0).await;
     assert_eq!(b.keyspace("kv").get("k").await.unwrap().as_deref(), Some(&b"v"[..]));
-    assert!(sees(&a, "b", Status::Alive).await && sees(&b, "a", Status::Alive).await);
+    assert!(sees(&a, "b", Status::Alive) && sees(&b, "a", Status::Alive));
     assert!(real.elapsed() < Duration::from_secs(60), "{:?}", real.elapsed());
 }
 
@@ -63,10 +64,10 @@ async fn a_crash_ends_readers_and_calls_and_is_detected() {
     pass(1.0).await;
     network.crash("b");
     while watch.next().await.is_some() {}
-    assert!(b.members().await.is_err());
+    assert!(b.stats().await.is_err());
     assert!(b.stopped().await.is_some());
     pass(10.0).await;
-    assert!(sees(&a, "b", Status::Failed).await);
+    assert!(sees(&a, "b", Status::Failed));
 }
 
 #[tokio::test(start_paused = true)]
@@ -130,10 +131,10 @@ async fn a_paused_node_is_suspected_and_refutes_it() {
     pass(1.0).await;
     network.pause("b");
     pass(3.0).await;
-    assert!(sees(&a, "b", Status::Suspect).await);
+    assert!(sees(&a, "b", Status::Suspect));
     network.resume("b");
     pass(3.0).await;
-    assert!(sees(&a, "b", Status::Alive).await);
+    assert!(sees(&a, "b", Status::Alive));
     network.pause("b");
     network.crash("b");
     let b = network.node("b").start().await.unwrap();
@@ -170,7 +171,7 @@ async fn a_panic_in_a_query_reaches_its_caller_and_not_the_node() {
     let asking = a.clone();
     let asked = tokio::spawn(async move { asking.query(|_, _| panic!("a mistake")).await });
     assert!(asked.await.unwrap_err().is_panic());
-    assert_eq!(a.members().await.unwrap().len(), 1);
+    assert_eq!(a.members().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -252,13 +253,10 @@ fn encrypted_nodes_meet_and_others_stay_out() {
             let b = network.node("b").keyring(&keyring).start().await.unwrap();
             let stranger = network.node("stranger").start().await.unwrap();
             pass(5.0).await;
-            assert!(sees(&a, "b", Status::Alive).await && sees(&b, "a", Status::Alive).await);
-            assert_eq!(
-                (a.members().await.unwrap().len(), b.members().await.unwrap().len()),
-                (2, 2)
-            );
-            assert_eq!(stranger.members().await.unwrap().len(), 1);
-            format!("{:?}", a.query(|_, stats| stats.clone()).await.unwrap())
+            assert!(sees(&a, "b", Status::Alive) && sees(&b, "a", Status::Alive));
+            assert_eq!((a.members().len(), b.members().len()), (2, 2));
+            assert_eq!(stranger.members().len(), 1);
+            format!("{:?}", a.stats().await.unwrap())
         })
     };
     assert_eq!(run(), run());

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidings::{Check, Health, Service, Weights};
+use tidings::Service;
+use tidings::services::{Check, Health, Weights};
 use tidings_settings::duration;
 
 use super::document::Fields;

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use tidings::Health;
+use tidings::services::Health;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::runner::connect;

@@ -11,7 +11,7 @@ use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, Uri, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
-use tidings::Health;
+use tidings::services::Health;
 use tokio::task::JoinSet;
 
 use super::OUTPUT_BYTES_MAX;

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tidings::{Health, Member, Status};
+use tidings::services::Health;
+use tidings::{Member, Status};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};

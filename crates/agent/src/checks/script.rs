@@ -5,7 +5,7 @@ use std::io;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tidings::Health;
+use tidings::services::Health;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 

@@ -11,7 +11,7 @@ pub(crate) fn run(flags: &Keygen) -> Result<(), Failure> {
     }
     let today = jiff::Zoned::now().date().to_string();
     let path = flags.file.display();
-    let keys = tidings::add_key(&flags.file, &today)
+    let keys = tidings::keyring::add_key(&flags.file, &today)
         .map_err(|fault| Failure::Misuse(format!("keyring {path}: {fault}")))?;
     let all = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
     print_line(&format!("{path}: {all}; copy the file to every node and run agents with --keyring"))

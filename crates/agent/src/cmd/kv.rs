@@ -12,7 +12,7 @@ use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use tidings::Session;
+use tidings::session::Session;
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};

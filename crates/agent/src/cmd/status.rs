@@ -31,6 +31,7 @@ fn screen(status: &Value) -> String {
         ("addresses", format!("gossip {}  http {}", text("/addr"), text("/http"))),
         ("cluster", format!("{}  profile {}", text("/cluster"), text("/profile"))),
         ("encryption", encryption(status)),
+        ("protocol", protocol(&status["protocol"])),
         ("data", text("/data_dir")),
         ("process", process(status)),
         (
@@ -102,6 +103,16 @@ fn process(status: &Value) -> String {
         show(&status["pid"]),
         tidings_settings::duration::show(uptime)
     )
+}
+
+fn protocol(protocol: &Value) -> String {
+    // An agent of the first release reports no version.
+    let version = protocol["cluster"].as_u64().unwrap_or(1);
+    match protocol["older_members"].as_u64().unwrap_or(0) {
+        0 => format!("version {version}"),
+        1 => format!("version {version}: 1 member runs an older release"),
+        older => format!("version {version}: {older} members run an older release"),
+    }
 }
 
 fn encryption(status: &Value) -> String {

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidings::{Extreme, Outcome};
+use tidings::aggregate::{Extreme, Outcome};
 
 use super::query::Query;
 use super::{App, Fault, body_within, json, millis};

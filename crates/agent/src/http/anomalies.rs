@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
-use tidings::{Stats, View};
+use tidings::stats::Stats;
+use tidings_proto::View;
 
 use super::query::Query;
 use super::{App, Fault, json};

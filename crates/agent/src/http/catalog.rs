@@ -7,7 +7,8 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tidings::{Catalog, Health, Instance, Member};
+use tidings::Member;
+use tidings::services::{Catalog, Health, Instance};
 
 use super::blocking::{self, Wait};
 use super::filter::{Element, Filter};
@@ -59,7 +60,7 @@ pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<R
     let wanted = Selection::parse(&query)?;
     let (filter, near) = (Filter::parse(&query, Element::Node)?, Near::parse(&query));
     let index = app.follow_all(&query).await?;
-    let members = app.node.members().await?;
+    let members = app.node.members();
     let fits = |m: &&Member| is_listed(m) && wanted.admits_node(&m.tags);
     let mut members: Vec<&Member> = members.iter().filter(fits).collect();
     near.sort(&app, &mut members, |member| member.id).await?;
@@ -76,7 +77,7 @@ pub(super) async fn node(
 ) -> Result<Response, Fault> {
     query.check_common(app.datacenter())?;
     let index = app.follow_all(&query).await?;
-    let members = app.node.members().await?;
+    let members = app.node.members();
     let member = members.iter().find(|member| member.name == name && is_listed(member));
     let answer = member.map_or(Value::Null, |member| {
         let instances = app.catalog.on_node(member.id);
@@ -106,7 +107,7 @@ pub(super) async fn leader(State(app): State<Arc<App>>, query: Query) -> Result<
 
 /// `/v1/status/peers`: the addresses of all live members.
 pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    let live = |view: &tidings::View<'_>| -> Vec<_> {
+    let live = |view: &tidings_proto::View<'_>| -> Vec<_> {
         view.members().filter(|m| view.is_live(m.id)).map(|m| m.addr).collect()
     };
     let mut peers = app.node.query(move |view, _| live(view)).await?;

@@ -10,7 +10,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::json;
-use tidings::{CommandError, Error, Member, NodeId, Status, UserEvent};
+use tidings::errors::CommandError;
+use tidings::watch::UserEvent;
+use tidings::{Error, Member, NodeId, Status};
 
 use super::blocking::{self, News, Reading, Wait};
 use super::query::Query;
@@ -81,8 +83,7 @@ pub(super) async fn no_endpoint(uri: Uri) -> Fault {
 }
 
 pub(super) async fn members(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    let mut members = app.node.members().await?;
-    members.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let members = app.node.members();
     json(&members.iter().map(member_record).collect::<Vec<_>>(), query.pretty())
 }
 

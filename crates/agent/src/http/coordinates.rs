@@ -6,7 +6,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use tidings::{Coordinate, Member, NodeId, View};
+use tidings::{Member, NodeId};
+use tidings_proto::View;
+use tidings_proto::detection::coordinates::Coordinate;
 
 use super::blocking::{self, News, Reading, Wait};
 use super::query::Query;

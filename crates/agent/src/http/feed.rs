@@ -7,7 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use axum::body::Bytes;
-use tidings::{Change, Member, What};
+use tidings::Members;
+use tidings::watch::{Change, What};
 
 use super::watch::{kind, render, render_snapshot};
 
@@ -149,7 +150,7 @@ impl Feed {
     }
 
     /// Renders a snapshot for watchers.
-    pub(super) fn snapshot(&self, members: &[Member], change: &Change) -> Bytes {
+    pub(super) fn snapshot(&self, members: &Members, change: &Change) -> Bytes {
         let mut kept = self.kept();
         match &kept.snapshot {
             Some((seq, text)) if *seq == change.seq => text.clone(),
@@ -182,7 +183,8 @@ impl Kept {
 mod tests {
     use std::sync::Arc;
 
-    use tidings::{Alarm, Event};
+    use tidings::Event;
+    use tidings::watch::Alarm;
 
     use super::*;
 
@@ -229,7 +231,7 @@ mod tests {
         assert_eq!(read(&feed, reader, &mut place), Read::Nothing, "it was in the snapshot");
         feed.add(&Change { seq: 1, at_ms: 1, what: What::Lagged { missed: 0 } });
         assert_eq!(read(&feed, reader, &mut place), Read::Behind);
-        feed.add(&Change { seq: 1, at_ms: 1, what: What::Snapshot(Arc::default()) });
+        feed.add(&Change { seq: 1, at_ms: 1, what: What::Snapshot(Members::default()) });
         let mut place = Place { next: 2, restarts: feed.restarts() };
         assert_eq!(read(&feed, reader, &mut place), Read::Nothing);
         feed.add(&alarm(2));

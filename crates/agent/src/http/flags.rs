@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tidings::{FlagChange, FlagView, Share, ValueType};
+use tidings::flags::{Flag, FlagChange, Share, ValueType};
 
 use super::kv::written;
 use super::query::Query;
@@ -42,8 +42,8 @@ struct Alarm {
 }
 
 pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    let flags = app.node.flags().list().await?;
-    json(&flags.iter().map(record).collect::<Vec<_>>(), query.pretty())
+    let flags = app.node.flags().list();
+    json(&flags.iter().map(|flag| record(flag)).collect::<Vec<_>>(), query.pretty())
 }
 
 pub(super) async fn read(
@@ -51,7 +51,7 @@ pub(super) async fn read(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    match app.node.flags().get(&name).await? {
+    match app.node.flags().get(&name) {
         Some(flag) => json(&record(&flag), query.pretty()),
         None => Err(Fault::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
@@ -64,7 +64,7 @@ pub(super) async fn set(
     body: Body,
 ) -> Result<Response, Fault> {
     let asked: Set = parse(body, "{\"value\":…,\"type\":…}").await?;
-    let held = app.node.flags().get(&name).await?.map(|flag| flag.flag.document.kind);
+    let held = app.node.flags().get(&name).map(|flag| flag.kind);
     let kind = match asked.r#type {
         Some(text) => ValueType::parse(&text).ok_or_else(|| {
             let types = ValueType::ALL.map(ValueType::as_str).join(", ");
@@ -87,7 +87,7 @@ pub(super) async fn stage(
         let percent = asked.percent;
         return Err(Fault::bad(format!("percent {percent}: expected 0.01 to 100")));
     }
-    let held = app.node.flags().get(&name).await?.map(|flag| flag.flag.document.kind);
+    let held = app.node.flags().get(&name).map(|flag| flag.kind);
     let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
     let share = Share { basis_points: basis_points as u16, zone: asked.zone };
     change(&app, name, FlagChange::Stage { value, share }, &query).await
@@ -172,30 +172,29 @@ fn text_of(value: &Value, kind: ValueType) -> Result<String, Fault> {
     Ok(text)
 }
 
-fn record(view: &FlagView) -> Value {
-    let document = &view.flag.document;
-    let shown = |text: &str| typed(text, document.kind);
-    let stops: Vec<&str> = view.flag.stops.iter().map(|reason| &**reason).collect();
-    let stage = document.stage.as_ref().map(|stage| {
+fn record(flag: &Flag) -> Value {
+    let shown = |text: &str| typed(text, flag.kind);
+    let stage = flag.stage.as_ref().map(|stage| {
+        let stops: Vec<&str> = stage.stops.iter().map(|reason| &**reason).collect();
         json!({
             "value": shown(&stage.value),
             "percent": f64::from(stage.share.basis_points) / 100.0,
             "zone": stage.share.zone,
-            "here": view.staged_here,
+            "here": stage.here,
             "stopped": (!stops.is_empty()).then_some(&stops),
         })
     });
     json!({
-        "name": view.name,
-        "type": document.kind.as_str(),
-        "value": shown(view.value()),
-        "base": shown(&document.value),
+        "name": flag.name,
+        "type": flag.kind.as_str(),
+        "value": shown(&flag.value),
+        "base": shown(&flag.base),
         "stage": stage,
-        "concurrent": view.flag.rivals,
-        "revision": document.revision,
-        "node": view.dot.origin.to_string(),
-        "seq": view.dot.seq,
-        "at_ms": view.timestamp.wall_ms(),
+        "concurrent": flag.concurrent,
+        "revision": flag.revision,
+        "node": flag.dot.origin.to_string(),
+        "seq": flag.dot.seq,
+        "at_ms": flag.timestamp.wall_ms(),
     })
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
-use tidings::{Health, Instance, Member, NodeId, Status};
+use tidings::services::{Health, Instance};
+use tidings::{Member, NodeId, Status};
 
 use super::blocking::{self, Wait};
 use super::filter::{Element, Filter};
@@ -57,7 +58,7 @@ pub(super) async fn node(
     query.check_common(app.datacenter())?;
     let filter = Filter::parse(&query, Element::Check)?;
     let index = app.follow_all(&query).await?;
-    let members = app.node.members().await?;
+    let members = app.node.members();
     let member = members.iter().find(|member| member.name == name && is_listed(member));
     let mut checks = member.map_or(Vec::new(), |member| checks_on(&app, member));
     checks.retain(|check| filter.admits(check));
@@ -77,7 +78,7 @@ pub(super) async fn state(
     }
     let filter = Filter::parse(&query, Element::Check)?;
     let index = app.follow_all(&query).await?;
-    let members = app.node.members().await?;
+    let members = app.node.members();
     let all = members.iter().filter(|member| is_listed(member)).flat_map(|m| checks_on(&app, m));
     let fits = |c: &Value| (state == "any" || c["Status"] == *state) && filter.admits(c);
     let checks: Vec<Value> = all.filter(fits).collect();

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
-use tidings::{CommandError, Error, Policy};
+use tidings::Error;
+use tidings::errors::CommandError;
+use tidings::kv::Policy;
 use tidings_settings::duration;
 
 use super::query::Query;

@@ -15,7 +15,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::json as value_of;
-use tidings::{EntryView, Error, Token};
+use tidings::Error;
+use tidings::kv::{EntryView, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
 
 use tidings_settings::duration;
@@ -197,8 +198,8 @@ pub(super) async fn conflicts(
 }
 
 /// The write that lost, and the one that won.
-pub(super) fn conflict_record(lost: &tidings::Conflict) -> ConflictRecord<'_> {
-    let write = |(dot, stamp): (tidings::Dot, tidings::Hlc)| WriteRecord {
+pub(super) fn conflict_record(lost: &tidings::kv::Conflict) -> ConflictRecord<'_> {
+    let write = |(dot, stamp): (tidings::kv::Dot, tidings::kv::Hlc)| WriteRecord {
         node: dot.origin.to_string(),
         seq: dot.seq,
         stamp: stamp.0,
@@ -300,7 +301,7 @@ async fn read(
     let headers = blocking::headers(reading.index);
     if reading.value.is_empty() {
         // Until this node is synced, it cannot know that a key does not exist.
-        let may_be_there = |view: &tidings::View<'_>, _: &_| view.why_not_synced();
+        let may_be_there = |view: &tidings_proto::View<'_>, _: &_| view.why_not_synced();
         if let Some(error) = app.node.query(may_be_there).await? {
             return Err(Error::Refused(error).into());
         }
@@ -330,7 +331,7 @@ async fn list(
 ) -> Result<Reading<Vec<EntryView>>, Fault> {
     let turn = Arc::clone(&app.listings).lock_owned().await;
     let base = app.index_base;
-    let question = move |view: &tidings::View<'_>, _: &_| {
+    let question = move |view: &tidings_proto::View<'_>, _: &_| {
         let began = Instant::now();
         (list_reading(view, &keyspace, &prefix, base), began.elapsed())
     };
@@ -386,7 +387,7 @@ impl Answer {
 }
 
 fn key_reading(
-    view: &tidings::View<'_>,
+    view: &tidings_proto::View<'_>,
     keyspace: &str,
     key: &[u8],
     index_base: u64,
@@ -399,7 +400,7 @@ fn key_reading(
 }
 
 fn list_reading(
-    view: &tidings::View<'_>,
+    view: &tidings_proto::View<'_>,
     keyspace: &str,
     prefix: &[u8],
     index_base: u64,
@@ -469,7 +470,7 @@ fn readable(entry: &EntryView) -> Option<Arc<[u8]>> {
     }
 }
 
-fn dot_record(dot: tidings::Dot) -> DotRecord {
+fn dot_record(dot: tidings::kv::Dot) -> DotRecord {
     DotRecord { node: dot.origin.to_string(), seq: dot.seq }
 }
 

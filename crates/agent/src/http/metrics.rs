@@ -9,8 +9,11 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
-use tidings::{KeyStatus, PaceStatus, Stats, View};
+use tidings::keyring::KeyStatus;
+use tidings::stats::Stats;
+use tidings_proto::View;
 use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
+use tidings_proto::node::PaceStatus;
 
 use super::{App, Fault};
 use crate::{log, os};

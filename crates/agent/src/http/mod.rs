@@ -44,7 +44,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
 use http_body_util::BodyExt;
 use serde::Serialize;
-use tidings::{Catalog, CommandError, Dot, Error, FlagRefused, Node, Stopped};
+use tidings::errors::CommandError;
+use tidings::flags::FlagRefused;
+use tidings::kv::Dot;
+use tidings::services::Catalog;
+use tidings::{Error, Node, Stopped};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::checks::Registrar;

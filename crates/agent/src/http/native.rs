@@ -10,15 +10,15 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde::Serialize;
 use serde_json::json;
-use tidings::{
-    CommandError, Config, Contact, Evidence, Member, NodeId, PaceStatus, SuspicionLevel, View,
-};
-
+use tidings::errors::CommandError;
+use tidings::{Config, Member, Members, NodeId, Status};
+use tidings_proto::View;
 use tidings_proto::convergence::delay::Delays;
 use tidings_proto::convergence::held::Groups;
 use tidings_proto::convergence::quiet::Quiet;
+use tidings_proto::membership::facts::PROTOCOL;
+use tidings_proto::node::{Contact, Evidence, PaceStatus, SuspicionLevel};
 
 use super::query::Query;
 use super::{App, Fault, body_within, json, millis};
@@ -29,36 +29,8 @@ const GROUPS_SHOWN: usize = 10;
 /// The largest body that is read. The limits of the node are much lower.
 const TAGS_BODY_MAX: usize = 64 * 1024;
 
-/// The complete record of a member.
-#[derive(Serialize)]
-pub(super) struct MemberRecord<'a> {
-    pub(super) name: &'a str,
-    pub(super) status: &'static str,
-    pub(super) id: String,
-    pub(super) addr: String,
-    pub(super) incarnation: u64,
-    pub(super) confirmed: bool,
-    pub(super) suppressed: bool,
-    pub(super) tags: &'a BTreeMap<String, String>,
-}
-
-pub(super) fn member_record(member: &Member) -> MemberRecord<'_> {
-    MemberRecord {
-        name: &member.name,
-        status: member.status.as_str(),
-        id: member.id.to_string(),
-        addr: member.addr.to_string(),
-        incarnation: member.incarnation,
-        confirmed: member.confirmed,
-        suppressed: member.suppressed,
-        tags: &member.tags,
-    }
-}
-
 pub(super) async fn members(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    let mut members = app.node.members().await?;
-    members.sort_unstable_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-    json(&members.iter().map(member_record).collect::<Vec<_>>(), query.pretty())
+    json(&app.node.members(), query.pretty())
 }
 
 pub(super) async fn why(
@@ -90,7 +62,7 @@ fn why_record(
     contact: Option<&Contact>,
     level: Option<&SuspicionLevel>,
 ) -> serde_json::Value {
-    let mut record = json!(member_record(member));
+    let mut record = json!(member);
     record["rtt_ms"] = json!(contact.and_then(|c| c.rtt).map(millis));
     record["suspicion"] = json!(level.map(|l| {
         json!({
@@ -190,12 +162,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, query: Query) -> Result<
                 "tags": me.tags,
                 "members": { "alive": alive, "failed": failed, "left": left, "suppressed": suppressed },
                 "entries": { "live": live, "deleted": deleted },
-                // Deletes that are not garbage-collected yet, and failed members that delay it.
-                "tombstones": {
-                    "count": view.tombstones(),
-                    "ahead": view.tombstones_ahead(),
-                    "wait_for": view.members_blocking_gc(),
-                },
+                "tombstones": tombstones(view),
                 "keyspaces": keyspaces,
                 "fingerprints": {
                     "members": format!("{members:032x}"),
@@ -229,6 +196,7 @@ pub(super) async fn status(State(app): State<Arc<App>>, query: Query) -> Result<
     status["http"] = json!(about.http.to_string());
     status["data_dir"] = json!(about.data_dir);
     status["version"] = json!(env!("CARGO_PKG_VERSION"));
+    status["protocol"] = protocol(&app.node.members());
     status["pid"] = json!(std::process::id());
     status["uptime_ms"] = json!(about.started.elapsed().as_millis() as u64);
     status["datagrams_per_s"] = json!({ "sent": sent, "received": received });
@@ -236,6 +204,21 @@ pub(super) async fn status(State(app): State<Arc<App>>, query: Query) -> Result<
     status["alarms"] = json!(app.journal.alarms());
     status["resident_bytes"] = json!(os::usage().resident_bytes);
     json(&status, query.pretty())
+}
+
+/// Deletes that are not garbage-collected yet, and the failed members that delay this.
+fn tombstones(view: &View<'_>) -> serde_json::Value {
+    json!({
+        "count": view.tombstones(),
+        "ahead": view.tombstones_ahead(),
+        "wait_for": view.members_blocking_gc(),
+    })
+}
+
+/// The version of the protocol that all members understand, and how many run an older release.
+fn protocol(members: &Members) -> serde_json::Value {
+    let older = members.iter().filter(|m| m.status != Status::Left && m.protocol < PROTOCOL);
+    json!({ "cluster": members.protocol(), "own": PROTOCOL, "older_members": older.count() })
 }
 
 /// The adaptive gossip rate: the target, the chosen values, and the expected result.

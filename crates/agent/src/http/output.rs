@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidings::{Health, Instance, Question};
+use tidings::questions::Question;
+use tidings::services::{Health, Instance};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

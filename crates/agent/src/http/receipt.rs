@@ -8,7 +8,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use tidings::{CommandError, Error, Hlc, Receipt, Receipted, Run, Token, Version, Waiting};
+use tidings::Error;
+use tidings::errors::CommandError;
+use tidings::kv::{Hlc, Run, Token};
+use tidings::receipt::{Receipt, Receipted, Version, Waiting};
 use tidings_settings::duration;
 
 use super::native::ready;

@@ -8,7 +8,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
-use tidings::{Error, Health};
+use tidings::Error;
+use tidings::services::Health;
 
 use super::blocking::{News, Reading, Wait};
 use super::filter::{Element, Filter};

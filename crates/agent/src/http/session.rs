@@ -9,7 +9,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use tidings::{CommandError, EntryView, Error, Policy, PolicyError, SESSION_WAIT, Session, Token};
+use tidings::Error;
+use tidings::errors::CommandError;
+use tidings::kv::{EntryView, Policy, PolicyError, Token};
+use tidings::session::{SESSION_WAIT, Session};
 use tidings_settings::duration;
 
 use super::query::Query;
@@ -53,7 +56,7 @@ impl Given {
         let session = match self.0.as_deref().map(str::trim) {
             None => None,
             Some("") => Some(Session::new()),
-            Some(text) => Some(text.parse().map_err(|e: tidings::InvalidSession| {
+            Some(text) => Some(text.parse().map_err(|e: tidings::session::InvalidSession| {
                 Fault::bad(format!("header X-Tidings-Session: {e}"))
             })?),
         };
@@ -95,7 +98,7 @@ impl InSession {
         response: Response,
     ) -> Result<Response, Fault> {
         if let Some(mut session) = self.session.take() {
-            let remember = move |view: &tidings::View<'_>| -> Result<Session, CommandError> {
+            let remember = move |view: &tidings_proto::View<'_>| -> Result<Session, CommandError> {
                 let entries: Vec<EntryView> = match many {
                     true => view.entries(&keyspace, &key).collect(),
                     false => view.entry(&keyspace, &key).into_iter().collect(),
@@ -145,7 +148,7 @@ fn wait(query: &Query) -> Result<Duration, Fault> {
 }
 
 /// The writes that the session has seen and this agent lacks, for programs.
-pub(super) fn stale(missing: &[tidings::Dot], text: &str) -> Response {
+pub(super) fn stale(missing: &[tidings::kv::Dot], text: &str) -> Response {
     let missing: Vec<String> =
         missing.iter().map(|dot| format!("{}:{}", dot.origin, dot.seq)).collect();
     let body = json!({ "error": text, "missing": missing }).to_string();

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use tidings::{Check, Health, Host, Instance, Member, NodeId, Service, Status};
+use tidings::services::{Check, Health, Host, Instance};
+use tidings::{Member, NodeId, Service, Status};
 use tidings_settings::duration;
 
 use super::consul::uuid;

@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidings::{Context, Kind, Merged, Operation};
+use tidings::merge::{Context, Kind, Merged, Operation};
 
 use super::Fault;
 

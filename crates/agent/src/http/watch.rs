@@ -14,14 +14,16 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_core::Stream;
 use serde::Serialize;
-use tidings::{Change, Event, Member, Merged, ValueType, Watch, What};
+use tidings::flags::ValueType;
+use tidings::merge::Merged;
+use tidings::watch::{Change, What};
+use tidings::{Event, Member, Members, Watch};
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::state::flag;
 use tidings_proto::wire::codec::Reader;
 use tokio::time::{Instant, Sleep};
 
 use super::feed::{Place, Read};
-use super::native::{MemberRecord, member_record};
 use super::query::Query;
 use super::value::shown;
 use super::{App, Fault};
@@ -173,12 +175,12 @@ impl Drop for Lines {
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Record<'a> {
     Snapshot {
-        members: Vec<MemberRecord<'a>>,
+        members: &'a Members,
     },
     Member {
         change: &'static str,
         #[serde(flatten)]
-        member: MemberRecord<'a>,
+        member: &'a Member,
     },
     Cut {
         gone: Vec<&'a str>,
@@ -243,8 +245,8 @@ fn line(record: Record<'_>, change: &Change) -> Bytes {
     bytes.into()
 }
 
-pub(super) fn render_snapshot(members: &[Member], change: &Change) -> Bytes {
-    line(Record::Snapshot { members: members.iter().map(member_record).collect() }, change)
+pub(super) fn render_snapshot(members: &Members, change: &Change) -> Bytes {
+    line(Record::Snapshot { members }, change)
 }
 
 /// The type of an event, one of [`TYPES`], or another name for internal events.
@@ -266,9 +268,7 @@ pub(super) fn kind(event: &Event) -> &'static str {
 
 fn record(event: &Event) -> Record<'_> {
     match event {
-        Event::Member { change, member } => {
-            Record::Member { change: change.as_str(), member: member_record(member) }
-        }
+        Event::Member { change, member } => Record::Member { change: change.as_str(), member },
         Event::Cut(cut) => Record::Cut {
             gone: cut.gone.iter().map(|member| member.name.as_str()).collect(),
             alive: cut.alive,

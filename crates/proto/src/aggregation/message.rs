@@ -20,8 +20,11 @@ pub enum Component {
 
 /// The smallest or largest contribution, and the node that made it.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Extreme {
+    /// The contribution.
     pub value: f64,
+    /// The member that made it.
     pub who: NodeId,
 }
 

@@ -15,6 +15,7 @@ use crate::limits::AGGREGATE_PEERS_MAX;
 /// The result of an aggregate, as one node knows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
+    /// The number of the computation. The cluster repeats it continuously.
     pub epoch: u64,
     /// False while the first epoch is in progress; the values may still be far off.
     pub settled: bool,
@@ -24,10 +25,15 @@ pub struct Outcome {
     pub population: usize,
     /// Number of contributors.
     pub count: f64,
+    /// The sum of all contributions.
     pub sum: f64,
+    /// Their mean.
     pub mean: f64,
+    /// Their variance.
     pub variance: f64,
+    /// The smallest contribution.
     pub min: Option<Extreme>,
+    /// The largest contribution.
     pub max: Option<Extreme>,
     /// The largest relative difference between the sum of this node and those of its last three
     /// peers. The remaining error is about half of it.

@@ -24,22 +24,25 @@ pub const WALL_MS_MAX: u64 = (1 << 47) - 1;
 pub const TIMESTAMP_AHEAD_MS_MAX: u64 = 100 * 366 * 86_400_000;
 
 impl Hlc {
-    /// Wall times beyond [`WALL_MS_MAX`] are reduced to it.
+    /// The timestamp with this wall time, in milliseconds since 1970 and at most in the year 6429.
     pub const fn new(wall_ms: u64, counter: u16) -> Hlc {
         let wall_ms = if wall_ms > WALL_MS_MAX { WALL_MS_MAX } else { wall_ms };
         Hlc(wall_ms << 16 | counter as u64)
     }
 
+    /// Its wall time in milliseconds since 1970.
     pub const fn wall_ms(self) -> u64 {
         self.0 >> 16
     }
 
+    #[doc(hidden)]
     pub const fn next(self) -> Hlc {
         Hlc(self.0.saturating_add(1))
     }
 
     /// Whether a node whose clock shows `wall_ms` refuses this timestamp. The limit leaves space
     /// above every stored timestamp, and it moves with time, so peers accept the next write too.
+    #[doc(hidden)]
     pub const fn is_too_far_ahead(self, wall_ms: u64) -> bool {
         self.wall_ms() > wall_ms.saturating_add(TIMESTAMP_AHEAD_MS_MAX)
     }
@@ -121,7 +124,9 @@ impl HybridClock {
 /// Names one write: number `seq` of node `origin`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
+    /// The node that made the write.
     pub origin: NodeId,
+    /// The number of the write on that node.
     pub seq: u64,
 }
 
@@ -134,13 +139,16 @@ impl fmt::Debug for Dot {
 /// Consecutive writes of one node, such as an atomic group or a prefix of its history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Run {
+    /// The node that made the writes.
     pub origin: NodeId,
+    /// The number of the first write.
     pub from: u64,
-    /// Inclusive.
+    /// The number of the last write.
     pub to: u64,
 }
 
 impl Run {
+    /// Whether it contains no write.
     pub fn is_empty(self) -> bool {
         self.to < self.from
     }

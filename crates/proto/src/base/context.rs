@@ -15,10 +15,12 @@ pub struct ShortDot {
 pub struct Context(Vec<(u64, u64)>);
 
 impl Context {
+    #[doc(hidden)]
     pub fn upto(&self, writer: u64) -> u64 {
         self.0.binary_search_by_key(&writer, |w| w.0).map_or(0, |at| self.0[at].1)
     }
 
+    #[doc(hidden)]
     pub fn covers(&self, dot: ShortDot) -> bool {
         dot.seq <= self.upto(dot.writer)
     }
@@ -28,6 +30,7 @@ impl Context {
         other.0.iter().all(|&(writer, seq)| self.upto(writer) >= seq)
     }
 
+    #[doc(hidden)]
     pub fn add(&mut self, dot: ShortDot) {
         match self.0.binary_search_by_key(&dot.writer, |w| w.0) {
             Ok(at) => self.0[at].1 = self.0[at].1.max(dot.seq),
@@ -35,33 +38,39 @@ impl Context {
         }
     }
 
+    #[doc(hidden)]
     pub fn join(&mut self, other: &Context) {
         for &(writer, seq) in &other.0 {
             self.add(ShortDot { writer, seq });
         }
     }
 
+    #[doc(hidden)]
     pub fn dots(&self) -> impl Iterator<Item = ShortDot> + '_ {
         self.0.iter().map(|&(writer, seq)| ShortDot { writer, seq })
     }
 
     /// Builds a context from pairs; `None` unless writers ascend and all numbers are above 0.
+    #[doc(hidden)]
     pub fn from_pairs(pairs: Vec<(u64, u64)>) -> Option<Context> {
         let ascend = pairs.windows(2).all(|w| w[0].0 < w[1].0);
         (ascend && pairs.iter().all(|&(_, seq)| seq > 0)).then_some(Context(pairs))
     }
 
     /// The writer at this index, with its number.
+    #[doc(hidden)]
     pub fn at(&self, place: usize) -> Option<(u64, u64)> {
         self.0.get(place).copied()
     }
 
     /// The index of a writer, with its number.
+    #[doc(hidden)]
     pub fn place_of(&self, writer: u64) -> Option<(usize, u64)> {
         let place = self.0.binary_search_by_key(&writer, |w| w.0).ok()?;
         Some((place, self.0[place].1))
     }
 
+    /// The number of writers.
     pub fn writers(&self) -> usize {
         self.0.len()
     }

@@ -3,6 +3,7 @@
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum ValueType {
     /// `true` or `false`.
     Bool,
@@ -17,9 +18,11 @@ pub enum ValueType {
 }
 
 impl ValueType {
+    #[doc(hidden)]
     pub const ALL: [ValueType; 5] =
         [ValueType::Bool, ValueType::Integer, ValueType::Number, ValueType::Text, ValueType::Json];
 
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             ValueType::Bool => "bool",
@@ -30,14 +33,17 @@ impl ValueType {
         }
     }
 
+    /// The inverse of [`as_str`](Self::as_str).
     pub fn parse(text: &str) -> Option<ValueType> {
         ValueType::ALL.into_iter().find(|kind| kind.as_str() == text)
     }
 
+    #[doc(hidden)]
     pub fn code(self) -> u8 {
         ValueType::ALL.iter().position(|&k| k == self).expect("all types are listed") as u8
     }
 
+    #[doc(hidden)]
     pub fn from_code(code: u8) -> Option<ValueType> {
         ValueType::ALL.get(usize::from(code)).copied()
     }
@@ -58,6 +64,7 @@ impl ValueType {
 
 /// The members that receive a staged value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Share {
     /// The share of the members in the zone, or of all members, in hundredths of a percent: 1 to
     /// 10,000. A hash of the member's name decides, so a larger share only adds members.
@@ -67,21 +74,38 @@ pub struct Share {
 }
 
 impl Share {
+    /// The `basis_points` of a share that includes all members.
     pub const ALL_POINTS: u16 = 10_000;
+
+    /// This percentage of all members. A stage is refused unless it is between 0.01 and 100.
+    pub fn percent(percent: f64) -> Share {
+        Share { basis_points: (percent * 100.0).round() as u16, zone: None }
+    }
+
+    /// Restricts the share to the members of one zone.
+    #[must_use]
+    pub fn in_zone(self, zone: impl Into<String>) -> Share {
+        Share { zone: Some(zone.into()), ..self }
+    }
 }
 
 /// A change that a user makes to a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum FlagChange {
     /// Gives the flag a type and a value for all members at once. Ends a stage.
     Set {
+        /// The type of the flag.
         kind: ValueType,
+        /// The value, as text.
         value: String,
     },
     /// Gives a share of the members another value, until the stage is promoted, rolled back or
     /// stopped. Staging the same value again changes the share.
     Stage {
+        /// The new value, as text.
         value: String,
+        /// The members that get it.
         share: Share,
     },
     /// Gives the staged value to all members.
@@ -91,13 +115,16 @@ pub enum FlagChange {
     /// Withdraws a staged value that causes trouble: all members have the old value at once. A stop
     /// wins over a concurrent change of the share.
     Stop {
+        /// An explanation for operators, 1 to 256 bytes.
         reason: String,
     },
+    /// Deletes the flag.
     Delete,
 }
 
 /// Why a change to a flag was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum FlagRefused {
     /// The flag does not exist; set it first.
     Unknown,
@@ -105,10 +132,15 @@ pub enum FlagRefused {
     NoStage,
     /// The stage was stopped. Roll it back before staging a value again.
     Stopped,
+    /// The value does not have the type of the flag, or is longer than 16 KiB.
     Value {
+        /// What would have been valid.
         expected: &'static str,
     },
+    /// The name is empty or longer than 128 bytes.
     Name,
+    /// The share is not between 0.01 and 100 %, or its zone is invalid.
     Share,
+    /// The reason is empty or longer than 256 bytes.
     Reason,
 }

@@ -8,20 +8,24 @@ use std::fmt;
 pub struct NodeId(pub [u8; 16]);
 
 impl NodeId {
+    /// The identity with these bits.
     pub const fn from_u128(v: u128) -> NodeId {
         NodeId(v.to_be_bytes())
     }
 
+    /// The identity as a number.
     pub const fn as_u128(self) -> u128 {
         u128::from_be_bytes(self.0)
     }
 
     /// The first eight bytes: enough for a ping to name the identity that it expects.
+    #[doc(hidden)]
     pub const fn short(self) -> u64 {
         (self.as_u128() >> 64) as u64
     }
 
     /// The lowest identity with this short form.
+    #[doc(hidden)]
     pub const fn first_with_short(short: u64) -> NodeId {
         NodeId::from_u128((short as u128) << 64)
     }

@@ -22,6 +22,7 @@ pub fn is_reserved(keyspace: &str) -> bool {
 
 /// The values that keys of a keyspace may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Values {
     /// Any value. The first write of a key decides its kind.
     #[default]
@@ -33,6 +34,7 @@ pub enum Values {
 }
 
 impl Values {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Values::Any => "any",
@@ -41,6 +43,7 @@ impl Values {
         }
     }
 
+    /// The inverse of [`as_str`](Self::as_str).
     pub fn parse(text: &str) -> Option<Values> {
         match text {
             "any" => Some(Values::Any),
@@ -50,6 +53,7 @@ impl Values {
     }
 
     /// Whether a write of this kind is allowed; `None` stands for a plain value.
+    #[doc(hidden)]
     pub fn admit(self, kind: Option<Kind>) -> bool {
         match self {
             Values::Any => true,
@@ -61,6 +65,7 @@ impl Values {
 
 /// The consistency that readers of a keyspace have without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Consistency {
     /// All replicas become equal once writes stop.
     #[default]
@@ -70,6 +75,7 @@ pub enum Consistency {
 }
 
 impl Consistency {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Consistency::Eventual => "eventual",
@@ -80,6 +86,7 @@ impl Consistency {
 
 /// How updates of a keyspace spread (Demers et al. 1987, section 1.4).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Mode {
     /// Nodes send new updates to peers unasked. This is fast, and each node receives several
     /// copies.
@@ -93,8 +100,10 @@ pub enum Mode {
 }
 
 impl Mode {
+    #[doc(hidden)]
     pub const ALL: [Mode; 3] = [Mode::Push, Mode::Pull, Mode::PushPull];
 
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Mode::Push => "push",
@@ -103,16 +112,19 @@ impl Mode {
         }
     }
 
+    /// The inverse of [`as_str`](Self::as_str).
     pub fn parse(text: &str) -> Option<Mode> {
         Mode::ALL.into_iter().find(|mode| mode.as_str() == text)
     }
 
     /// Whether nodes send updates unasked.
+    #[doc(hidden)]
     pub fn pushes(self) -> bool {
         self != Mode::Pull
     }
 
     /// Whether nodes keep updates for peers that ask.
+    #[doc(hidden)]
     pub fn pulls(self) -> bool {
         self != Mode::Push
     }
@@ -123,16 +135,20 @@ impl Mode {
 /// Strong consistency cannot be declared: the text form is refused, and the code form does not
 /// compile.
 /// ```compile_fail
-/// use tidings_proto::base::policy::{Consistency, Policy};
+/// # use tidings_proto::base::policy::{Consistency, Policy};
 /// // transfer_funds: two balances, moved in one step, never below zero.
-/// let policy = Policy { consistency: Consistency::Linearizable, ..Policy::default() };
+/// let policy = Policy::default().consistency(Consistency::Linearizable);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Policy {
+    /// The values that keys may hold.
     pub values: Values,
+    /// What readers without a session can rely on.
     pub consistency: Consistency,
-    /// Milliseconds that a key lives unless its write says otherwise; `None` means for ever.
+    /// Milliseconds that a key lives unless its write says otherwise; `None` means forever.
     pub lifetime_ms: Option<u64>,
+    /// How updates spread.
     pub mode: Mode,
     /// Members that read a key often receive its updates first.
     pub hot: bool,
@@ -150,6 +166,18 @@ const STRONG: [&str; 7] = [
 ];
 
 impl Policy {
+    /// Allows only these values.
+    #[must_use]
+    pub fn values(self, values: Values) -> Policy {
+        Policy { values, ..self }
+    }
+
+    /// Gives readers this consistency.
+    #[must_use]
+    pub fn consistency(self, consistency: Consistency) -> Policy {
+        Policy { consistency, ..self }
+    }
+
     /// Sets one field of a declaration: `kind`, `consistency`, `lifetime_ms`, `mode` or `hot`.
     pub fn set(&mut self, field: &str, value: &str) -> Result<(), PolicyError> {
         let refused = |expected: &'static str| PolicyError::Value {
@@ -224,16 +252,23 @@ impl fmt::Display for Policy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PolicyError {
+    /// A declaration has no such field.
     UnknownField {
+        /// The name that was given.
         field: String,
     },
+    /// A field has an invalid value.
     Value {
+        /// The name of the field.
         field: String,
+        /// The value that was given.
         value: String,
+        /// What would have been valid.
         expected: &'static str,
     },
     /// The level needs consensus, which gossip does not have.
     Strong {
+        /// The level that was given.
         asked: String,
     },
 }

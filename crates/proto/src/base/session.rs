@@ -31,6 +31,7 @@ pub const SESSION_AGE_MS_MAX: u64 = 86_400_000;
 pub const SESSION_TEXT_MAX: usize = 2048;
 
 impl Session {
+    /// A session that has seen nothing yet.
     pub fn new() -> Session {
         Session::default()
     }
@@ -47,25 +48,30 @@ impl Session {
     }
 
     /// Whether it can hold a write of this writer.
+    #[doc(hidden)]
     pub fn has_room(&self, origin: NodeId) -> bool {
         self.pairs.len() < SESSION_WRITERS_MAX || self.pairs.contains_key(&origin)
     }
 
     /// Records a use at this time.
+    #[doc(hidden)]
     pub fn used(&mut self, wall_ms: u64) {
         self.used_ms = self.used_ms.max(wall_ms);
     }
 
     /// Whether the last use was so long ago that the cluster may no longer know its writers.
+    #[doc(hidden)]
     pub fn is_expired(&self, wall_ms: u64) -> bool {
         self.used_ms > 0 && wall_ms.saturating_sub(self.used_ms) > SESSION_AGE_MS_MAX
     }
 
     /// The writes that a replica with this version vector has not applied.
+    #[doc(hidden)]
     pub fn missing(&self, vector: &VersionVector) -> Vec<Dot> {
         self.dots().filter(|dot| vector.upto(dot.origin) < dot.seq).collect()
     }
 
+    #[doc(hidden)]
     pub fn is_covered(&self, vector: &VersionVector) -> bool {
         self.pairs.iter().all(|(&origin, &seq)| vector.upto(origin) >= seq)
     }
@@ -75,6 +81,7 @@ impl Session {
         self.pairs.iter().map(|(&origin, &seq)| Dot { origin, seq })
     }
 
+    /// Whether the session has seen no write yet.
     pub fn is_empty(&self) -> bool {
         self.pairs.is_empty()
     }
@@ -119,7 +126,9 @@ const SHOWN: usize = 64;
 
 /// The text is not a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct InvalidSession {
+    /// The beginning of the text.
     pub text: String,
 }
 

@@ -62,7 +62,9 @@ pub struct Coordinate {
 
 /// The estimated round trip between two members.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct RoundTrip {
+    /// The time there and back.
     pub estimate: Duration,
     /// The relative error of the less accurate of the two coordinates: 0.01 to 1.5. For members
     /// that are much closer to each other than to most others the real error is higher.
@@ -174,7 +176,7 @@ impl Coordinates {
         }
     }
 
-    /// Appends this node's coordinate to one ack in [`SEND_EVERY`], and to all of the first ones.
+    /// Appends this node's coordinate to one ack in `SEND_EVERY`, and to all of the first ones.
     pub fn put_sometimes(&mut self, out: &mut Vec<u8>) {
         self.acks = self.acks.wrapping_add(1);
         if self.acks <= SENT_AT_FIRST || self.acks.is_multiple_of(SEND_EVERY) {

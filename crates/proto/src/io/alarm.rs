@@ -10,6 +10,7 @@ use crate::base::id::NodeId;
 
 impl Alarm {
     /// Indexed by [`Alarm::kind`].
+    #[doc(hidden)]
     pub const NAMES: [&'static str; Alarm::KINDS] = [
         "name_conflict",
         "identity_taken",
@@ -39,6 +40,7 @@ impl Alarm {
         "unproven_connection",
     ];
 
+    /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
     pub fn name(&self) -> &'static str {
         Alarm::NAMES[self.kind()]
     }

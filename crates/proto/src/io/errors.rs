@@ -18,75 +18,111 @@ use crate::limits::*;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CommandError {
+    /// The key is empty or longer than 512 bytes.
     KeyLength {
+        /// Its length in bytes.
         bytes: usize,
     },
+    /// The value is longer than 512 KiB.
     ValueLength {
+        /// Its length in bytes.
         bytes: usize,
     },
+    /// The name of the keyspace is invalid.
     Keyspace {
+        /// The name that was given.
         name: String,
     },
+    /// An atomic group needs 1 to 64 writes.
     TooManyWrites {
+        /// The number of writes that were given.
         writes: usize,
     },
+    /// The lifetime of a key is not between 1 ms and 366 days.
     Lifetime {
+        /// The lifetime that was given.
         lifetime: Duration,
     },
+    /// The record of this node, with its name and tags, is longer than 768 bytes.
     FactsLength {
+        /// Its length in bytes.
         bytes: usize,
     },
+    /// A tag is invalid.
     Tag {
+        /// The name of the tag.
         key: String,
+        /// What would have been valid.
         expected: Cow<'static, str>,
     },
+    /// The name or the payload of an event has an invalid length.
     EventLength {
+        /// Which of the two.
         what: &'static str,
+        /// Its length in bytes.
         bytes: usize,
+        /// The limit.
         max: usize,
     },
+    /// No member has this name.
     UnknownMember {
+        /// The name that was given.
         name: String,
     },
     /// The member is alive, so only the node itself can leave.
     MemberAlive {
+        /// The name of the member.
         name: String,
     },
     /// No address answered. The reason is that of the last one.
     JoinFailed {
+        /// The last address that was tried.
         addr: Option<SocketAddr>,
+        /// Why it failed.
         reason: JoinFailure,
     },
     /// The key holds a value of another kind, or held one until recently.
     Kind {
+        /// The kind of value that it holds.
         holds: &'static str,
     },
+    /// The name of an aggregate, or a contribution to it, is invalid.
     Aggregate {
+        /// The name of the aggregate.
         name: String,
+        /// What would have been valid.
         expected: &'static str,
     },
+    /// A change of a flag was refused.
     Flag {
+        /// The name of the flag.
         name: String,
+        /// Why it was refused.
         refused: FlagRefused,
     },
     /// The keyspace belongs to a part of the system, which has its own commands for it.
     Reserved {
+        /// The name of the keyspace.
         keyspace: String,
     },
     /// The operation does not fit the value.
     Operation(OperationError),
     /// As far as this node knows, the keyspace was never declared or written to.
     UnknownKeyspace {
+        /// The name of the keyspace.
         name: String,
     },
     /// The keyspace is declared for values of another kind.
     Policy {
+        /// The name of the keyspace.
         keyspace: String,
+        /// The kind of value that it holds.
         holds: &'static str,
     },
     /// This node has not applied all writes that the session has seen, and did not receive them in
     /// time. Names the last one of each writer.
     Stale {
+        /// The writes that this node lacks.
         missing: Vec<Dot>,
     },
     /// The session was not used for so long that the cluster may no longer know its writers.
@@ -99,7 +135,9 @@ pub enum CommandError {
     NotSynced,
     /// No seed answers. Contains the first one and the reason.
     NoSeed {
+        /// The first seed; `None` if its name does not resolve.
         addr: Option<SocketAddr>,
+        /// Why it failed.
         reason: JoinFailure,
     },
     /// The cluster refuses this node. It is not a member until it is accepted.
@@ -109,45 +147,60 @@ pub enum CommandError {
     /// Updates arrive faster than gossip can send them: `waiting` of them are pending. Try again
     /// after `retry_after`.
     Overloaded {
+        /// The number of updates in the backlog.
         waiting: usize,
+        /// When there will probably be room again.
         retry_after: Duration,
     },
+    /// A limit of the replicated state is reached.
     Full {
+        /// What is limited, such as `flags`.
         what: &'static str,
+        /// The limit.
         max: usize,
     },
     /// The key's present write has a timestamp so far ahead of this node's clock that other nodes
     /// would refuse a write that replaces it.
     TimestampAhead {
+        /// How far it is ahead.
         by: Duration,
     },
     /// This node has left or is leaving.
     Left,
     /// This node has left, but no live member received all of its entries in time.
     NotHandedOver {
+        /// The number of entries that may be lost.
         entries: usize,
     },
     /// The deadline passed before enough members met the condition.
     NotEnough(Box<Receipted>),
     /// A share or count that no cluster can meet.
     NoReceipt {
+        /// The share or count that was given.
         value: String,
     },
+    /// This node does not have the key that it should trace.
     UnknownKey {
+        /// The name of the keyspace.
         keyspace: String,
     },
     /// A setting that is out of bounds, or that cannot change while the node runs.
     Setting(ConfigError),
 }
 
+/// Why a node could not join through an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JoinFailure {
+    /// The list of addresses is empty.
     NoAddress,
     /// The name of a seed has no address.
     Unresolved,
+    /// Nothing listens on the port.
     Refused,
+    /// No answer arrived in time.
     Timeout,
+    /// The connection ended before the answer was complete.
     Broken,
     /// The other end holds none of this node's keys.
     NoSharedKey,

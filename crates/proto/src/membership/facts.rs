@@ -33,8 +33,16 @@ pub struct Facts {
     /// The previous identity that this one replaces. That identity is retired.
     pub replaces: Option<NodeId>,
     pub tags: BTreeMap<Box<str>, Box<str>>,
+    /// The newest version of the protocol that the member understands.
+    pub protocol: u8,
 }
 
+/// The newest version of the protocol that this release understands. `docs/compatibility.md` says
+/// when to raise it.
+pub const PROTOCOL: u8 = 2;
+
+/// The lowest bit of the flags. The other bits hold the version of the protocol minus 1, because
+/// the first release leaves them 0.
 const HAS_REPLACES: u8 = 1;
 
 impl Facts {
@@ -54,7 +62,7 @@ impl Facts {
         put_addr(&mut out, addr);
         put_u64(&mut out, boot);
         put_u64(&mut out, accepted.0);
-        out.push(if replaces.is_some() { HAS_REPLACES } else { 0 });
+        out.push((PROTOCOL - 1) << 1 | if replaces.is_some() { HAS_REPLACES } else { 0 });
         if let Some(old) = replaces {
             put_id(&mut out, old);
         }
@@ -108,6 +116,7 @@ impl Facts {
             accepted,
             replaces,
             tags,
+            protocol: (flags >> 1) + 1,
         })
     }
 }

@@ -137,7 +137,12 @@ pub struct Table {
     fingerprint: Fingerprint,
     /// Increases with every visible change of the table.
     index: u64,
+    /// The slots of the latest changes, as a ring.
+    changes: [Slot; CHANGES_KEPT],
 }
+
+/// Changes whose slot the table remembers. A reader that is further behind reads all slots.
+const CHANGES_KEPT: usize = 32;
 
 /// The slot of the node itself.
 pub const ME: Slot = 0;
@@ -158,6 +163,7 @@ impl Table {
             recontacted: 0,
             fingerprint: Fingerprint::default(),
             index: 1,
+            changes: [ME; CHANGES_KEPT],
         };
         table.occupy(me, precedence, Time::ZERO);
         let mine = table.fingerprint_of(ME);
@@ -177,7 +183,7 @@ impl Table {
     ) -> Slot {
         let slot = self.occupy(facts, precedence, now);
         self.enlist(slot, rng);
-        self.index += 1;
+        self.record_change(slot);
         slot
     }
 
@@ -193,7 +199,7 @@ impl Table {
             let slot = self.occupy(Arc::clone(&member.facts), member.precedence, now);
             self.fingerprint += member.fingerprint;
             self.enlist_live(slot, rng);
-            self.index += 1;
+            self.record_change(slot);
         }
     }
 
@@ -205,7 +211,7 @@ impl Table {
         self.fingerprint += after;
         let summary = &mut self.summaries[slot as usize];
         *summary = Summary::new(precedence, summary.state());
-        self.index += 1;
+        self.record_change(slot);
     }
 
     /// Replaces the record of a known member. `facts` is `None` if they have not changed.
@@ -242,7 +248,7 @@ impl Table {
         } else {
             self.enlist(slot, rng);
         }
-        self.index += 1;
+        self.record_change(slot);
     }
 
     fn replace_facts(&mut self, slot: Slot, facts: Arc<Facts>) {
@@ -259,7 +265,7 @@ impl Table {
 
     pub fn set_suspect(&mut self, slot: Slot, suspect: bool) {
         self.change_state(slot, |state| state.suspect = suspect);
-        self.index += 1;
+        self.record_change(slot);
     }
 
     /// Records whether this node alone considers the member failed.
@@ -270,7 +276,7 @@ impl Table {
         });
         self.contacts[slot as usize].since = tenths(now);
         self.enlist(slot, rng);
-        self.index += 1;
+        self.record_change(slot);
     }
 
     /// Deletes a member. Its slot can then be used for another one.
@@ -282,6 +288,12 @@ impl Table {
         self.by_id.remove(self.id(slot).short(), slot);
         self.facts[slot as usize] = None;
         self.free.push(slot);
+        self.record_change(slot);
+    }
+
+    /// Records that users see something else in this slot now.
+    pub(crate) fn record_change(&mut self, slot: Slot) {
+        self.changes[self.index as usize % CHANGES_KEPT] = slot;
         self.index += 1;
     }
 
@@ -500,6 +512,22 @@ impl Table {
 
     pub fn index(&self) -> u64 {
         self.index
+    }
+
+    /// The slots that may have changed since the table had this index, including those that are
+    /// free now. For the index 0, these are all slots.
+    pub fn changed_since(&self, index: u64) -> impl Iterator<Item = Slot> + '_ {
+        let remembered = self.index - index <= CHANGES_KEPT as u64;
+        let range = if remembered { index..self.index } else { 0..self.summaries.len() as u64 };
+        range.map(move |at| match remembered {
+            true => self.changes[at as usize % CHANGES_KEPT],
+            false => at as Slot,
+        })
+    }
+
+    /// Whether users see a member in this slot.
+    pub fn is_listed(&self, slot: Slot) -> bool {
+        self.facts[slot as usize].is_some() && self.standing(slot) != Standing::Retired
     }
 
     /// Fingerprints of the live members in groups by the first bits of their identity. They show

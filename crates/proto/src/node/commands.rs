@@ -57,6 +57,10 @@ impl Node {
                 Ok(Reply::Done)
             }
             Command::ForceLeave { name, prune } => self.swim().force_leave(&name, prune),
+            Command::Probe { member } => {
+                self.swim().probe_reported(member);
+                Ok(Reply::Done)
+            }
             Command::SetTags { set, unset } => self.set_tags(set, unset),
             Command::Emit { name, payload } => self.replica().emit(name, payload),
             Command::SetSeeds { addrs } => self.set_seeds(addrs),

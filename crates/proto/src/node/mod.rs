@@ -3,9 +3,9 @@
 //!
 //! | component | owns |
 //! |---|---|
-//! | [`gossip`] | the queue of updates, gossip rounds, the choice of peers, the byte budget |
-//! | [`swim`] | the member table, probes, suspicions, failure verdicts |
-//! | [`replica`] | replicated keys and user events: writes, the disk, sync, garbage collection |
+//! | `gossip` | the queue of updates, gossip rounds, the choice of peers, the byte budget |
+//! | `swim` | the member table, probes, suspicions, failure verdicts |
+//! | `replica` | replicated keys and user events: writes, the disk, sync, garbage collection |
 //!
 //! A component runs through a context (`GossipCx`, `SwimCx`, `ReplicaCx`) that borrows the parts of
 //! the other components that it needs. It reports everything that another component must do as a

@@ -39,15 +39,20 @@ pub struct View<'a> {
 
 /// A key with its value and metadata.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct EntryView {
+    /// The key.
     pub key: Arc<[u8]>,
     /// `None` if the key is deleted.
     pub value: Option<Arc<[u8]>>,
     /// The decoded value if its type merges concurrent writes. `value` holds its encoding.
     pub merged: Option<Arc<Merged>>,
+    /// The time of the write.
     pub timestamp: Hlc,
+    /// The identity of the write.
     pub dot: Dot,
     /// When the entry expires, on this node's monotonic clock.
+    #[doc(hidden)]
     pub expires: Option<Time>,
     /// An opaque number that the client stored with the value.
     pub client_flags: u64,
@@ -128,6 +133,14 @@ impl<'a> View<'a> {
     pub fn members(&self) -> impl Iterator<Item = Member> + 'a {
         let node = self.node;
         self.listed().map(|slot| node.swim.member(slot, &node.env))
+    }
+
+    /// The slots of the member table that may have changed since [`View::member_index`] was
+    /// `index`, each with the member that it holds now. For the index 0, these are all slots.
+    pub fn members_since(&self, index: u64) -> impl Iterator<Item = (Slot, Option<Member>)> + 'a {
+        let (swim, env) = (&self.node.swim, &self.node.env);
+        let member = move |slot| swim.table.is_listed(slot).then(|| swim.member(slot, env));
+        swim.table.changed_since(index).map(move |slot| (slot, member(slot)))
     }
 
     /// Name, status and one tag of each listed member, without copying them.
@@ -565,7 +578,7 @@ impl<'a> View<'a> {
 
     fn listed(&self) -> impl Iterator<Item = Slot> + 'a {
         let table = &self.node.swim.table;
-        table.slots().filter(|&s| table.standing(s) != Standing::Retired)
+        table.slots().filter(|&slot| table.is_listed(slot))
     }
 }
 

@@ -99,6 +99,7 @@ impl Flag {
 impl Share {
     /// Whether a member is in the share. The names of flag and member decide, so a member stays in
     /// when the share grows, and different flags start with different members.
+    #[doc(hidden)]
     pub fn includes(&self, key: &HashKey, flag: &[u8], name: &str, zone: Option<&str>) -> bool {
         let drawn =
             key.wide(domain::FLAG, &[flag, name.as_bytes()]) % u128::from(Share::ALL_POINTS);

@@ -7,11 +7,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use axum::routing::get;
-use tidings::{Builder, Config, Node, Policy, Service};
+use tidings::{Builder, Config, Node, Service};
 
 /// Joins the cluster. Returns the node and the routes of this instance.
 pub(crate) async fn start(node: Builder, port: u16) -> Result<(Node, Router), Box<dyn Error>> {
-    let node = node.config(Config::local()).keyspace("greeter", Policy::default()).start().await?;
+    let node = node.config(Config::local()).start().await?;
+    node.joined().await?;
     node.services().register(Service::new("greeter", port)).await?;
     let routes = Router::new()
         .route("/", get(redirect))

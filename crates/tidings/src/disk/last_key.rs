@@ -4,7 +4,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::{private, sync_directory};
+use super::files::sync_directory;
+use super::private;
 use crate::secure::LastKey;
 use crate::secure::keyring::KeyId;
 

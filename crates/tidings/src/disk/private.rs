@@ -6,7 +6,8 @@ use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use super::{DATA_FILE, DRAFT_FILE, LOCK_FILE, last_key, sector};
+use super::files::{DATA_FILE, DRAFT_FILE, LOCK_FILE};
+use super::{last_key, sector};
 
 /// The last one belongs to the agent.
 const FILES: [&str; 6] =

@@ -84,9 +84,9 @@ impl Driver {
         }
         self.id.send_replace(recovered.id);
         self.services.restart(&self.core.view());
-        self.snapshot = None;
+        self.mirror.restart(&self.core.view());
         self.audience.restart();
-        self.snapshot_wanted = true;
+        self.show_members();
         self.requests = JoinSet::new();
         self.feed(Input::Tick);
         self.join(self.seeds.clone(), true);

@@ -219,22 +219,43 @@ fn secret(word: &str) -> Option<Zeroizing<[u8; KEY_BYTES]>> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyringFault {
+    /// The file cannot be read.
     #[error("{0}: expected a file that `tidings keygen FILE` makes")]
     Unreadable(#[from] io::Error),
+    /// The file cannot be written.
     #[error("{0}: expected a file that can be written, in a directory that exists")]
     Unwritable(io::Error),
+    /// Its permissions give other users too much access.
     #[error("mode {mode:04o}: expected 0600 or 0640 (in Kubernetes, defaultMode: 0400)")]
-    Mode { mode: u32 },
+    Mode {
+        /// The permission bits.
+        mode: u32,
+    },
+    /// A line is not a key.
     #[error("line {number}: expected 64 hexadecimal digits, as `tidings keygen FILE` writes them")]
-    Line { number: usize },
+    Line {
+        /// The number of the line, from 1.
+        number: usize,
+    },
+    /// A key is not random.
     #[error("line {number}: expected a random key, as `tidings keygen FILE` writes it")]
-    NotRandom { number: usize },
+    NotRandom {
+        /// The number of the line, from 1.
+        number: usize,
+    },
+    /// A key appears twice.
     #[error("line {number}: expected a key that no line above has")]
-    Twice { number: usize },
+    Twice {
+        /// The number of the line, from 1.
+        number: usize,
+    },
+    /// The file holds no key.
     #[error("it holds no key: expected at least one, as `tidings keygen FILE` adds it")]
     Empty,
+    /// The library was built without the feature `encryption`.
     #[error("this build cannot encrypt: expected one with the feature `encryption` (`make build`)")]
     NoCipher,
+    /// The file holds too many keys.
     #[error("too many keys: expected at most {KEYS_MAX}")]
     TooMany,
 }

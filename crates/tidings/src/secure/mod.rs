@@ -19,6 +19,7 @@ pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;
 #[cfg(feature = "encryption")]
+#[doc(hidden)]
 pub mod trials;
 
 use std::ops::Range;
@@ -82,6 +83,7 @@ pub(crate) type Holder<'a> = (&'a str, Status, Option<&'a str>);
 
 /// A key of this node, and who else holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct KeyStatus {
     /// The id of the key, six hexadecimal digits, or `plain`: plaintext is accepted.
     pub key: String,
@@ -97,6 +99,7 @@ pub struct KeyStatus {
 
 /// What changed when a node read its keyring again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Rekeyed {
     /// The node holds other keys than before.
     pub changed: bool,

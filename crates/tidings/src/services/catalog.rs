@@ -15,11 +15,15 @@ use crate::watch::locked;
 
 /// A node that offers services.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Host {
+    /// The identity of the member.
     pub id: NodeId,
+    /// The name of the member.
     pub name: String,
     /// Its address for gossip.
     pub addr: SocketAddr,
+    /// The tags of the member.
     pub tags: BTreeMap<String, String>,
     /// False once this node considers it failed.
     pub alive: bool,
@@ -36,8 +40,11 @@ impl Host {
 
 /// One node's offer of a service.
 #[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Instance {
+    /// The node that offers it.
     pub host: Arc<Host>,
+    /// What that node has registered.
     pub service: Arc<Service>,
     /// The index of the service when this node first saw the instance.
     pub created: u64,
@@ -60,19 +67,23 @@ impl Instance {
 
 /// All instances of one service, by node and id.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct Listing {
     /// Rises with every change of this service, and with no other. Never 0. It is the time of the
     /// change in microseconds, so it does not fall when a node restarts, and the indexes of
     /// different nodes are close to each other.
     pub index: u64,
+    /// The instances, healthy or not.
     pub instances: Vec<Arc<Instance>>,
 }
 
 /// The names of all services with the tags of their instances.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct Names {
     /// Rises when a name or a tag appears or disappears.
     pub index: u64,
+    /// For each service, the tags that any of its instances has.
     pub tags: BTreeMap<Arc<str>, BTreeSet<String>>,
 }
 

@@ -3,6 +3,24 @@
 //! Each service is an entry in a reserved keyspace, written only by the node that offers it. Every
 //! node combines these entries with its member table into a [`Catalog`]. So a service is critical
 //! everywhere once its node has failed, gone when its node leaves, and back when the node is.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let network = tidings::testing::Network::seeded(1);
+//! # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+//! # b.joined().await?;
+//! use tidings::services::{Health, Service};
+//!
+//! a.services().register(Service::new("web", 8080).check("ready")).await?;
+//! let mut web = b.discover("web").healthy().watch();
+//! assert_eq!(web.next().await, Some(Vec::new())); // a new check is critical
+//!
+//! a.services().set_health("web", "ready", Health::Passing).await?;
+//! let instances = web.next().await.expect("the node runs");
+//! assert_eq!(instances[0].target(), (a.addr().ip().to_string(), 8080));
+//! # Ok(()) }
+//! ```
 
 mod catalog;
 mod publisher;
@@ -12,8 +30,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::cluster::Node;
 use crate::errors::Error;
+use crate::node::Node;
 
 pub use catalog::{Catalog, Host, Instance, Listing, Names};
 pub use record::{Check, Health, Service, Weights};

@@ -9,18 +9,23 @@ use crate::errors::Error;
 
 /// A service that a node offers. Each node can offer many, and several instances of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Service {
     /// Unique on its node. By default, the name of the service.
     pub id: String,
+    /// The name by which clients find it.
     pub name: String,
+    /// Labels by which clients select instances.
     pub tags: Vec<String>,
     /// Where clients reach it: an IP address or a host name. If empty, the address of the node.
     pub address: String,
+    /// The port on which it listens.
     pub port: u16,
     /// Further facts, for any use.
     pub meta: BTreeMap<String, String>,
     /// Addresses for other networks, such as `wan`.
     pub tagged_addresses: BTreeMap<String, (String, u16)>,
+    /// Its share of the requests.
     pub weights: Weights,
     /// The service is as healthy as the worst of these. Without checks it is healthy while its node
     /// is alive.
@@ -29,8 +34,11 @@ pub struct Service {
 
 /// The share of requests that an instance should get, compared with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Weights {
+    /// The weight while all checks pass.
     pub passing: u16,
+    /// The weight while a check warns.
     pub warning: u16,
 }
 
@@ -42,12 +50,15 @@ impl Default for Weights {
 
 /// The result of a health check, as all nodes see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub struct Check {
     /// Unique on its node.
     pub id: String,
     /// A title for people.
     pub name: String,
+    /// The last result.
     pub health: Health,
+    /// A description for people.
     pub notes: String,
     /// What does the check, such as `http`.
     pub kind: String,
@@ -55,14 +66,19 @@ pub struct Check {
 
 /// From good to bad, so the worst is the greatest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
 pub enum Health {
+    /// The service works.
     Passing,
+    /// The service works, but needs attention.
     Warning,
+    /// The service should get no requests.
     #[default]
     Critical,
 }
 
 impl Health {
+    /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {
             Health::Passing => "passing",
@@ -71,6 +87,7 @@ impl Health {
         }
     }
 
+    /// The inverse of [`as_str`](Self::as_str).
     pub fn parse(text: &str) -> Option<Health> {
         let all = [Health::Passing, Health::Warning, Health::Critical];
         all.into_iter().find(|health| health.as_str() == text)
@@ -94,11 +111,13 @@ impl Service {
         }
     }
 
+    /// Sets the id, so that a node can offer several instances of one service.
     pub fn id(mut self, id: impl Into<String>) -> Service {
         self.id = id.into();
         self
     }
 
+    /// Adds a tag.
     pub fn tag(mut self, tag: impl Into<String>) -> Service {
         self.tags.push(tag.into());
         self

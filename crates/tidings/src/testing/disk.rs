@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 
-use crate::disk::{DiskEvent, Recovered};
+use crate::disk::{Closing, Disk, DiskEvent, Recovered};
 use crate::errors::DataDirFault;
 use crate::secure::LastKey;
 use crate::watch::locked;
@@ -40,7 +40,7 @@ impl Files {
 pub(super) fn open(
     files: &Arc<Mutex<Files>>,
     fresh_id: NodeId,
-) -> Result<(Disk, Recovered), DataDirFault> {
+) -> Result<(MemoryDisk, Recovered), DataDirFault> {
     let mut content = locked(files);
     if std::mem::replace(&mut content.in_use, true) {
         return Err(DataDirFault::InUse);
@@ -49,12 +49,12 @@ pub(super) fn open(
     let id = *content.id.get_or_insert(fresh_id);
     let (recovered, opened) = (content.recovered(id), content.opened);
     drop(content);
-    Ok((Disk { files: Arc::clone(files), opened, queue: VecDeque::new() }, recovered))
+    Ok((MemoryDisk { files: Arc::clone(files), opened, queue: VecDeque::new() }, recovered))
 }
 
 /// A data directory that a node has opened.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct MemoryDisk {
     files: Arc<Mutex<Files>>,
     opened: u64,
     queue: VecDeque<Work>,
@@ -66,21 +66,32 @@ enum Work {
     Renew { id: NodeId, replaces: NodeId },
 }
 
-impl Disk {
-    pub(crate) fn persist(&mut self, persist: Persist) {
+impl Disk for MemoryDisk {
+    fn persist(&mut self, persist: Persist) {
         self.queue.push_back(Work::Persist(persist));
     }
 
-    pub(crate) fn renew(&mut self, id: NodeId, replaces: NodeId) {
+    fn renew(&mut self, id: NodeId, replaces: NodeId) {
         self.queue.push_back(Work::Renew { id, replaces });
     }
 
-    pub(crate) fn remember_key(&mut self, key: Option<LastKey>) {
+    fn remember_key(&mut self, key: Option<LastKey>) {
         locked(&self.files).last_key = key;
     }
 
     /// Needs no waker, because the driver asks again after each step that queues work.
-    pub(crate) fn poll_event(&mut self) -> Poll<DiskEvent> {
+    fn poll_event(&mut self, _: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
+        self.work().map(Some)
+    }
+
+    fn close(mut self: Box<Self>) -> Closing {
+        while self.work().is_ready() {}
+        Box::pin(async {})
+    }
+}
+
+impl MemoryDisk {
+    fn work(&mut self) -> Poll<DiskEvent> {
         let Some(work) = self.queue.pop_front() else { return Poll::Pending };
         let mut files = locked(&self.files);
         Poll::Ready(match work {
@@ -99,13 +110,9 @@ impl Disk {
             }
         })
     }
-
-    pub(crate) fn close(mut self) {
-        while self.poll_event().is_ready() {}
-    }
 }
 
-impl Drop for Disk {
+impl Drop for MemoryDisk {
     fn drop(&mut self) {
         let mut files = locked(&self.files);
         files.in_use &= files.opened != self.opened;

@@ -19,7 +19,7 @@ use super::{MachineState, Network, address};
 use crate::disk::Recovered;
 use crate::errors::StartError;
 
-pub(crate) use super::disk::Disk;
+use super::disk::MemoryDisk;
 
 /// The machine of a node.
 #[derive(Clone, Debug)]
@@ -154,7 +154,7 @@ impl Machine {
         &self,
         dir: PathBuf,
         fresh_id: NodeId,
-    ) -> Result<(Disk, Recovered), StartError> {
+    ) -> Result<(MemoryDisk, Recovered), StartError> {
         let mut state = self.network.lock();
         let files = state.machines[self.at].disks.entry(dir.clone()).or_default();
         open(files, fresh_id).map_err(|reason| StartError::DataDir { path: dir, reason })

@@ -4,7 +4,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use tidings::{Builder, Change, Config, Node, Status, Watch};
+use tidings::watch::Change;
+use tidings::{Builder, Config, Node, Status, Watch};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
@@ -29,7 +30,7 @@ pub(crate) async fn pair() -> (Node, Node) {
 
 pub(crate) async fn meet(node: &Node, other: &str) {
     until("the members meet", || async {
-        node.members().await.unwrap().iter().any(|m| m.name == other && m.status == Status::Alive)
+        node.members().iter().any(|m| m.name == other && m.status == Status::Alive)
     })
     .await;
 }

@@ -162,6 +162,7 @@ fn index(out: &Path) -> String {
         [
             ("prediction.md", "; [predictions compared with 50 real agents](prediction.md)"),
             ("discovery.md", "; [service discovery](discovery.md) with real agents"),
+            ("service.md", "; [one service](service.md) with this library and with chitchat"),
         ]
         .map(|(page, text)| if out.join(page).exists() { text } else { "" })
         .concat(),

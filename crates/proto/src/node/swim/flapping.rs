@@ -30,6 +30,7 @@ impl SwimCx<'_> {
         let name = name_hash(&self.swim.table.facts(slot).name);
         if self.swim.flaps.add(name, self.env.config.flap_half_life, self.env.now.mono) {
             self.env.stats.flaps_suppressed += 1;
+            self.suppression_changed(name);
             let name = self.swim.table.facts(slot).name.to_string();
             self.env.alarm(Alarm::Flapping { name });
             self.member_event(MemberChange::Update, slot);
@@ -55,14 +56,21 @@ impl SwimCx<'_> {
         allowed
     }
 
+    /// Records the change for all members with this hash of their name, and returns them.
+    fn suppression_changed(&mut self, name: u64) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        self.swim.table.each_of_hash(name, |slot| slots.push(slot));
+        slots.iter().for_each(|&slot| self.swim.table.record_change(slot));
+        slots
+    }
+
     /// Ends the suppression of members that have been stable for long enough.
     pub(crate) fn run_flaps(&mut self) {
         if self.swim.flaps.is_empty() {
             return;
         }
         for name in self.swim.flaps.fade(self.env.config.flap_half_life, self.env.now.mono) {
-            let mut released = Vec::new();
-            self.swim.table.each_of_hash(name, |slot| released.push(slot));
+            let mut released = self.suppression_changed(name);
             released.retain(|&slot| slot != ME && self.swim.table.is_live(slot));
             for slot in released {
                 self.member_event(MemberChange::Update, slot);

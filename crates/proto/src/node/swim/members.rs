@@ -61,6 +61,7 @@ impl Swim {
             incarnation: self.table.incarnation(slot),
             confirmed: !self.table.is_unconfirmed(slot),
             suppressed: self.is_suppressed(slot, env),
+            protocol: facts.protocol,
         }
     }
 }

@@ -64,6 +64,8 @@ pub(crate) struct Swim {
     /// The next contact to lost members and seeds. Unlike `next_probe`, a node in bad local health
     /// does not delay it.
     pub next_contact: Time,
+    /// Before this time, reports of unreachable members start no probe.
+    next_reported_probe: Time,
     pub health: LocalHealth,
     pub heartbeats: HeartbeatState,
     pub coordinates: Coordinates,
@@ -121,6 +123,7 @@ impl Swim {
             probes: Probes::new(Rng::fork(seed, "probe numbers").u32() as u16),
             next_probe: first,
             next_contact: first,
+            next_reported_probe: Time::ZERO,
             health: LocalHealth::new(config.local_health_max),
             heartbeats: HeartbeatState::new(config, id, precedence.incarnation, seed, now),
             coordinates: Coordinates::new(seed),

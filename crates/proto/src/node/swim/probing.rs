@@ -8,7 +8,7 @@ use crate::base::time::Time;
 use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
 use crate::detection::probe::{Probe, Purpose, Timer, direct_timeout, nack_after};
 use crate::flow::RECALLS_MAX;
-use crate::io::Alarm;
+use crate::io::{Alarm, Status};
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
 use crate::node::packets::BytesFor;
@@ -110,6 +110,20 @@ impl SwimCx<'_> {
                 );
             }
         }
+    }
+
+    /// Probes a member out of turn because the program could not reach it. A program may report
+    /// every request that fails, so this starts at most two probes per period.
+    pub(crate) fn probe_reported(&mut self, member: NodeId) {
+        let (swim, now) = (&mut *self.swim, self.env.now.mono);
+        let trusted = |&slot: &Slot| slot != ME && swim.status_of(slot) == Status::Alive;
+        let Some(slot) = swim.table.find(member).filter(trusted) else { return };
+        if now < swim.next_reported_probe || swim.probes.is_asked(member, Purpose::Round) {
+            return;
+        }
+        let period = swim.health.stretch(self.env.config.probe_period);
+        swim.next_reported_probe = now + period / 2;
+        self.probe(slot, Purpose::Round, period);
     }
 
     pub(crate) fn probe(&mut self, slot: Slot, purpose: Purpose, given: Duration) {

@@ -27,19 +27,23 @@ pub struct Merged {
 }
 
 impl Merged {
+    #[doc(hidden)]
     pub fn new(kind: Kind) -> Merged {
         Merged { kind, context: Context::default(), survivors: Survivors::nothing(kind) }
     }
 
+    /// The kind of the value.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
+    /// The writes that the value includes. Pass it to [`Operation::Assign`] to replace only these.
     pub fn context(&self) -> &Context {
         &self.context
     }
 
     /// Merges another value. If the kinds differ, the higher kind wins.
+    #[doc(hidden)]
     pub fn join(&mut self, other: &Merged) {
         if other.kind != self.kind {
             if other.kind > self.kind {
@@ -53,6 +57,7 @@ impl Merged {
 
     /// Applies an operation as the write `event`, which has to be later than all of its writer's
     /// writes in this value. Returns the change as a delta for other nodes.
+    #[doc(hidden)]
     pub fn apply(
         &mut self,
         event: ShortDot,
@@ -73,6 +78,7 @@ impl Merged {
 
     /// This value without the writes that a peer has `seen` and that are not in `theirs`, because
     /// the peer removed them.
+    #[doc(hidden)]
     pub fn without(&self, seen: &Context, theirs: Option<&Merged>) -> Merged {
         let theirs = theirs.filter(|theirs| theirs.kind == self.kind);
         let nothing = Survivors::nothing(self.kind);
@@ -83,6 +89,7 @@ impl Merged {
     }
 
     /// Applies a delta if all earlier writes that it needs are here.
+    #[doc(hidden)]
     pub fn apply_delta(&mut self, delta: &Delta) -> DeltaResult {
         if self.kind == delta.kind() && self.context.includes(delta.upto()) {
             return DeltaResult::Stale;
@@ -112,6 +119,7 @@ impl Merged {
         number(self.kind, &self.survivors)
     }
 
+    /// Whether a flag is on.
     pub fn is_enabled(&self) -> bool {
         self.kind == Kind::Flag && !self.survivors.is_empty()
     }
@@ -133,6 +141,7 @@ impl Merged {
 
     // Encoding.
 
+    #[doc(hidden)]
     pub fn put(&self, out: &mut Vec<u8>) {
         out.push(self.kind.code());
         codec::put_context(out, &self.context);
@@ -140,12 +149,14 @@ impl Merged {
     }
 
     /// Encoded size in bytes.
+    #[doc(hidden)]
     pub fn size(&self) -> usize {
         let mut bytes = Vec::new();
         self.put(&mut bytes);
         bytes.len()
     }
 
+    #[doc(hidden)]
     pub fn read(r: &mut Reader<'_>) -> Decoded<Merged> {
         let kind = Kind::from_code(r.u8("kind")?).ok_or(DecodeError::Invalid("kind"))?;
         let context = codec::read_context(r)?;

@@ -16,10 +16,6 @@
 //!
 //! Only the owner can read any of this.
 
-mod last_key;
-mod private;
-mod sector;
-
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -34,50 +30,27 @@ use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 use tokio::sync::{mpsc, oneshot};
 
-use self::sector::Sector;
+use super::sector::Sector;
+use super::{Closing, Disk, DiskEvent, Recovered, last_key, private};
 use crate::errors::{DataDirFault, StartError};
 use crate::secure::LastKey;
 use crate::watch::locked;
 
-/// Results that the writer sends to the loop.
-#[derive(Debug)]
-pub(crate) enum DiskEvent {
-    Persisted {
-        upto: u64,
-    },
-    Failed {
-        seq: u64,
-        fault: DataDirFault,
-    },
-    /// The new identity is on disk; these are all pairs.
-    Renewed(Recovered),
-}
-
-/// The content of the directory.
-#[derive(Debug)]
-pub(crate) struct Recovered {
-    pub(crate) id: NodeId,
-    pub(crate) replaces: Option<NodeId>,
-    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
-    /// `None`: this node never encrypted a packet.
-    pub(crate) last_key: Option<LastKey>,
-}
-
 /// The loop's side of the writer thread.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct DataDir {
     mailbox: Arc<Mailbox>,
     events: mpsc::Receiver<DiskEvent>,
     ended: oneshot::Receiver<()>,
 }
 
-impl Disk {
+impl DataDir {
     /// Opens or creates the directory. A new one gets the identity `fresh_id`, which is on disk
     /// when this returns.
     pub(crate) async fn open(
         dir: PathBuf,
         fresh_id: NodeId,
-    ) -> Result<(Disk, Recovered), StartError> {
+    ) -> Result<(Box<DataDir>, Recovered), StartError> {
         let mailbox = Arc::new(Mailbox::default());
         let (tell, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let (opened, opening) = oneshot::channel();
@@ -103,27 +76,24 @@ impl Disk {
             .await
             .unwrap_or_else(|_| Err(gone()))
             .map_err(|reason| StartError::DataDir { path: dir, reason })?;
-        Ok((Disk { mailbox, events, ended }, recovered))
+        Ok((Box::new(DataDir { mailbox, events, ended }), recovered))
     }
+}
 
-    /// Queues one transaction. Never waits.
-    pub(crate) fn persist(&self, persist: Persist) {
+impl Disk for DataDir {
+    fn persist(&mut self, persist: Persist) {
         self.mailbox.put(|batch| batch.add(persist));
     }
 
-    /// Queues a change of identity after all previous transactions.
-    pub(crate) fn renew(&self, id: NodeId, replaces: NodeId) {
+    fn renew(&mut self, id: NodeId, replaces: NodeId) {
         self.mailbox.put(|batch| batch.renewal = Some((id, replaces)));
     }
 
-    /// Stores which key encrypts; `None`: this node sends plaintext.
-    pub(crate) fn remember_key(&self, key: Option<LastKey>) {
+    fn remember_key(&mut self, key: Option<LastKey>) {
         self.mailbox.put(|batch| batch.last_key = Some(key));
     }
 
-    /// The next result, or `None` if the writer died. After a failure, transactions that are queued
-    /// from now on are stored again.
-    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
         let event = self.events.poll_recv(cx);
         if let Poll::Ready(Some(DiskEvent::Failed { .. })) = event {
             self.mailbox.put(|batch| batch.refused = false);
@@ -131,15 +101,16 @@ impl Disk {
         event
     }
 
-    /// Commits all queued transactions, closes the files and releases the lock.
-    pub(crate) async fn close(mut self) {
+    fn close(mut self: Box<Self>) -> Closing {
         self.events.close();
         self.mailbox.put(|batch| batch.closing = true);
-        let _ = (&mut self.ended).await;
+        Box::pin(async move {
+            let _ = (&mut self.ended).await; // the writer drops the sender when it has ended
+        })
     }
 }
 
-impl Drop for Disk {
+impl Drop for DataDir {
     fn drop(&mut self) {
         self.mailbox.put(|batch| batch.closing = true);
     }
@@ -489,7 +460,7 @@ fn builder() -> redb::Builder {
 }
 
 /// A new file survives a power failure only if its directory is synced.
-fn sync_directory(dir: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(dir: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(dir)?.sync_all() } else { Ok(()) }
 }
 
@@ -509,9 +480,9 @@ fn engine(error: impl Into<redb::Error>) -> DataDirFault {
 const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const FORMAT: u32 = 1;
-const LOCK_FILE: &str = "lock";
-const DATA_FILE: &str = "tidings.redb";
-const DRAFT_FILE: &str = "tidings.redb.new";
+pub(super) const LOCK_FILE: &str = "lock";
+pub(super) const DATA_FILE: &str = "tidings.redb";
+pub(super) const DRAFT_FILE: &str = "tidings.redb.new";
 /// Small, because the core has all state in memory and reads the file only once.
 const CACHE_BYTES: usize = 1024 * 1024;
 const EVENTS_WAITING_MAX: usize = 16;
@@ -530,24 +501,24 @@ mod tests {
         Persist { seq, changes: vec![(key.into(), Some(value.to_vec()))] }
     }
 
-    async fn open(dir: &Path) -> (Disk, Recovered) {
-        Disk::open(dir.to_owned(), FIRST).await.expect("opens")
+    async fn open(dir: &Path) -> (Box<DataDir>, Recovered) {
+        DataDir::open(dir.to_owned(), FIRST).await.expect("opens")
     }
 
     async fn fault(dir: &Path) -> DataDirFault {
-        match Disk::open(dir.to_owned(), FIRST).await {
+        match DataDir::open(dir.to_owned(), FIRST).await {
             Err(StartError::DataDir { reason, .. }) => reason,
             other => panic!("refused with the directory named, not {other:?}"),
         }
     }
 
-    async fn event(disk: &mut Disk) -> DiskEvent {
+    async fn event(disk: &mut DataDir) -> DiskEvent {
         let next = std::future::poll_fn(|cx| disk.poll_event(cx));
         let limit = Duration::from_secs(20);
         tokio::time::timeout(limit, next).await.expect("in time").expect("the writer lives")
     }
 
-    async fn persisted(disk: &mut Disk, upto: u64) {
+    async fn persisted(disk: &mut DataDir, upto: u64) {
         loop {
             match event(disk).await {
                 DiskEvent::Persisted { upto: n } if n >= upto => return,
@@ -570,7 +541,7 @@ mod tests {
         disk.persist(set(502, "last", b"committed by close"));
         disk.close().await;
 
-        let (disk, old) = Disk::open(dir.path().into(), NodeId([9; 16])).await.unwrap();
+        let (disk, old) = DataDir::open(dir.path().into(), NodeId([9; 16])).await.unwrap();
         assert_eq!(old.id, FIRST, "not the fresh one");
         assert_eq!(old.pairs.len(), 10);
         assert_eq!(old.pairs[0], (b"k1".to_vec(), 491u64.to_le_bytes().to_vec()));
@@ -642,7 +613,7 @@ mod tests {
         let gone = DiskEvent::Failed { seq: 2, fault: DataDirFault::Gone };
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         // Another node starts there. Its data must not be touched.
-        let (other, new) = Disk::open(dir.clone(), NodeId([9; 16])).await.unwrap();
+        let (other, new) = DataDir::open(dir.clone(), NodeId([9; 16])).await.unwrap();
         disk.persist(set(2, "k", b"w"));
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         assert!(new.pairs.is_empty());

@@ -1,22 +1,15 @@
-//! The handle of a running node, its keyspaces, and the tokens of writes.
+//! The handle of a running node.
 
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidings_proto::base::clocks::{Dot, Hlc, Run};
-use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::policy::Policy;
 use tidings_proto::detection::coordinates::RoundTrip;
-use tidings_proto::io::{
-    Command, CommandError, Conflict, Member, Ownership, Receipt, Reply, Stats,
-};
-use tidings_proto::node::EntryView;
-use tidings_proto::state::crdt::Merged;
+use tidings_proto::io::{Command, CommandError, Conflict, Ownership, Reply, Stats};
 use tidings_proto::{Config, NodeId, View};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -28,10 +21,12 @@ use crate::driver::{Ended, Order};
 use crate::errors::{Error, JoinError, RekeyError, Stopped};
 use crate::flags::Flags;
 use crate::host::Host;
+use crate::kv::Keyspace;
+use crate::members::{Members, is_reserved_tag};
 use crate::merge::Hooks;
+use crate::mirror::Mirror;
 use crate::net::Losses;
 use crate::questions::Question;
-use crate::receipt::Waiting;
 use crate::secure::keyring::Keyring;
 use crate::secure::{KeyStatus, Rekeyed};
 use crate::services::{Catalog, Discovery, Own, Services};
@@ -43,6 +38,21 @@ const LEASES_WAIT: Duration = Duration::from_secs(2);
 /// A running node of a cluster: a handle that is cheap to clone. The node ends at [`Node::stop`] or
 /// when the last handle is dropped; the other members then see a failure. Call [`Node::leave`]
 /// first to leave the cluster properly.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use tidings::Node;
+///
+/// let a = Node::builder("a").start().await?;
+/// let b = Node::builder("b").join([a.addr()]).start().await?;
+/// b.joined().await?;
+/// assert_eq!(b.members().len(), 2);
+///
+/// b.leave().await?;
+/// b.stop().await;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 #[must_use = "the node ends when its last handle is dropped"]
 pub struct Node {
@@ -55,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) host: Host,
     pub(crate) id: watch::Receiver<NodeId>,
     pub(crate) orders: mpsc::Sender<Order>,
+    pub(crate) mirror: Arc<Mirror>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) watch_buffer: usize,
     pub(crate) indexes: watch::Receiver<Indexes>,
@@ -73,6 +84,7 @@ pub(crate) struct Shared {
 
 /// Packets that this node's sockets have lost since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct IoFaults {
     /// Datagrams dropped because the send buffer was full.
     pub sends_full: u64,
@@ -97,6 +109,7 @@ impl Node {
         *self.shared.id.borrow()
     }
 
+    /// The name of this node.
     pub fn name(&self) -> &str {
         &self.shared.name
     }
@@ -108,6 +121,10 @@ impl Node {
 
     /// Runs a function on the node's own task, so it sees a consistent state. Keep it short,
     /// because the node waits for it. If it panics, the panic continues in the caller.
+    ///
+    /// This exists for the agent. `View` shows the internals of the core, so any release may change
+    /// it.
+    #[doc(hidden)]
     pub async fn query<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View<'_>, &Stats) -> R + Send + 'static,
@@ -124,22 +141,36 @@ impl Node {
         Ok(result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
-    /// All members that this node knows, itself included, by name.
-    pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        let mut members = self.query(|view, _| view.members().collect::<Vec<_>>()).await?;
-        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
-        Ok(members)
+    /// The members that this node knows now, itself included. This neither waits nor copies, so
+    /// you can call it for every request. After the node has stopped, it returns the last list.
+    pub fn members(&self) -> Members {
+        self.shared.mirror.members()
+    }
+
+    /// Reports that the program could not reach a member, so that this node probes it now instead
+    /// of in its turn. A healthy member answers and stays alive.
+    ///
+    /// You can call this for every request that fails. It is only a hint: reports start at most
+    /// two probes per probe period, and the others are dropped.
+    pub fn report_unreachable(&self, member: NodeId) {
+        let (command, (reply, _)) = (Command::Probe { member }, oneshot::channel());
+        let _ = self.shared.orders.try_send(Order::Command { command, reply });
+    }
+
+    /// The counters of this node since its start.
+    pub async fn stats(&self) -> Result<Stats, Stopped> {
+        self.query(|_, stats| stats.clone()).await
     }
 
     /// The estimated round-trip time between two members, with its error, from their network
-    /// coordinates; `None` if a coordinate is unknown. `View::coordinate` returns the coordinates.
+    /// coordinates; `None` if a coordinate is unknown.
     pub async fn rtt(&self, a: NodeId, b: NodeId) -> Result<Option<RoundTrip>, Stopped> {
         self.query(move |view, _| view.rtt(a, b)).await
     }
 
     /// A named group of replicated keys. The first write creates it.
     pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
-        Keyspace { node: self.clone(), name: name.into(), patience: Duration::ZERO }
+        Keyspace::new(self.clone(), name.into())
     }
 
     /// The services that this node offers to the cluster.
@@ -167,7 +198,22 @@ impl Node {
         Flags::new(self.clone())
     }
 
-    /// Changes tags of this node. Names with a leading dot are reserved.
+    /// Sets one tag of this node. Names with a leading dot are reserved. A node has at most 64
+    /// tags; together with its name, they have to fit into about 700 bytes.
+    pub async fn set_tag(
+        &self,
+        name: impl Into<String>,
+        value: impl ToString,
+    ) -> Result<(), Error> {
+        self.set_tags(vec![(name.into(), value.to_string())], Vec::new()).await
+    }
+
+    /// Removes one tag of this node.
+    pub async fn remove_tag(&self, name: impl Into<String>) -> Result<(), Error> {
+        self.set_tags(Vec::new(), vec![name.into()]).await
+    }
+
+    /// Sets and removes several tags. Other members see them change together.
     pub async fn set_tags(
         &self,
         set: Vec<(String, String)>,
@@ -220,14 +266,15 @@ impl Node {
 
     /// Syncs the member list with these addresses. Returns how many answered, or an error after
     /// four seconds.
-    pub async fn join(&self, addrs: Vec<SocketAddr>) -> Result<usize, Error> {
+    pub async fn join(&self, addrs: impl IntoIterator<Item = SocketAddr>) -> Result<usize, Error> {
+        let addrs = addrs.into_iter().collect();
         match self.command(Command::Join { addrs, retry: false }).await? {
             Reply::Joined { contacted } => Ok(contacted),
             other => unreachable!("a join is answered by a count, not {other:?}"),
         }
     }
 
-    /// Tells the cluster that this node leaves, and stops gossiping. Releases the node's leases
+    /// Announces that this node leaves, and stops gossiping. Releases the node's leases
     /// first. Call [`Node::stop`] afterwards.
     pub async fn leave(&self) -> Result<(), Error> {
         // The node leaves even if a lease cannot be released.
@@ -241,8 +288,7 @@ impl Node {
     }
 
     /// Applies new settings without a restart: all of them, or none and an error. Settings that
-    /// cannot change at runtime, such as the name of the cluster, must be the same. `durable` is
-    /// ignored.
+    /// cannot change at runtime, such as the name of the cluster, must be the same.
     pub async fn reconfigure(&self, mut config: Config) -> Result<(), Error> {
         config.durable = self.query(|view, _| view.settings().durable).await?;
         self.command(Command::Configure { config: Box::new(config) }).await.map(|_| ())
@@ -300,6 +346,7 @@ impl Node {
         self.shared.indexes.clone()
     }
 
+    /// The packets that the sockets of this node have lost.
     pub fn io_faults(&self) -> IoFaults {
         let losses = &self.shared.losses;
         IoFaults {
@@ -310,7 +357,7 @@ impl Node {
     }
 
     /// How often the program's own merge function failed: it panicked, or returned a value that is
-    /// too large. Each failure is reported as [`Alarm::MergeHook`](crate::Alarm::MergeHook).
+    /// too large. Each failure is reported as [`Alarm::MergeHook`](crate::watch::Alarm::MergeHook).
     pub fn merges_failed(&self) -> u64 {
         self.shared.hooks.failed()
     }
@@ -374,9 +421,8 @@ impl Node {
     }
 }
 
-/// Tags with a leading dot are reserved for this library.
 pub(crate) fn check_tag_name(name: &str) -> Result<(), CommandError> {
-    if !name.starts_with('.') {
+    if !is_reserved_tag(name) {
         return Ok(());
     }
     Err(CommandError::Tag { key: name.to_owned(), expected: "a name without a leading dot".into() })
@@ -385,215 +431,5 @@ pub(crate) fn check_tag_name(name: &str) -> Result<(), CommandError> {
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node").field("name", &self.name()).field("addr", &self.addr()).finish()
-    }
-}
-
-/// A named group of replicated keys. Keys and values are any bytes; by default, the last write
-/// wins.
-#[derive(Clone, Debug)]
-pub struct Keyspace {
-    pub(crate) node: Node,
-    pub(crate) name: String,
-    patience: Duration,
-}
-
-/// The identities of one or more writes, in order. It keeps the node running.
-#[derive(Clone, Debug)]
-pub struct Token {
-    pub dots: Vec<Dot>,
-    pub timestamp: Hlc,
-    node: Node,
-}
-
-impl Token {
-    pub(crate) fn new(dots: Vec<Dot>, timestamp: Hlc, node: &Node) -> Token {
-        Token { dots, timestamp, node: node.clone() }
-    }
-
-    /// Waits until this many members have applied the writes.
-    pub fn receipt(&self, receipt: Receipt) -> Waiting {
-        self.node.receipt(self.run(), receipt)
-    }
-
-    /// The writes as a range of sequence numbers.
-    pub fn run(&self) -> Run {
-        let (first, last) = (self.dots[0], self.dots[self.dots.len() - 1]);
-        Run { origin: last.origin, from: first.seq, to: last.seq }
-    }
-
-    /// The last of the writes, as text. A member that has it has the whole group.
-    pub fn text(&self) -> String {
-        tidings_proto::Token(self.dots[self.dots.len() - 1]).to_string()
-    }
-}
-
-/// A write that starts when it is awaited.
-#[derive(Clone, Debug)]
-#[must_use = "nothing is written before it is awaited"]
-pub struct Set {
-    space: Keyspace,
-    key: Vec<u8>,
-    value: Vec<u8>,
-    lifetime: Option<Duration>,
-    flags: u64,
-}
-
-impl Set {
-    /// Deletes the key after this time, 1 ms to 366 days. Each node counts from the moment when it
-    /// received the key, so wrong clocks do no harm.
-    pub fn ttl(mut self, lifetime: Duration) -> Set {
-        self.lifetime = Some(lifetime);
-        self
-    }
-
-    /// 64 bits that are stored with the value, for any use, as in Consul.
-    pub fn flags(mut self, flags: u64) -> Set {
-        self.flags = flags;
-        self
-    }
-}
-
-impl IntoFuture for Set {
-    type Output = Result<Token, Error>;
-    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
-
-    /// Completes when the write is safe on this node: on disk, if it has a data directory.
-    fn into_future(self) -> Self::IntoFuture {
-        if self.lifetime.is_none() && self.flags == 0 && self.space.hook().is_some() {
-            let Set { space, key, value, .. } = self;
-            return Box::pin(async move {
-                let hook = space.hook().expect("checked above").clone();
-                space.set_merged(&hook, &key, value).await
-            });
-        }
-        let writes = vec![(self.key, Some(self.value))];
-        let keyspace = self.space.name.clone();
-        let (lifetime, client_flags) = (self.lifetime, self.flags);
-        let command = Command::WriteWith { keyspace, writes, lifetime, client_flags };
-        Box::pin(async move { self.space.written(command).await })
-    }
-}
-
-impl Keyspace {
-    pub(crate) fn node(&self) -> &Node {
-        &self.node
-    }
-
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// Sets a key. Await the result, with or without [`Set::ttl`].
-    pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Set {
-        let (key, value) = (key.as_ref().to_vec(), value.as_ref().to_vec());
-        Set { space: self.clone(), key, value, lifetime: None, flags: 0 }
-    }
-
-    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Token, Error> {
-        if self.hook().is_some() {
-            return self.update(key, Kind::Register, Operation::Clear).await;
-        }
-        self.write(vec![(key.as_ref().to_vec(), None)]).await
-    }
-
-    /// Writes several keys as one atomic group; `None` deletes.
-    pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
-        self.written(Command::Write { keyspace: self.name.clone(), writes }).await
-    }
-
-    /// Changes a value that merges, so concurrent changes are kept. The first write of a key
-    /// determines its kind.
-    pub async fn update(
-        &self,
-        key: impl AsRef<[u8]>,
-        kind: Kind,
-        operation: Operation,
-    ) -> Result<Token, Error> {
-        let (keyspace, key) = (self.name.clone(), key.as_ref().to_vec());
-        self.written(Command::Update { keyspace, key, kind, operation }).await
-    }
-
-    /// Makes writes wait up to this time while the node's backlog is full, instead of failing at
-    /// once with [`CommandError::Overloaded`]. Use it for programs that write in a loop.
-    pub fn patient(mut self, most: Duration) -> Keyspace {
-        self.patience = most;
-        self
-    }
-
-    async fn command_patiently(&self, command: Command) -> Result<Reply, Error> {
-        let started = tokio::time::Instant::now();
-        loop {
-            let result = self.node.command(command.clone()).await;
-            let Err(Error::Refused(CommandError::Overloaded { retry_after, .. })) = &result else {
-                return result;
-            };
-            if started.elapsed() + *retry_after > self.patience {
-                return result;
-            }
-            tokio::time::sleep(*retry_after).await;
-        }
-    }
-
-    pub(crate) async fn written(&self, command: Command) -> Result<Token, Error> {
-        match self.command_patiently(command).await? {
-            Reply::Written { dots, timestamp } => Ok(Token::new(dots, timestamp, &self.node)),
-            other => unreachable!("a write is answered by its dots, not {other:?}"),
-        }
-    }
-
-    /// The value that merges, as this node knows it now.
-    pub async fn merged(&self, key: impl AsRef<[u8]>) -> Result<Option<Arc<Merged>>, Error> {
-        Ok(self.entry(key).await?.and_then(|e| e.merged))
-    }
-
-    /// The value as this node knows it now, or `None` if the key does not exist. Fails if nobody
-    /// has declared the keyspace or written to it.
-    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        let entry = self.entry(&key).await?;
-        if let Some(hook) = self.hook() {
-            let merged = entry.and_then(|e| e.merged);
-            return self.resolved(hook, key.as_ref(), merged.as_deref()).await;
-        }
-        Ok(entry.and_then(|e| e.value).map(|value| value.to_vec()))
-    }
-
-    /// The entry with its timestamp and positions; a deleted one has no value.
-    pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<EntryView>, Error> {
-        let key = key.as_ref().to_vec();
-        let wanted = key.clone();
-        let read =
-            self.read(move |view, name| Ok((view.entry(name, &wanted), view.counts_reads(name))));
-        let (entry, counted) = read.await?;
-        if counted {
-            self.count_read(key).await?;
-        }
-        Ok(entry)
-    }
-
-    /// Counts a read that was answered elsewhere, for example from a cache. In a keyspace with
-    /// `hot`, members that read a key often receive its updates first. `get` and `entry` count by
-    /// themselves.
-    pub async fn count_read(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
-        let (keyspace, key) = (self.name.clone(), key.as_ref().to_vec());
-        self.node.command(Command::Read { keyspace, key }).await.map(|_| ())
-    }
-
-    /// All live entries whose key starts with `prefix`, sorted by key.
-    pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
-        let prefix = prefix.as_ref().to_vec();
-        self.read(move |view, name| Ok(view.entries(name, &prefix).collect())).await
-    }
-
-    /// Checks that the keyspace can be read, and then reads.
-    pub(crate) async fn read<R: Send + 'static>(
-        &self,
-        read: impl FnOnce(&View<'_>, &str) -> Result<R, CommandError> + Send + 'static,
-    ) -> Result<R, Error> {
-        let name = self.name.clone();
-        let question = move |view: &View<'_>, _: &Stats| {
-            view.may_read(&name)?;
-            read(view, &name)
-        };
-        self.node.query(question).await?.map_err(Error::Refused)
     }
 }

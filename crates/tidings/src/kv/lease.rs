@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::cluster::{Keyspace, Token};
+use super::{Keyspace, Token};
 use crate::errors::Error;
 
 /// Renewals in the lifetime of a key, so two may fail.
@@ -15,6 +15,22 @@ const RENEWALS: u32 = 3;
 /// when the node leaves. If the process dies, it expires. A lease shows that the holder was alive
 /// recently, but it is not a lock: during a partition, both sides can hold the key. Later one of
 /// them wins, and the other is reported as a conflict.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+/// use std::time::Duration;
+///
+/// let workers = node.keyspace("workers");
+/// let lease = workers.lease("worker-1", "idle", Duration::from_secs(10)).await?;
+/// tokio::time::sleep(Duration::from_secs(60)).await;
+/// assert!(workers.get("worker-1").await?.is_some());
+///
+/// lease.release().await?;
+/// assert!(workers.get("worker-1").await?.is_none());
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 #[must_use = "the key is deleted when its lease is dropped"]
 pub struct Lease {

@@ -1,0 +1,273 @@
+//! Replicated keys. Every node holds all of them, and any node may write any key.
+//!
+//! Start at [`Keyspace`]. [`merge`](crate::merge) has values that keep concurrent changes,
+//! [`session`](crate::session) lets a client read its own writes on any node, and
+//! [`receipt`](crate::receipt) waits until other members have a write.
+
+mod lease;
+#[cfg(feature = "serde")]
+mod typed;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::View;
+pub use tidings_proto::base::clocks::{Dot, Hlc, Run};
+use tidings_proto::base::operation::{Kind, Operation};
+pub use tidings_proto::base::policy::{Consistency, Mode, Policy, PolicyError, Values};
+pub use tidings_proto::io::Conflict;
+use tidings_proto::io::{Command, CommandError, Receipt, Reply, Stats};
+pub use tidings_proto::node::EntryView;
+use tidings_proto::state::crdt::Merged;
+
+pub use self::lease::Lease;
+#[cfg(feature = "serde")]
+pub use self::typed::TypedKeyspace;
+use crate::errors::Error;
+use crate::node::Node;
+use crate::receipt::Waiting;
+
+/// A named group of replicated keys. Keys and values are any bytes; by default, the last write
+/// wins.
+///
+/// A key has 1 to 512 bytes, a value at most 512 KiB. Reads return what this node knows now. Writes
+/// complete when they are safe on this node, and are refused before [`Node::joined`].
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = tidings::testing::Network::seeded(1).node("a").start().await?;
+/// let config = node.keyspace("config");
+/// config.set("feature/search", "on").await?;
+/// assert_eq!(config.get("feature/search").await?, Some(b"on".to_vec()));
+/// assert_eq!(config.list("feature/").await?.len(), 1);
+///
+/// config.delete("feature/search").await?;
+/// assert_eq!(config.get("feature/search").await?, None);
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Keyspace {
+    pub(crate) node: Node,
+    pub(crate) name: String,
+    patience: Duration,
+}
+
+/// The identities of one or more writes, in order. It keeps the node running.
+#[derive(Clone, Debug)]
+pub struct Token {
+    /// The identity of each write.
+    pub dots: Vec<Dot>,
+    /// The time of the writes.
+    pub timestamp: Hlc,
+    node: Node,
+}
+
+impl Token {
+    pub(crate) fn new(dots: Vec<Dot>, timestamp: Hlc, node: &Node) -> Token {
+        Token { dots, timestamp, node: node.clone() }
+    }
+
+    /// Waits until this many members have applied the writes.
+    pub fn receipt(&self, receipt: Receipt) -> Waiting {
+        self.node.receipt(self.run(), receipt)
+    }
+
+    /// The writes as a range of sequence numbers.
+    pub fn run(&self) -> Run {
+        let (first, last) = (self.dots[0], self.dots[self.dots.len() - 1]);
+        Run { origin: last.origin, from: first.seq, to: last.seq }
+    }
+
+    /// The last of the writes, as text. A member that has it has the whole group.
+    pub fn text(&self) -> String {
+        tidings_proto::Token(self.dots[self.dots.len() - 1]).to_string()
+    }
+}
+
+/// A write that starts when it is awaited.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is written before it is awaited"]
+pub struct Set {
+    space: Keyspace,
+    key: Vec<u8>,
+    /// An error if a typed value could not be encoded.
+    value: Result<Vec<u8>, Error>,
+    lifetime: Option<Duration>,
+    flags: u64,
+}
+
+impl Set {
+    /// Deletes the key after this time, 1 ms to 366 days. Each node counts from the moment when it
+    /// received the key, so wrong clocks do no harm.
+    pub fn ttl(mut self, lifetime: Duration) -> Set {
+        self.lifetime = Some(lifetime);
+        self
+    }
+
+    /// 64 bits that are stored with the value, for any use, as in Consul.
+    pub fn flags(mut self, flags: u64) -> Set {
+        self.flags = flags;
+        self
+    }
+}
+
+impl IntoFuture for Set {
+    type Output = Result<Token, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    /// Completes when the write is safe on this node: on disk, if it has a data directory.
+    fn into_future(self) -> Self::IntoFuture {
+        let Set { space, key, value, lifetime, flags: client_flags } = self;
+        Box::pin(async move {
+            if let (Some(hook), None, 0) = (space.hook(), lifetime, client_flags) {
+                return space.set_merged(hook, &key, value?).await;
+            }
+            let (keyspace, writes) = (space.name.clone(), vec![(key, Some(value?))]);
+            space.written(Command::WriteWith { keyspace, writes, lifetime, client_flags }).await
+        })
+    }
+}
+
+impl Keyspace {
+    pub(crate) fn new(node: Node, name: String) -> Keyspace {
+        Keyspace { node, name, patience: Duration::ZERO }
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The name of the keyspace.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Sets a key. Await the result, with or without [`Set::ttl`].
+    pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Set {
+        self.set_encoded(key.as_ref(), Ok(value.as_ref().to_vec()))
+    }
+
+    fn set_encoded(&self, key: &[u8], value: Result<Vec<u8>, Error>) -> Set {
+        Set { space: self.clone(), key: key.to_vec(), value, lifetime: None, flags: 0 }
+    }
+
+    /// Deletes a key. This succeeds even if the key does not exist.
+    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Token, Error> {
+        if self.hook().is_some() {
+            return self.update(key, Kind::Register, Operation::Clear).await;
+        }
+        self.write(vec![(key.as_ref().to_vec(), None)]).await
+    }
+
+    /// Writes several keys as one atomic group; `None` deletes.
+    pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
+        self.written(Command::Write { keyspace: self.name.clone(), writes }).await
+    }
+
+    /// Changes a value that merges, so concurrent changes are kept. The first write of a key
+    /// determines its kind.
+    pub async fn update(
+        &self,
+        key: impl AsRef<[u8]>,
+        kind: Kind,
+        operation: Operation,
+    ) -> Result<Token, Error> {
+        let (keyspace, key) = (self.name.clone(), key.as_ref().to_vec());
+        self.written(Command::Update { keyspace, key, kind, operation }).await
+    }
+
+    /// Makes writes wait up to this time while the node's backlog is full, instead of failing at
+    /// once with [`CommandError::Overloaded`]. Use it for programs that write in a loop.
+    pub fn patient(mut self, most: Duration) -> Keyspace {
+        self.patience = most;
+        self
+    }
+
+    async fn command_patiently(&self, command: Command) -> Result<Reply, Error> {
+        let started = tokio::time::Instant::now();
+        loop {
+            let result = self.node.command(command.clone()).await;
+            let Err(Error::Refused(CommandError::Overloaded { retry_after, .. })) = &result else {
+                return result;
+            };
+            if started.elapsed() + *retry_after > self.patience {
+                return result;
+            }
+            tokio::time::sleep(*retry_after).await;
+        }
+    }
+
+    pub(crate) async fn written(&self, command: Command) -> Result<Token, Error> {
+        match self.command_patiently(command).await? {
+            Reply::Written { dots, timestamp } => Ok(Token::new(dots, timestamp, &self.node)),
+            other => unreachable!("a write is answered by its dots, not {other:?}"),
+        }
+    }
+
+    /// The value that merges, as this node knows it now.
+    pub async fn merged(&self, key: impl AsRef<[u8]>) -> Result<Option<Arc<Merged>>, Error> {
+        Ok(self.entry(key).await?.and_then(|e| e.merged))
+    }
+
+    /// The value as this node knows it now, or `None` if the key does not exist.
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+        let Some(entry) = self.entry(key).await? else { return Ok(None) };
+        self.value_of(&entry).await
+    }
+
+    /// The value of an entry, after the program's own merge function if there is one.
+    pub(crate) async fn value_of(&self, entry: &EntryView) -> Result<Option<Vec<u8>>, Error> {
+        match self.hook() {
+            Some(hook) => self.resolved(hook, &entry.key, entry.merged.as_deref()).await,
+            None => Ok(entry.value.as_deref().map(<[u8]>::to_vec)),
+        }
+    }
+
+    /// The entry with its timestamp and positions; a deleted one has no value.
+    pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<EntryView>, Error> {
+        let key = key.as_ref().to_vec();
+        let wanted = key.clone();
+        let read =
+            self.read(move |view, name| Ok((view.entry(name, &wanted), view.counts_reads(name))));
+        let (entry, counted) = read.await?;
+        if counted {
+            self.count_read(key).await?;
+        }
+        Ok(entry)
+    }
+
+    /// Counts a read that was answered elsewhere, for example from a cache. In a keyspace with
+    /// `hot`, members that read a key often receive its updates first. `get` and `entry` count by
+    /// themselves.
+    pub async fn count_read(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
+        let (keyspace, key) = (self.name.clone(), key.as_ref().to_vec());
+        self.node.command(Command::Read { keyspace, key }).await.map(|_| ())
+    }
+
+    /// All live entries whose key starts with `prefix`, sorted by key.
+    pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<EntryView>, Error> {
+        let prefix = prefix.as_ref().to_vec();
+        self.read(move |view, name| Ok(view.entries(name, &prefix).collect())).await
+    }
+
+    /// Checks that the keyspace can be read, and then reads.
+    pub(crate) async fn read<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&View<'_>, &str) -> Result<R, CommandError> + Send + 'static,
+    ) -> Result<R, Error> {
+        let name = self.name.clone();
+        let question = move |view: &View<'_>, _: &Stats| {
+            match view.may_read(&name) {
+                // A keyspace without writes is empty, but only a synced node can know that.
+                Err(CommandError::UnknownKeyspace { .. }) => {
+                    view.why_not_synced().map_or(Ok(()), Err)?
+                }
+                allowed => allowed?,
+            }
+            read(view, &name)
+        };
+        self.node.query(question).await?.map_err(Error::Refused)
+    }
+}

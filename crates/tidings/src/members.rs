@@ -1,0 +1,100 @@
+//! Who is in the cluster: the member list, and the changes that happen to it.
+
+use std::sync::Arc;
+
+pub use tidings_proto::NodeId;
+pub use tidings_proto::detection::coordinates::RoundTrip;
+pub use tidings_proto::io::{Member, MemberChange, Ownership, Partition, Status};
+use tidings_proto::membership::facts::PROTOCOL;
+
+/// The members that a node knew at one moment, itself included, sorted by name. Members that have
+/// failed or left stay in the list for [`Config::member_retention`](crate::Config).
+///
+/// The list never changes, and it is cheap to clone. [`Node::members`](crate::Node::members)
+/// returns the current one.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let network = tidings::testing::Network::seeded(1);
+/// # let (a, b) = (network.node("a").start().await?, network.node("b").start().await?);
+/// # b.joined().await?;
+/// b.set_tag("load", 0.25).await?;
+///
+/// let members = b.members();
+/// assert_eq!(members.healthy().count(), 2);
+/// assert_eq!(members.get("b").and_then(|member| member.tag("load")), Some("0.25"));
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Members(Arc<Vec<Arc<Member>>>);
+
+impl Members {
+    /// All members, whatever their status.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Member> + DoubleEndedIterator + Clone {
+        self.0.iter().map(|member| &**member)
+    }
+
+    /// The members that are alive and not suspected: the ones to send requests to.
+    pub fn healthy(&self) -> impl DoubleEndedIterator<Item = &Member> + Clone {
+        self.iter().filter(|member| member.status == Status::Alive)
+    }
+
+    /// The member with this name. If several have had the name, a live one is preferred.
+    pub fn get(&self, name: &str) -> Option<&Member> {
+        let first = self.0.partition_point(|member| *member.name < *name);
+        let namesakes = self.0[first..].iter().take_while(|member| member.name == name);
+        namesakes.min_by_key(|member| member.status).map(|member| &**member)
+    }
+
+    /// The number of members, whatever their status.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether the list is empty. The list of a running node never is.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The newest version of the protocol that all members understand. Failed members count,
+    /// because they may return; members that have left do not.
+    pub fn protocol(&self) -> u8 {
+        let present = self.iter().filter(|member| member.status != Status::Left);
+        present.map(|member| member.protocol).fold(PROTOCOL, u8::min)
+    }
+
+    /// Replaces, adds or removes one member. Copies the list only if a reader still holds it.
+    pub(crate) fn replace(&mut self, old: Option<&Arc<Member>>, new: Option<Arc<Member>>) {
+        let list = Arc::make_mut(&mut self.0);
+        let place = |list: &[Arc<Member>], member: &Member| {
+            list.partition_point(|other| (&other.name, other.id) < (&member.name, member.id))
+        };
+        if let Some(old) = old {
+            // A member that has moved to another slot is listed twice for a moment.
+            let at = (place(list, old)..list.len()).find(|&at| Arc::ptr_eq(&list[at], old));
+            list.remove(at.expect("the member of each slot is listed"));
+        }
+        if let Some(new) = new {
+            list.insert(place(list, &new), new);
+        }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl serde::Serialize for Members {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
+}
+
+/// Tags with a leading dot belong to this library. Users can neither set nor see them.
+pub(crate) fn is_reserved_tag(name: &str) -> bool {
+    name.starts_with('.')
+}
+
+pub(crate) fn hide_reserved_tags(member: &mut Member) {
+    // A new map allocates nothing if it stays empty.
+    let tags = std::mem::take(&mut member.tags).into_iter();
+    member.tags = tags.filter(|(name, _)| !is_reserved_tag(name)).collect();
+}

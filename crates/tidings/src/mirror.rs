@@ -1,0 +1,107 @@
+//! Copies of the members and the flags, which programs read without waiting for the node's task.
+//!
+//! The loop updates them after each input, before it sends any reply or event. So a program that
+//! has made a change, or has been notified of one, finds it here.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tidings_proto::io::{Event, Member, Output};
+use tidings_proto::state::flag;
+use tidings_proto::{NodeId, View};
+
+use crate::flags::Flag;
+use crate::members::{Members, hide_reserved_tags};
+use crate::watch::locked;
+
+/// The readers' side. No code of the program runs while a lock is held.
+#[derive(Debug, Default)]
+pub(crate) struct Mirror {
+    members: Mutex<Members>,
+    flags: Mutex<BTreeMap<String, Arc<Flag>>>,
+}
+
+impl Mirror {
+    pub(crate) fn members(&self) -> Members {
+        locked(&self.members).clone()
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Option<Arc<Flag>> {
+        locked(&self.flags).get(name).cloned()
+    }
+
+    pub(crate) fn flags(&self) -> Vec<Arc<Flag>> {
+        locked(&self.flags).values().cloned().collect()
+    }
+}
+
+/// The loop's side. It copies only what has changed.
+#[derive(Debug, Default)]
+pub(crate) struct MirrorWriter {
+    pub(crate) shared: Arc<Mirror>,
+    /// The member in each slot of the core's table, when the table had the index `member_index`.
+    slots: Vec<Option<Arc<Member>>>,
+    member_index: u64,
+    /// The zone of this node, which decides whether it is in the stage of a flag.
+    zone: Option<String>,
+}
+
+impl MirrorWriter {
+    /// Copies everything, because the core was started or replaced.
+    pub(crate) fn restart(&mut self, view: &View<'_>) {
+        (self.slots, self.member_index) = (Vec::new(), 0);
+        let mut members = Members::default();
+        self.copy_members(view, &mut members);
+        *locked(&self.shared.members) = members;
+        self.copy_all_flags(view);
+    }
+
+    /// Copies the changes of one input, which produced `outputs`.
+    pub(crate) fn update(&mut self, view: &View<'_>, outputs: &[Output], me: NodeId) {
+        if view.member_index() != self.member_index {
+            let shared = self.shared.clone();
+            self.copy_members(view, &mut locked(&shared.members));
+        }
+        for output in outputs {
+            match output {
+                Output::Event(Event::Key { keyspace, key, .. })
+                    if **keyspace == *flag::KEYSPACE =>
+                {
+                    self.copy_flag(view, &String::from_utf8_lossy(key));
+                }
+                Output::Event(Event::Member { member, .. })
+                    if member.id == me && member.tag("zone") != self.zone.as_deref() =>
+                {
+                    self.copy_all_flags(view);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn copy_members(&mut self, view: &View<'_>, members: &mut Members) {
+        for (slot, mut member) in view.members_since(self.member_index) {
+            member.iter_mut().for_each(hide_reserved_tags);
+            let slot = slot as usize;
+            self.slots.resize(self.slots.len().max(slot + 1), None);
+            if self.slots[slot].as_deref() != member.as_ref() {
+                let old = std::mem::replace(&mut self.slots[slot], member.map(Arc::new));
+                members.replace(old.as_ref(), self.slots[slot].clone());
+            }
+        }
+        self.member_index = view.member_index();
+    }
+
+    fn copy_flag(&self, view: &View<'_>, name: &str) {
+        match view.flag(name).map(Flag::new) {
+            Some(flag) => locked(&self.shared.flags).insert(name.to_owned(), flag),
+            None => locked(&self.shared.flags).remove(name),
+        };
+    }
+
+    fn copy_all_flags(&mut self, view: &View<'_>) {
+        self.zone = view.me().tags.remove("zone");
+        let flags = view.flags().into_iter().map(|flag| (flag.name.clone(), Flag::new(flag)));
+        *locked(&self.shared.flags) = flags.collect();
+    }
+}
