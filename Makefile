@@ -1,5 +1,5 @@
 # Two verbs for checks: `verify` never writes, `fix` does. CI runs `make test`, as you do.
-.PHONY: demo test test-clients verify fix bench bench-core bench-state bench-discovery reconcile predict soak results build package test-package
+.PHONY: demo test test-clients verify fix bench bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 
@@ -20,18 +20,31 @@ package:                    ## a static binary, a Debian package and an image ar
 test-package: package       ## installs the package on three fresh Debian hosts (needs root)
 	./packaging/test
 
+test-crates:                ## the archives for crates.io, and the tutorial from an empty folder
+	$(CARGO) package --locked -p tidings-proto -p tidings
+	./release/tutorial
+
 test:                       ## everything that must hold, in about twelve minutes on two cores
 	$(CARGO) test --workspace --locked
 
-test-clients:               ## unmodified clients of Consul, the start page in a browser, and the guides in docs/
+test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/page
 	./clients/guides
+	./release/upgrade
 
-verify:                     ## formatting and lints; writes nothing
+verify:                     ## formatting, lints, documentation and the public API; changes no source
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	for feature in "" disk encryption serde testing; do \
+		$(CARGO) clippy -p tidings --locked --no-default-features --features "$$feature" -- -D warnings || exit; \
+	done
+	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features tidings/serde,tidings/testing
+	./release/api
+	command -v cargo-semver-checks > /dev/null || $(CARGO) install --locked cargo-semver-checks@0.51.0
+	$(CARGO) semver-checks -p tidings -p tidings-proto --baseline-rev $$(cat release/previous)
 
 fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all
@@ -51,6 +64,9 @@ bench-core:                 ## the hot path beside foca, one JSON line a row
 
 bench-discovery: build      ## lookups, registrations and parked requests with real agents
 	./bench/discovery/run --page docs/results/discovery.md
+
+bench-service:              ## the same small service with this library and with chitchat
+	./bench/service/run --page docs/results/service.md
 
 predict: build              ## how long a key takes to reach 50 real agents, beside the plan's figures
 	./bench/predict.py > docs/results/prediction.md

@@ -151,15 +151,15 @@ class Process:
 
 
 class Agent:
-    def __init__(self, name, join=None, flags=()):
-        self.name, self.join, self.flags = name, join, list(flags)
+    def __init__(self, name, join=None, flags=(), binary=TIDINGS):
+        self.name, self.join, self.flags, self.binary = name, join, list(flags), binary
         self.http, self.gossip, self.dns = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.data = INSTALLED / f"data-{self.dns.split(':')[1]}"
         shutil.rmtree(self.data, ignore_errors=True)
         self.start()
 
     def start(self):
-        command = [TIDINGS, "agent", "--name", self.name, "--http", self.http, "--bind", self.gossip]
+        command = [self.binary, "agent", "--name", self.name, "--http", self.http, "--bind", self.gossip]
         command += ["--dns", self.dns, "--profile", "local", "--data-dir", self.data]
         command += ["--join", self.join.gossip] if self.join else []
         self.process = Process(f"agent-{self.data.name}", command + self.flags)
