@@ -14,6 +14,8 @@ pub const POLICIES: &str = ".keyspaces";
 /// The keyspace that holds the services that nodes offer. Each key begins with the identity of its
 /// owner.
 pub const SERVICES: &str = ".services";
+/// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
+pub const CORRECTIONS_TAG: &str = ".stale";
 
 /// Names that begin with a dot are reserved: users can read these keyspaces but not write to them.
 pub fn is_reserved(keyspace: &str) -> bool {

@@ -9,6 +9,10 @@ use crate::limits::{ACCUSERS_MAX, FACTS_BYTES_MAX};
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_id, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
+/// The last incarnations that are reserved on disk. Refutations and the tags of users cannot have
+/// them, so that a node whose disk has failed can still take its services out of use.
+pub const SPARE_INCARNATIONS: u64 = 2;
+
 /// The replicated status of a member. Suspicion is not part of it: each node has its own suspicions
 /// with a deadline, and a higher incarnation ends them.
 ///

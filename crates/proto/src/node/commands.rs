@@ -3,7 +3,9 @@
 use super::packets::BytesFor;
 use super::swim::members::check_tags;
 use super::{Node, Phase, reply};
+use crate::base::policy::CORRECTIONS_TAG;
 use crate::io::{Command, CommandError, CommandId, Input, MemberChange, Reply};
+use crate::membership::record::SPARE_INCARNATIONS;
 use crate::membership::table::ME;
 use crate::state::flag;
 
@@ -110,6 +112,11 @@ impl Node {
         }
         tags.extend(set.into_iter().map(|(k, v)| (k.into(), v.into())));
         if tags != me.tags {
+            let corrects = tags.get(CORRECTIONS_TAG) != me.tags.get(CORRECTIONS_TAG);
+            let left = self.env.incarnations_after(self.swim.incarnation);
+            if left <= SPARE_INCARNATIONS && !corrects {
+                return Err(CommandError::DiskFailed);
+            }
             self.swim().change_own_facts(&tags, me.replaces)?;
             self.swim().member_event(MemberChange::Update, ME);
             self.replica().notify_all_flags();

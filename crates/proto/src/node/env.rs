@@ -98,6 +98,14 @@ impl Env {
         self.reserve_numbers(Reserved { incarnation, ..asked });
     }
 
+    /// How many incarnations after this one can be used without waiting for the disk.
+    pub(super) fn incarnations_after(&self, incarnation: u64) -> u64 {
+        match self.config.durable {
+            true => self.journal.durable.incarnation.saturating_sub(incarnation),
+            false => u64::MAX,
+        }
+    }
+
     pub(super) fn reserve_events(&mut self, next_event: u64) {
         let asked = self.journal.asked;
         let event = reserved_ahead(next_event, asked.event);

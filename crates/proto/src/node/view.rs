@@ -467,6 +467,11 @@ impl<'a> View<'a> {
         self.node.replica.writes.refused()
     }
 
+    /// How often this node can still change its own record without waiting for the disk.
+    pub fn incarnations_left(&self) -> u64 {
+        self.node.env.incarnations_after(self.node.swim.incarnation)
+    }
+
     /// The expected time for an update to reach all members.
     pub fn spread_time(&self) -> Duration {
         self.node.swim.spread_time(&self.node.env.config)

@@ -14,6 +14,7 @@ use crate::base::clocks::{Dot, VersionVector};
 use crate::base::context::ShortDot;
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
+use crate::base::policy::SERVICES;
 use crate::base::time::Time;
 use crate::io::Conflict;
 use crate::limits::{CONFLICT_VALUE_BYTES_MAX, Limits, PRUNED_MAX};
@@ -580,7 +581,17 @@ impl Store {
         let has_room = self.live < self.limits.entries
             && (self.live_in.len() < self.limits.keyspaces || self.has_values(&entry.keyspace));
         let fits = || self.over_quota(&entry.keyspace, self.growth(entry)).is_none();
-        has_place && (is_counted || has_room) && fits()
+        has_place && ((is_counted || has_room) && fits() || self.is_urgent(entry, is_counted))
+    }
+
+    /// Whether an entry may exceed the limits because it can take a service out of use: it replaces
+    /// a service, or it has the checks of a node, whose key is only an identity. Services can grow
+    /// to twice the quota in this way.
+    fn is_urgent(&self, entry: &Entry, replaces: bool) -> bool {
+        let held = self.live_in.get(SERVICES).map_or(0, |usage| usage.bytes);
+        *entry.keyspace == *SERVICES
+            && (replaces || held > 0 && *entry.key == entry.dot.origin.0)
+            && (held + self.growth(entry)) / 2 <= self.quota.state.min(self.quota.keyspace)
     }
 
     pub fn set_quota(&mut self, quota: Quota) {

@@ -442,9 +442,7 @@ impl SwimCx<'_> {
     ) -> Result<(), CommandError> {
         let me = self.swim.me().clone();
         let facts = own_facts(me.id, &me.name, me.addr, me.boot, me.accepted, replaces, tags)?;
-        if self.env.config.durable
-            && self.swim.incarnation + 1 > self.env.journal.durable.incarnation
-        {
+        if self.env.incarnations_after(self.swim.incarnation) == 0 {
             return Err(CommandError::DiskFailed);
         }
         self.retire_replaced(&facts);

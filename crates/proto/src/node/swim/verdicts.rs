@@ -14,7 +14,9 @@ use crate::dissemination::trail::Provenance;
 use crate::flow;
 use crate::io::{Alarm, MemberChange};
 use crate::limits::EVIDENCE_MAX;
-use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
+use crate::membership::record::{
+    Accusers, Cause, Precedence, Record, SPARE_INCARNATIONS, Standing,
+};
 use crate::membership::table::{ME, Slot};
 use crate::node::packets::{REFUTATION_FLAG, Source};
 use crate::node::swim::{Swim, SwimCx};
@@ -482,7 +484,7 @@ impl SwimCx<'_> {
             return false;
         }
         let next = incarnation.max(self.swim.incarnation) + 1;
-        if self.env.config.durable && next > self.env.journal.durable.incarnation {
+        if self.env.incarnations_after(next) < SPARE_INCARNATIONS {
             // The incarnation must not exceed what is reserved on disk. Reserve more, and refute
             // when accused again.
             self.env.reserve(next);
