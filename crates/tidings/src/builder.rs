@@ -25,7 +25,7 @@ use crate::questions;
 use crate::secure::keyring::Keyring;
 use crate::secure::{self, LastKey};
 use crate::seeds;
-use crate::services::{Catalog, Follower, Publisher};
+use crate::services::{Catalog, Follower, Link, Publisher};
 #[cfg(feature = "testing")]
 use crate::testing::Network;
 use crate::watch::{Audience, Indexes, Registry};
@@ -298,8 +298,8 @@ impl Builder {
         orders: &mpsc::Sender<Order>,
         id: &watch::Receiver<NodeId>,
     ) -> Publisher {
-        let (orders, id) = (orders.downgrade(), id.clone());
-        Publisher { catalog, disturbed, leaving, orders, id, durable: self.data_dir.is_some() }
+        let (link, id) = (Link(orders.downgrade()), id.clone());
+        Publisher { catalog, disturbed, leaving, link, id, durable: self.data_dir.is_some() }
     }
 
     /// The machine on which the node will run.

@@ -10,7 +10,7 @@
 //! ```text
 //! DIR/lock          locked as long as a node lives on this directory
 //! DIR/tidings.redb  tables `meta` (format, id, replaces) and `pairs` (the core's own)
-//! DIR/numbers       the numbers of a life that began on a full disk
+//! DIR/numbers       the numbers that were reserved while the disk was full
 //! DIR/encrypted     the key that encrypts; the file exists once this node has encrypted a packet
 //! ```
 //!
@@ -30,6 +30,7 @@ use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 use tokio::sync::{mpsc, oneshot};
 
+use super::ration::Ration;
 use super::sector::Sector;
 use super::{Closing, Disk, DiskEvent, Recovered, last_key, private};
 use crate::errors::{DataDirFault, StartError};
@@ -61,7 +62,7 @@ impl DataDir {
                 Err(fault) => return drop(opened.send(Err(fault))),
                 Ok((files, recovered)) => {
                     let _ = opened.send(Ok(recovered));
-                    Writer { files, inbox, tell, renewal: None, started: false, last: 0 }
+                    Writer { files, inbox, tell, renewal: None, ration: Ration::default(), last: 0 }
                 }
             };
             writer.run();
@@ -189,8 +190,7 @@ struct Writer {
     tell: mpsc::Sender<DiskEvent>,
     /// A change of identity that failed and is retried until it succeeds.
     renewal: Option<(NodeId, NodeId)>,
-    /// Whether the first transaction, with the reserved numbers, is on disk.
-    started: bool,
+    ration: Ration,
     /// The last transaction that was taken from the mailbox.
     last: u64,
 }
@@ -205,9 +205,9 @@ impl Writer {
             }
             self.last = batch.span.map_or(self.last, |(_, last)| last);
             match self.files.commit(&batch).and_then(|()| self.report(&batch)) {
-                Ok(()) => self.started |= batch.span.is_some(),
-                Err(DataDirFault::Full(e)) if !self.started && self.files.keep_apart(&batch) => {
-                    self.started_full(&batch, DataDirFault::Full(e));
+                Ok(()) => {}
+                Err(DataDirFault::Full(e)) if self.keep_apart(&batch) => {
+                    self.kept_apart(&batch, DataDirFault::Full(e));
                 }
                 Err(fault) => self.failed(&batch, fault),
             }
@@ -229,13 +229,18 @@ impl Writer {
         Ok(())
     }
 
-    /// Lets the node start on a full disk, and reports at once that nothing can be written.
-    fn started_full(&mut self, first: &Batch, fault: DataDirFault) {
-        self.started = true;
-        let Some((_, upto)) = first.span else { return };
+    /// Stores a reservation of numbers outside the database. Returns false if the batch is anything
+    /// else, or if that is impossible.
+    fn keep_apart(&mut self, batch: &Batch) -> bool {
+        self.ration.admits(batch.changes.keys()) && self.files.keep_apart(batch)
+    }
+
+    /// Reports that the numbers are reserved, and at once that nothing else can be written.
+    fn kept_apart(&self, batch: &Batch, fault: DataDirFault) {
+        let Some((_, upto)) = batch.span else { return };
         self.refuse();
         self.say(DiskEvent::Persisted { upto });
-        tracing::error!("{}: starting without writing: {fault}", self.files.dir.display());
+        tracing::error!("{}: running without writing: {fault}", self.files.dir.display());
         self.say(DiskEvent::Failed { seq: upto + 1, fault });
     }
 

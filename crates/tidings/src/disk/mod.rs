@@ -6,6 +6,8 @@ pub(crate) mod files;
 mod last_key;
 #[cfg(feature = "disk")]
 mod private;
+#[cfg(any(feature = "disk", feature = "testing"))]
+pub(crate) mod ration;
 #[cfg(feature = "disk")]
 mod sector;
 

@@ -1,5 +1,5 @@
-//! Reserves numbers for a restart on a full disk, by overwriting a sector that was allocated
-//! earlier.
+//! Reserves numbers on a full disk, by overwriting a sector that was allocated earlier. So the node
+//! can restart, refute suspicions and change its tags.
 //!
 //! A disk writes a sector completely or not at all. The sector is never cleared, because the core
 //! uses the highest numbers that it finds.

@@ -10,6 +10,7 @@ use tidings_proto::io::{Event, Member, MemberChange, Status};
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
 
+use super::corrections::{Corrections, NODE};
 use super::record::{Check, Health, Service, worst};
 use crate::watch::locked;
 
@@ -252,11 +253,18 @@ impl Follower {
 
     /// Applies what has changed. `now_ms` is the wall clock.
     pub(crate) fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
-        let keys = std::mem::take(&mut self.keys);
+        let mut keys = std::mem::take(&mut self.keys);
         let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
         let mut state = locked(&self.catalog.state);
         if state.names.is_none() {
             return; // the node has stopped
+        }
+        // The record of a member has the corrections of its entries.
+        for id in &members {
+            keys.extend(view.entries(SERVICES, &id.0).map(|entry| entry.key));
+            if state.owners.contains_key(id) || Corrections::of(view, *id).contains(NODE) {
+                keys.insert(id.0.into());
+            }
         }
         let index = (*state.latest.borrow() + 1).max(now_ms.saturating_mul(1000));
         let mut changed = BTreeSet::new();
@@ -292,10 +300,12 @@ impl Drop for Follower {
     }
 }
 
-/// The record that an owner has published. Entries that another node wrote do not count.
+/// The record that an owner has published, with its correction.
 fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Service> {
-    let entry = view.entry(SERVICES, key).filter(|entry| entry.dot.origin == owner)?;
-    Service::decode(id, entry.value.as_deref()?).ok()
+    let written = view.entry(SERVICES, key).and_then(|entry| Service::read(&entry));
+    let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
+    let (seq, record) = written.or_else(no_checks)?;
+    Corrections::of(view, owner).apply(seq, record)
 }
 
 /// The node as a host of services, unless it has left.

@@ -23,6 +23,9 @@
 //! ```
 
 mod catalog;
+mod corrections;
+mod corrector;
+mod link;
 mod publisher;
 mod record;
 
@@ -37,6 +40,7 @@ pub use catalog::{Catalog, Host, Instance, Listing, Names};
 pub use record::{Check, Health, Service, Weights};
 
 pub(crate) use catalog::Follower;
+pub(crate) use link::Link;
 pub(crate) use publisher::{Offers, Own, Publisher};
 
 /// The services that this node offers; see [`Node::services`].
@@ -119,7 +123,7 @@ impl Services {
         &self,
         checks: Vec<Check>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let record = Service { checks, ..Service::new("", 0) };
+        let record = Service::of_node(checks);
         self.offers().send_if_modified(|offers| match record.checks.is_empty() {
             true => offers.remove(""),
             false => offers.put(record),
@@ -142,9 +146,29 @@ impl Services {
     pub async fn stored(&self) -> Result<(), Error> {
         let own = &self.node.shared().services;
         let revision = own.offers.borrow().revision;
-        let mut published = own.published.clone();
-        let done = published.wait_for(|state| state.upto >= revision).await;
+        let mut written = own.written.clone();
+        let done = written.wait_for(|state| state.upto >= revision).await;
         done.map_err(|_| Error::Stopped)?.error.clone().map_or(Ok(()), Err)
+    }
+
+    /// Waits until this node tells others about the service with this id as it is now, or about the
+    /// checks of the node if there is no id.
+    ///
+    /// This can succeed although [`Services::stored`] fails or waits: a node that cannot write still
+    /// announces that a service has become worse or is withdrawn.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the change needs a write that was refused. The node keeps trying.
+    pub async fn published(&self, id: Option<&str>) -> Result<(), Error> {
+        let (own, id) = (&self.node.shared().services, id.unwrap_or_default());
+        let revision = own.offers.borrow().revision;
+        let mut published = own.published.clone();
+        let decided = published.wait_for(|state| {
+            state.upto >= revision && (state.error.is_some() || !state.missing.contains(id))
+        });
+        let state = decided.await.map_err(|_| Error::Stopped)?;
+        state.error.clone().filter(|_| state.missing.contains(id)).map_or(Ok(()), Err)
     }
 }
 

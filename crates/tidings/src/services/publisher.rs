@@ -10,13 +10,14 @@ use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Command, CommandError, Status};
 use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::catalog::Catalog;
+use super::corrector::{Corrector, Published};
+use super::link::Link;
 use super::record::Service;
 use crate::departure::DepartureWatch;
-use crate::driver::Order;
 use crate::errors::{Error, Stopped};
 
 /// The services that this node offers, by id. The record without an id has the checks of the node.
@@ -59,7 +60,7 @@ impl Offers {
 
 /// Which revision of the offers is written.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Published {
+pub(crate) struct Written {
     pub(super) upto: u64,
     /// Why it is not, if the reason will not pass by itself.
     pub(super) error: Option<Error>,
@@ -69,6 +70,7 @@ pub(crate) struct Published {
 pub(crate) struct Own {
     pub(crate) catalog: Arc<Catalog>,
     pub(super) offers: watch::Sender<Offers>,
+    pub(super) written: watch::Receiver<Written>,
     pub(super) published: watch::Receiver<Published>,
 }
 
@@ -77,7 +79,7 @@ pub(crate) struct Publisher {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) disturbed: watch::Receiver<u64>,
     pub(crate) leaving: DepartureWatch,
-    pub(crate) orders: mpsc::WeakSender<Order>,
+    pub(crate) link: Link,
     pub(crate) id: watch::Receiver<NodeId>,
     /// Without a data directory this node returns under a new identity, so it withdraws its
     /// services when it leaves.
@@ -88,17 +90,14 @@ impl Publisher {
     /// Starts with the offers that the node had before it restarted.
     pub(crate) fn start(self, offers: Offers) -> Own {
         let (offers, offered) = watch::channel(offers);
-        let (published_out, published) = watch::channel(Published::default());
+        let (progress, written) = watch::channel(Written::default());
         let catalog = self.catalog.clone();
-        tokio::spawn(self.run(offered, published_out));
-        Own { catalog, offers, published }
+        let published = Corrector::start(self.link.clone(), offered.clone(), written.clone());
+        tokio::spawn(self.run(offered, progress));
+        Own { catalog, offers, written, published }
     }
 
-    async fn run(
-        mut self,
-        mut offered: watch::Receiver<Offers>,
-        published: watch::Sender<Published>,
-    ) {
+    async fn run(mut self, mut offered: watch::Receiver<Offers>, progress: watch::Sender<Written>) {
         let (mut absent, mut swept) = (BTreeSet::new(), Instant::now());
         let (mut me, mut former) = (*self.id.borrow(), None);
         loop {
@@ -124,7 +123,7 @@ impl Publisher {
                 Err(Error::Refused(refused)) if will_pass(&refused) => {}
                 written => {
                     let error = written.err();
-                    published.send_replace(Published { upto: offers.revision, error });
+                    progress.send_replace(Written { upto: offers.revision, error });
                 }
             }
             tokio::select! {
@@ -148,7 +147,7 @@ impl Publisher {
     /// Writes and deletes entries until they match the offers.
     async fn write(&self, offers: &BTreeMap<String, Arc<Service>>) -> Result<(), Error> {
         let me = *self.id.borrow();
-        let known = self.query(move |view| view.entries(SERVICES, &me.0).collect::<Vec<_>>());
+        let known = self.link.query(move |view| view.entries(SERVICES, &me.0).collect::<Vec<_>>());
         let mut known: BTreeMap<Vec<u8>, EntryView> =
             known.await?.into_iter().map(|entry| (entry.key.to_vec(), entry)).collect();
         let mut writes = Vec::new();
@@ -175,7 +174,7 @@ impl Publisher {
         if absent.is_empty() {
             return now;
         }
-        let gone = self.query(move |view| {
+        let gone = self.link.query(move |view| {
             let me = view.me();
             let first = view.members().filter(|m| view.is_live(m.id)).all(|m| me.id <= m.id);
             let is_gone = |id: &NodeId| match view.member_by_id(*id) {
@@ -201,7 +200,7 @@ impl Publisher {
     /// directory is a copy, and its original offers the services still. Returns false if it is too
     /// early to know.
     async fn withdraw(&self, former: NodeId) -> bool {
-        let entries = self.query(move |view| {
+        let entries = self.link.query(move |view| {
             let failed = view.member_by_id(former).is_some_and(|m| m.status == Status::Failed);
             let key = |entry: EntryView| (entry.key.to_vec(), None);
             failed.then(|| view.entries(SERVICES, &former.0).map(key).collect())
@@ -212,37 +211,20 @@ impl Publisher {
         }
     }
 
+    /// Tries all writes, because one that is refused must not hold up the others.
     async fn offer(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<(), Error> {
+        let mut outcome = Ok(());
         for batch in writes.chunks(WRITES_UNDER_WAY_MAX) {
             let mut replies = Vec::new();
             for write in batch {
-                let (reply, replied) = oneshot::channel();
                 let command = Command::Offer { writes: vec![write.clone()] };
-                self.order(Order::Command { command, reply }).await?;
-                replies.push(replied);
+                replies.push(self.link.submit(command).await?);
             }
             for replied in replies {
-                replied.await.map_err(|_| Error::Stopped)?.map_err(Error::Refused)?;
+                outcome = outcome.and(replied.await);
             }
         }
-        Ok(())
-    }
-
-    async fn query<R: Send + 'static>(
-        &self,
-        question: impl FnOnce(&View<'_>) -> R + Send + 'static,
-    ) -> Result<R, Stopped> {
-        let (answer, answered) = oneshot::channel();
-        self.order(Order::Query(Box::new(move |view, _| {
-            let _ = answer.send(question(view)); // this task has ended
-        })))
-        .await?;
-        answered.await.map_err(|_| Stopped)
-    }
-
-    async fn order(&self, order: Order) -> Result<(), Stopped> {
-        let orders = self.orders.upgrade().ok_or(Stopped)?;
-        orders.send(order).await.map_err(|_| Stopped)
+        outcome
     }
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use tidings_proto::limits::KEY_BYTES_MAX;
+use tidings_proto::node::EntryView;
 use tidings_proto::wire::codec::{Decoded, Reader, put_bytes, put_varint};
 
+use super::corrections::NODE;
 use crate::errors::Error;
 
 /// A service that a node offers. Each node can offer many, and several instances of one service.
@@ -153,6 +155,19 @@ impl Service {
             return refuse("at most 16 KiB of tags, meta and checks");
         }
         Ok(())
+    }
+
+    /// The record without an id, which has the checks of a node.
+    pub(super) fn of_node(checks: Vec<Check>) -> Service {
+        Service { checks, ..Service::new("", 0) }
+    }
+
+    /// The record in an entry, and the number by which corrections name it. Entries that a node
+    /// other than the owner wrote do not count.
+    pub(super) fn read(entry: &EntryView) -> Option<(u64, Service)> {
+        let id = std::str::from_utf8(entry.key.strip_prefix(&entry.dot.origin.0)?).ok()?;
+        let seq = if id.is_empty() { NODE } else { entry.dot.seq };
+        Some((seq, Service::decode(id, entry.value.as_deref()?).ok()?))
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

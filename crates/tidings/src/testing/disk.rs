@@ -8,10 +8,20 @@ use std::task::{Context, Poll};
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 
+use crate::disk::ration::Ration;
 use crate::disk::{Closing, Disk, DiskEvent, Recovered};
 use crate::errors::DataDirFault;
 use crate::secure::LastKey;
 use crate::watch::locked;
+
+/// How the disk of a machine treats writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Condition {
+    #[default]
+    Working,
+    Full,
+    Stalled,
+}
 
 /// The content of a data directory.
 #[derive(Debug, Default)]
@@ -39,9 +49,13 @@ impl Files {
 
 pub(super) fn open(
     files: &Arc<Mutex<Files>>,
+    condition: Arc<Mutex<Condition>>,
     fresh_id: NodeId,
 ) -> Result<(MemoryDisk, Recovered), DataDirFault> {
     let mut content = locked(files);
+    if content.id.is_none() && *locked(&condition) == Condition::Full {
+        return Err(full());
+    }
     if std::mem::replace(&mut content.in_use, true) {
         return Err(DataDirFault::InUse);
     }
@@ -49,13 +63,16 @@ pub(super) fn open(
     let id = *content.id.get_or_insert(fresh_id);
     let (recovered, opened) = (content.recovered(id), content.opened);
     drop(content);
-    Ok((MemoryDisk { files: Arc::clone(files), opened, queue: VecDeque::new() }, recovered))
+    let (files, ration) = (Arc::clone(files), Ration::default());
+    Ok((MemoryDisk { files, condition, ration, opened, queue: VecDeque::new() }, recovered))
 }
 
 /// A data directory that a node has opened.
 #[derive(Debug)]
 pub(crate) struct MemoryDisk {
     files: Arc<Mutex<Files>>,
+    condition: Arc<Mutex<Condition>>,
+    ration: Ration,
     opened: u64,
     queue: VecDeque<Work>,
 }
@@ -63,6 +80,7 @@ pub(crate) struct MemoryDisk {
 #[derive(Debug)]
 enum Work {
     Persist(Persist),
+    Fail { seq: u64 },
     Renew { id: NodeId, replaces: NodeId },
 }
 
@@ -79,7 +97,8 @@ impl Disk for MemoryDisk {
         locked(&self.files).last_key = key;
     }
 
-    /// Needs no waker, because the driver asks again after each step that queues work.
+    /// Needs no waker: the driver asks again after each step that queues work, and the network wakes
+    /// it when the condition changes.
     fn poll_event(&mut self, _: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
         self.work().map(Some)
     }
@@ -92,23 +111,40 @@ impl Disk for MemoryDisk {
 
 impl MemoryDisk {
     fn work(&mut self) -> Poll<DiskEvent> {
-        let Some(work) = self.queue.pop_front() else { return Poll::Pending };
-        let mut files = locked(&self.files);
+        let condition = *locked(&self.condition);
+        let waits = |work: &Work| match work {
+            Work::Renew { .. } => condition != Condition::Working,
+            _ => condition == Condition::Stalled,
+        };
+        let Some(work) = self.queue.pop_front_if(|work| !waits(work)) else { return Poll::Pending };
         Poll::Ready(match work {
-            Work::Persist(Persist { seq, changes }) => {
-                for (key, value) in changes {
-                    match value {
-                        Some(value) => drop(files.pairs.insert(key, value)),
-                        None => drop(files.pairs.remove(&key)),
-                    }
-                }
-                DiskEvent::Persisted { upto: seq }
+            Work::Persist(persist) if condition == Condition::Working => self.store(persist),
+            Work::Persist(persist) if self.ration.admits(persist.changes.iter().map(|c| &c.0)) => {
+                self.queue.push_front(Work::Fail { seq: persist.seq + 1 });
+                self.store(persist)
+            }
+            Work::Persist(Persist { seq, .. }) | Work::Fail { seq } => {
+                // No transaction is stored without its predecessors.
+                self.queue.retain(|work| matches!(work, Work::Renew { .. }));
+                DiskEvent::Failed { seq, fault: full() }
             }
             Work::Renew { id, replaces } => {
+                let mut files = locked(&self.files);
                 (files.id, files.replaces) = (Some(id), Some(replaces));
                 DiskEvent::Renewed(files.recovered(id))
             }
         })
+    }
+
+    fn store(&self, Persist { seq, changes }: Persist) -> DiskEvent {
+        let mut files = locked(&self.files);
+        for (key, value) in changes {
+            match value {
+                Some(value) => drop(files.pairs.insert(key, value)),
+                None => drop(files.pairs.remove(&key)),
+            }
+        }
+        DiskEvent::Persisted { upto: seq }
     }
 }
 
@@ -117,4 +153,8 @@ impl Drop for MemoryDisk {
         let mut files = locked(&self.files);
         files.in_use &= files.opened != self.opened;
     }
+}
+
+fn full() -> DataDirFault {
+    DataDirFault::Full(std::io::ErrorKind::StorageFull.into())
 }

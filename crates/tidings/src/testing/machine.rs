@@ -156,8 +156,9 @@ impl Machine {
         fresh_id: NodeId,
     ) -> Result<(MemoryDisk, Recovered), StartError> {
         let mut state = self.network.lock();
+        let condition = state.machines[self.at].disk_condition.clone();
         let files = state.machines[self.at].disks.entry(dir.clone()).or_default();
-        open(files, fresh_id).map_err(|reason| StartError::DataDir { path: dir, reason })
+        open(files, condition, fresh_id).map_err(|reason| StartError::DataDir { path: dir, reason })
     }
 
     pub(crate) fn poll_running(&self, cx: &mut Context<'_>) -> Poll<()> {

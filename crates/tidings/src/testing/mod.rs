@@ -40,7 +40,7 @@ use std::time::Duration;
 use tidings_proto::base::rng::Rng;
 use tokio::time::Instant;
 
-use self::disk::Files;
+use self::disk::{Condition, Files};
 use self::machine::{Machine, Running};
 use crate::builder::Builder;
 use crate::watch::locked;
@@ -76,6 +76,7 @@ struct MachineState {
     paused: bool,
     running: Option<Running>,
     disks: BTreeMap<PathBuf, Arc<Mutex<Files>>>,
+    disk_condition: Arc<Mutex<Condition>>,
 }
 
 impl Network {
@@ -153,6 +154,27 @@ impl Network {
         self.lock().named(machine).for_each(|machine| machine.disks.clear());
     }
 
+    /// Fills the disk of this machine until [`Network::repair_disk`]. A node with a data directory
+    /// refuses writes then, but stays a member. It can also restart, unless its directory is new.
+    #[track_caller]
+    pub fn fill_disk(&self, machine: &str) {
+        self.set_disk(machine, Condition::Full);
+    }
+
+    /// Makes the disk of this machine hang until [`Network::repair_disk`]. The writes of a node with
+    /// a data directory wait for that long, and so does its start.
+    #[track_caller]
+    pub fn stall_disk(&self, machine: &str) {
+        self.set_disk(machine, Condition::Stalled);
+    }
+
+    /// Ends [`Network::fill_disk`] and [`Network::stall_disk`]. A node tries a full disk again every
+    /// second.
+    #[track_caller]
+    pub fn repair_disk(&self, machine: &str) {
+        self.set_disk(machine, Condition::Working);
+    }
+
     /// Stops the node on this machine until [`Network::resume`], as a suspended virtual machine
     /// does. Packets that arrive wait.
     #[track_caller]
@@ -179,6 +201,14 @@ impl Network {
         Machine { network: self.clone(), at, began }
     }
 
+    #[track_caller]
+    fn set_disk(&self, machine: &str, condition: Condition) {
+        for machine in self.lock().named(machine) {
+            *locked(&machine.disk_condition) = condition;
+            machine.running.iter_mut().for_each(Running::wake);
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         locked(&self.state)
     }
@@ -200,6 +230,7 @@ impl State {
             paused: false,
             running: None,
             disks: BTreeMap::new(),
+            disk_condition: Arc::default(),
         });
         at
     }

@@ -1,0 +1,40 @@
+//! Lets the tasks of this module reach their node without keeping it running.
+
+use tidings_proto::View;
+use tidings_proto::io::Command;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::driver::Order;
+use crate::errors::{Error, Stopped};
+
+#[derive(Clone)]
+pub(crate) struct Link(pub(crate) mpsc::WeakSender<Order>);
+
+impl Link {
+    pub(super) async fn query<R: Send + 'static>(
+        &self,
+        question: impl FnOnce(&View<'_>) -> R + Send + 'static,
+    ) -> Result<R, Stopped> {
+        let (answer, answered) = oneshot::channel();
+        self.order(Order::Query(Box::new(move |view, _| {
+            let _ = answer.send(question(view)); // the task has ended
+        })))
+        .await?;
+        answered.await.map_err(|_| Stopped)
+    }
+
+    /// Hands a command to the node, and returns the future of its result.
+    pub(super) async fn submit(
+        &self,
+        command: Command,
+    ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Stopped> {
+        let (reply, replied) = oneshot::channel();
+        self.order(Order::Command { command, reply }).await?;
+        Ok(async { replied.await.map_err(|_| Error::Stopped)?.map(drop).map_err(Error::Refused) })
+    }
+
+    async fn order(&self, order: Order) -> Result<(), Stopped> {
+        let orders = self.0.upgrade().ok_or(Stopped)?;
+        orders.send(order).await.map_err(|_| Stopped)
+    }
+}
