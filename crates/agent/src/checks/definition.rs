@@ -166,10 +166,17 @@ impl CheckDefinition {
         }
         let count = |name| Ok::<u16, String>(fields.number(name)?.unwrap_or(0));
         let critical_after = count("FailuresBeforeCritical")?;
+        let name = fields.text("Name")?.unwrap_or_else(|| name.to_owned());
+        let notes = fields.text("Notes")?.unwrap_or_default();
+        let bytes = id.len() + name.len() + notes.len();
+        if bytes > TEXT_BYTES_MAX {
+            let found = format!("ID, Name and Notes of a check have {bytes} bytes");
+            return Err(format!("{found}: expected at most {TEXT_BYTES_MAX}"));
+        }
         Ok(CheckDefinition {
             id,
-            name: fields.text("Name")?.unwrap_or_else(|| name.to_owned()),
-            notes: fields.text("Notes")?.unwrap_or_default(),
+            name,
+            notes,
             probe,
             interval: interval.unwrap_or_default().max(INTERVAL_MIN),
             timeout: fields.duration("Timeout")?.unwrap_or(TIMEOUT_DEFAULT),
@@ -294,6 +301,8 @@ fn http_probe(fields: &Fields, url: String) -> Result<HttpProbe, String> {
     Ok(HttpProbe { url, method, headers: headers.unwrap_or_default(), body, redirects })
 }
 
+/// The texts of one check. Longer ones are refused, because other nodes could not read them.
+const TEXT_BYTES_MAX: usize = 16 * 1024 - 16;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// A shorter interval is raised to this.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -348,6 +357,8 @@ mod tests {
         assert!(error(r#"{"Name": "x", "Port": 70000}"#).starts_with("Port = 70000: expected"));
         let check = |text: &str| error(&format!(r#"{{"Name": "x", "Checks": [{text}]}}"#));
         assert!(check(r#"{"TCP": "x:1"}"#).starts_with("Checks[0].Interval is missing: expected"));
+        let long = json!({ "TTL": "1s", "Notes": "n".repeat(20_000) });
+        assert!(check(&long.to_string()).contains("Notes of a check have"));
         assert!(check(r#"{"UDP": "x:1"}"#).contains("one of TTL, HTTP, TCP"));
         assert!(check(r#"{"Args": ["id"]}"#).contains("service file"));
         assert!(check(r#"{"TTL": "1s", "Status": "ok"}"#).contains("passing, warning or critical"));

@@ -47,6 +47,11 @@ pub(crate) fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
         })?;
         service.checks.push(check);
     }
+    for Definition { service, checks } in &defined.services {
+        let mut record = service.clone();
+        record.checks = checks.iter().map(|check| check.record(Default::default())).collect();
+        record.check_limits().map_err(|error| format!("{}: {error}", path.display()))?;
+    }
     Ok(defined)
 }
 
@@ -218,6 +223,8 @@ mod tests {
         assert!(refused.contains("d.json") && refused.contains("scripts = true"), "{refused}");
         write("e.json", r#"{"name": "a"}"#);
         assert!(read(dir.path(), true).unwrap_err().contains("defined twice"));
+        write("e.json", &format!(r#"{{"name": "{}"}}"#, "n".repeat(200)));
+        assert!(read(dir.path(), true).unwrap_err().contains("a name of 1 to 128 bytes"));
         for unusable in ["{}", r#"{"port": 80, "check": {"ttl": "1m"}}"#] {
             write("e.json", unusable);
             assert!(read(dir.path(), true).unwrap_err().contains("e.json: Name is missing"));

@@ -8,12 +8,12 @@ mod files;
 mod grpc;
 mod http;
 mod runner;
+mod saver;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use clock::Clock;
 pub(crate) use definition::{CheckDefinition, Definition, Probe, Source};
 pub(crate) use document::Fields;
 pub(crate) use files::{Defined, Saved, read as read_files};
+use saver::Saver;
 
 /// Bytes of a check's output that are kept. The rest is cut off.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 4096;
@@ -37,7 +38,7 @@ pub(crate) struct Registrar {
     node: Node,
     state: Mutex<State>,
     /// Keeps what was registered over HTTP, if there is a data directory.
-    file: Option<PathBuf>,
+    saver: Option<Saver>,
     /// Checks run on a thread of their own, so that they delay neither gossip nor HTTP.
     runners: Handle,
     clock: Arc<Clock>,
@@ -118,23 +119,6 @@ impl Drop for Task {
     }
 }
 
-/// Why a change was refused. Nothing has changed then.
-#[derive(Debug)]
-pub(crate) enum Refusal {
-    Invalid(Error),
-    /// The change would be lost at the next restart.
-    NotSaved(String),
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::Invalid(error) => error.fmt(f),
-            Refusal::NotSaved(text) => f.write_str(text),
-        }
-    }
-}
-
 impl Running {
     /// The health after one more result, once enough of them agree.
     fn count(&mut self, result: Health) -> Health {
@@ -178,13 +162,14 @@ impl Registrar {
         let runners = runtime.handle().clone();
         let thread = std::thread::Builder::new().name("checks".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
-        let file = data_dir.map(|dir| dir.join(files::SAVED_FILE));
+        let saver = data_dir.map(|dir| Saver::start(dir.join(files::SAVED_FILE), &runners));
         let clock = Arc::new(Clock::new());
         runners.spawn({
             let clock = clock.clone();
             async move { clock.tick().await }
         });
-        let registrar = Arc::new(Registrar { node, state: Mutex::default(), file, runners, clock });
+        let registrar =
+            Arc::new(Registrar { node, state: Mutex::default(), saver, runners, clock });
         registrar.restore(saved, files);
         Ok(registrar)
     }
@@ -212,34 +197,43 @@ impl Registrar {
     }
 
     /// Makes and publishes a change of a service or, without an id, of the node. `change` returns
-    /// false if it finds nothing to change. If the result is invalid or cannot be saved, the old
-    /// state remains.
+    /// false if it finds nothing to change. If the result is invalid, the old state remains.
     fn change(
         &self,
         service: Option<&str>,
         change: impl FnOnce(&mut State) -> bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Error> {
         let mut state = self.state();
         let before = state.clone();
         if !change(&mut state) {
             return Ok(false);
         }
         let record = service.and_then(|id| state.record(id));
-        let valid = record.map_or(Ok(()), |record| record.check_limits());
-        let saved = valid
-            .map_err(Refusal::Invalid)
-            .and_then(|()| self.save(&state).map_err(|error| Refusal::NotSaved(error.to_string())));
-        if let Err(refusal) = saved {
+        if let Err(error) = record.map_or(Ok(()), |record| record.check_limits()) {
             *state = before;
-            return Err(refusal);
+            return Err(error);
         }
+        self.save(&state);
         self.publish(&state, service);
+        // A check can have replaced one of another service that had the same id.
+        for (id, old) in &before.checks {
+            if state.checks.get(id).is_some_and(|new| new.service != old.service) {
+                self.publish(&state, old.service.as_deref());
+            }
+        }
         Ok(true)
     }
 
-    /// Writes what was registered over HTTP to the data directory.
-    fn save(&self, state: &State) -> io::Result<()> {
-        let Some(file) = &self.file else { return Ok(()) };
+    /// Waits until the changes so far are in the data directory, if there is one. After an error,
+    /// they remain in effect and the agent keeps trying.
+    pub(crate) async fn saved(&self) -> Result<(), String> {
+        let Some(saver) = &self.saver else { return Ok(()) };
+        saver.saved().await
+    }
+
+    /// Begins to write what was registered over HTTP to the data directory.
+    fn save(&self, state: &State) {
+        let Some(saver) = &self.saver else { return };
         let over_http = state.services.values().filter(|registered| !registered.from_file);
         let service =
             |r: &Registered| definition::document(&r.service, state.checks_of(Some(&r.service.id)));
@@ -252,8 +246,7 @@ impl Registrar {
             "maintenance": state.maintenance,
             "maintained": maintained.collect::<BTreeMap<_, _>>(),
         });
-        files::save(file, &document)
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", file.display())))
+        saver.save(document);
     }
 
     /// Replaces the services and checks that come from files. Returns whether anything has changed.
@@ -261,12 +254,8 @@ impl Registrar {
         let mut state = self.state();
         let changed = self.put_files(&mut state, files);
         changed.iter().for_each(|id| self.publish(&state, id.as_deref()));
-        if !changed.is_empty()
-            && let Err(error) = self.save(&state)
-        {
-            tracing::error!(
-                "{error}: services that files have replaced can return after a restart"
-            );
+        if !changed.is_empty() {
+            self.save(&state);
         }
         !changed.is_empty()
     }
@@ -332,7 +321,7 @@ impl Registrar {
         self: &Arc<Registrar>,
         definition: Definition,
         only: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Error> {
         let id = definition.service.id.clone();
         self.change(Some(&id), |state| {
             self.put(state, definition, only, false);
@@ -362,7 +351,7 @@ impl Registrar {
     }
 
     /// Returns false if there is no such service.
-    pub(crate) fn deregister(&self, id: &str) -> Result<bool, Refusal> {
+    pub(crate) fn deregister(&self, id: &str) -> Result<bool, Error> {
         self.change(Some(id), |state| state.remove(id))
     }
 
@@ -372,7 +361,7 @@ impl Registrar {
         self: &Arc<Registrar>,
         check: CheckDefinition,
         service: Option<&str>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Error> {
         self.change(service, |state| {
             let known = service.is_none_or(|id| state.services.contains_key(id));
             if known {
@@ -383,8 +372,8 @@ impl Registrar {
     }
 
     /// Returns false if there is no such check.
-    pub(crate) fn remove_check(&self, id: &str) -> Result<bool, Refusal> {
-        let service = self.state().checks.get(id).and_then(|running| running.service.clone());
+    pub(crate) fn remove_check(&self, id: &str) -> Result<bool, Error> {
+        let service = self.service_of(id);
         self.change(service.as_deref(), |state| state.checks.remove(id).is_some())
     }
 
@@ -394,13 +383,13 @@ impl Registrar {
         &self,
         service: Option<&str>,
         reason: Option<String>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, Error> {
         self.change(service, |state| {
             let place = match service {
                 None => Some(&mut state.maintenance),
                 Some(id) => state.services.get_mut(id).map(|known| &mut known.maintenance),
             };
-            place.map(|place| *place = reason).is_some()
+            place.map(|place| *place = reason.map(cut)).is_some()
         })
     }
 
@@ -415,6 +404,11 @@ impl Registrar {
         reported.iter().for_each(|reported| reported.notify_one());
         self.note(check, health, output);
         reported.is_some()
+    }
+
+    /// The id of the service that has this check.
+    pub(crate) fn service_of(&self, check: &str) -> Option<String> {
+        self.state().checks.get(check)?.service.clone()
     }
 
     /// The services of this agent, by id.
@@ -508,14 +502,8 @@ impl Registrar {
         let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
         let removal = self.runners.spawn(async move {
             clock.sleep(after).await;
-            while let Some(registrar) = registrar.upgrade() {
-                let Err(refusal) = registrar.deregister(&service) else {
-                    tracing::warn!("service {service:?} was critical for {after:?}: deregistered");
-                    return;
-                };
-                drop(registrar);
-                tracing::error!("service {service:?} cannot be deregistered yet: {refusal}");
-                tokio::time::sleep(REMOVAL_RETRY).await;
+            if registrar.upgrade().is_some_and(|own| own.deregister(&service) == Ok(true)) {
+                tracing::warn!("service {service:?} was critical for {after:?}: deregistered");
             }
         });
         running.removal = Some(Arc::new(Task(removal.abort_handle())));
@@ -563,9 +551,6 @@ fn maintenance(id: String, name: &str, reason: &str) -> Check {
     check.kind = "maintenance".to_owned();
     check
 }
-
-/// Between two attempts to deregister a critical service, for example while the disk is full.
-const REMOVAL_RETRY: Duration = Duration::from_secs(5);
 
 /// Cuts a text to what is kept of it.
 fn cut(mut text: String) -> String {

@@ -10,17 +10,21 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
 use tidings::Error;
 use tidings::services::Health;
+use tokio::time::timeout;
 
 use super::blocking::{News, Reading, Wait};
 use super::filter::{Element, Filter};
 use super::query::Query;
 use super::{App, Fault, body_within, json, shape};
-use crate::checks::{CheckDefinition, Definition, Fields, Refusal, Source};
+use crate::checks::{CheckDefinition, Definition, Fields, Source};
 
 /// Bytes of a registration. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 /// How long a request waits until a change is published. The agent keeps trying afterwards.
-const PUBLISH_WAIT: Duration = Duration::from_secs(3);
+const CHANGE_WAIT: Duration = Duration::from_secs(8);
+/// How long it waits if the agent has not joined its cluster yet.
+const JOIN_WAIT: Duration = Duration::from_secs(3);
+const STALLED: &str = "the write takes too long";
 
 pub(super) async fn services(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
     let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
@@ -69,14 +73,14 @@ pub(super) async fn register(
     let definition = Definition::read(&fields(body).await?, Source::Http).map_err(Fault::bad)?;
     let only = query.has("replace-existing-checks");
     let id = definition.service.id.clone();
-    published(&app, app.registrar.register(definition, only)?, "service", &id).await
+    changed(&app, app.registrar.register(definition, only)?, Some(&id)).await
 }
 
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, Fault> {
-    published(&app, app.registrar.deregister(&id)?, "service", &id).await
+    changed(&app, app.registrar.deregister(&id)?, Some(&id)).await
 }
 
 pub(super) async fn register_check(
@@ -91,14 +95,18 @@ pub(super) async fn register_check(
     };
     let check = CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(Fault::bad)?;
     let known = app.registrar.add_check(check, service.as_deref())?;
-    published(&app, known, "service", &service.unwrap_or_default()).await
+    changed(&app, known, service.as_deref()).await
 }
 
 pub(super) async fn deregister_check(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, Fault> {
-    published(&app, app.registrar.remove_check(&id)?, "check", &id).await
+    let service = app.registrar.service_of(&id);
+    if !app.registrar.remove_check(&id)? {
+        return Err(unknown("check", &id));
+    }
+    changed(&app, true, service.as_deref()).await
 }
 
 pub(super) async fn pass(
@@ -140,7 +148,11 @@ pub(super) async fn update(
 }
 
 async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, Fault> {
-    published(app, app.registrar.report(id, health, output), "check", id).await
+    if !app.registrar.report(id, health, output) {
+        return Err(unknown("check", id));
+    }
+    published(app, app.registrar.service_of(id).as_deref()).await?;
+    Ok(StatusCode::OK.into_response())
 }
 
 pub(super) async fn maintain_service(
@@ -149,7 +161,7 @@ pub(super) async fn maintain_service(
     query: Query,
 ) -> Result<Response, Fault> {
     let reason = maintenance(&query)?;
-    published(&app, app.registrar.maintain(Some(&id), reason)?, "service", &id).await
+    changed(&app, app.registrar.maintain(Some(&id), reason)?, Some(&id)).await
 }
 
 pub(super) async fn maintain_node(
@@ -157,7 +169,7 @@ pub(super) async fn maintain_node(
     query: Query,
 ) -> Result<Response, Fault> {
     let reason = maintenance(&query)?;
-    published(&app, app.registrar.maintain(None, reason)?, "node", "").await
+    changed(&app, app.registrar.maintain(None, reason)?, None).await
 }
 
 /// The reason, or `None` to end the maintenance.
@@ -177,30 +189,42 @@ async fn fields(body: Body) -> Result<Fields, Fault> {
     Fields::parse(&body).map_err(Fault::bad)
 }
 
-/// Answers after a change. It waits until the change is published, but not for long: the change
-/// stands, and an agent that is still joining or cannot write publishes it later.
-async fn published(app: &App, found: bool, what: &str, id: &str) -> Result<Response, Fault> {
+/// Answers after a change of a service or, without an id, of the node: with success if the change is
+/// both published and saved. It stands in any case.
+async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, Fault> {
     if !found {
-        return Err(unknown(what, id));
+        return Err(unknown("service", service.unwrap_or_default()));
     }
-    match tokio::time::timeout(PUBLISH_WAIT, app.node.services().stored()).await {
-        Ok(Err(Error::Stopped)) => return Err(Error::Stopped.into()),
-        Ok(Err(error)) => tracing::warn!("{what} {id:?} will be published later: {error}"),
-        Ok(Ok(())) | Err(_) => {}
-    }
+    let (published, saved) =
+        tokio::join!(published(app, service), timeout(CHANGE_WAIT, app.registrar.saved()));
+    published?;
+    let saved = saved.unwrap_or_else(|_| Err(STALLED.to_owned()));
+    saved
+        .map_err(|why| unfinished("the change is in effect, but a restart would undo it", &why))?;
     Ok(StatusCode::OK.into_response())
+}
+
+/// Waits until other nodes are told about a service or the node. An agent that has not joined yet
+/// has nobody to tell, and services must be able to register while their host starts.
+pub(super) async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
+    let has_joined = app.node.query(|view, _| view.synced()).await?;
+    let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };
+    let why = match timeout(wait, app.node.services().published(service)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(Error::Stopped)) => return Err(Error::Stopped.into()),
+        _ if !has_joined => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => STALLED.to_owned(),
+    };
+    let subject = service.map_or("this node".to_owned(), |id| format!("service {id:?}"));
+    Err(unfinished(&format!("other nodes do not see the change of {subject} yet"), &why))
+}
+
+fn unfinished(what: &str, why: &str) -> Fault {
+    Fault::new(StatusCode::SERVICE_UNAVAILABLE, format!("{what}: {why}; the agent keeps trying"))
 }
 
 fn unknown(what: &str, id: &str) -> Fault {
     let text = format!("Unknown {what} ID {id:?}: this agent has none with this id");
     Fault::new(StatusCode::NOT_FOUND, text)
-}
-
-impl From<Refusal> for Fault {
-    fn from(refusal: Refusal) -> Fault {
-        match refusal {
-            Refusal::Invalid(error) => error.into(),
-            Refusal::NotSaved(text) => Fault::new(StatusCode::SERVICE_UNAVAILABLE, text),
-        }
-    }
 }

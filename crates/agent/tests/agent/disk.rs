@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::support::{Agent, eventually, one_line_failure, run, say, tidings};
+use serde_json::json;
+
+use crate::support::{Agent, Answer, eventually, one_line_failure, run, say, tidings};
 
 const BIN: &str = env!("CARGO_BIN_EXE_tidings");
 const QUIET: [&str; 6] = ["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log-level", "off"];
@@ -165,52 +167,77 @@ fn a_full_disk_is_named_writes_are_refused_and_taken_again() {
 }
 
 #[test]
-fn services_do_not_change_while_the_disk_is_full() {
+fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
         return say("skipped: no right to mount a small file system");
     };
-    let data = dir.path().join("data");
+    let (data, peer) = (dir.path().join("data"), Agent::start("peer", &[]));
     let files = tempfile::tempdir().unwrap(); // on another disk
-    let flags =
-        ["--data-dir", data.to_str().unwrap(), "--services", files.path().to_str().unwrap()];
+    let (data, services) = (data.to_str().unwrap(), files.path().to_str().unwrap());
+    let flags = ["--data-dir", data, "--services", services, "--join", &peer.gossip];
     let mut agent = Agent::start_by(disk.command(), "a", &flags);
-    let register =
-        |agent: &Agent, service: &str| agent.put("/v1/agent/service/register", service.as_bytes());
-    let services = |agent: &Agent| -> Vec<String> {
-        let services = agent.get("/v1/agent/services").json();
-        services.as_object().unwrap().keys().cloned().collect()
-    };
-    assert_eq!(register(&agent, r#"{"Name": "kept"}"#).status, 200);
-    let silent = r#"{"Name": "silent", "Check":
-        {"TTL": "1s", "Status": "passing", "DeregisterCriticalServiceAfter": "1s"}}"#;
-    assert_eq!(register(&agent, silent).status, 200);
+    for id in ["failed", "gone", "kept", "maintained"] {
+        assert_eq!(register_web(&agent, id).status, 200);
+    }
+    in_use(&peer, &["failed", "gone", "kept", "maintained"]);
     disk.fill();
-    let refused = register(&agent, r#"{"Name": "new"}"#);
-    assert_eq!(refused.status, 503);
-    assert!(refused.text().contains("services.json: No space left"), "{}", refused.text());
-    assert_eq!(agent.put("/v1/agent/service/deregister/kept", b"").status, 503);
-    eventually("the silent service should be deregistered", || {
-        agent.log().contains("cannot be deregistered yet").then_some(())
-    });
-    assert_eq!(services(&agent), ["kept", "silent"]);
-    // The file stays, so its service is only published later.
-    fs::write(files.path().join("filed.json"), r#"{"name": "filed"}"#).unwrap();
-    assert_eq!(agent.put("/v1/tidings/reload", b"").status, 200);
-    assert_eq!(agent.get("/v1/catalog/service/filed").text(), "[]");
+    // The disk works again only when it takes this value, which is larger than its free pages.
+    assert_eq!(peer.put("/v1/kv/large", &vec![0; 500_000]).status, 200);
+    eventually("the disk fails", || (agent.get("/readyz").status == 503).then_some(()));
+
+    let unfinished = |answer: Answer, text: &str| {
+        assert!(answer.status == 503 && answer.text().contains(text), "{}", answer.text());
+    };
+    unfinished(register_web(&agent, "new"), "other nodes do not see");
+    assert_eq!(agent.put("/v1/agent/check/fail/service:failed", b"").status, 200);
+    assert_eq!(agent.put("/v1/agent/check/pass/service:kept", b"").status, 200);
+    unfinished(agent.put("/v1/agent/service/deregister/gone", b""), "services.json: No space left");
+    let maintain = "/v1/agent/service/maintenance/maintained?enable=true";
+    unfinished(agent.put(maintain, b""), "in effect, but a restart would undo it");
+    fs::write(files.path().join("filed.json"), r#"{"name": "web", "id": "filed"}"#).unwrap();
+    unfinished(agent.put("/v1/tidings/reload", b""), "other nodes do not see");
+    in_use(&peer, &["kept"]);
 
     disk.free();
-    eventually("the service of the file is published", || {
-        (agent.get("/v1/catalog/service/filed").text() != "[]").then_some(())
+    in_use(&peer, &["filed", "kept", "new"]);
+    eventually("the changes are saved", || {
+        let saved = fs::read_to_string(disk.path("data/services.json")).unwrap();
+        (!saved.contains("gone")).then_some(())
     });
-    fs::remove_file(files.path().join("filed.json")).unwrap();
-    assert_eq!(agent.put("/v1/tidings/reload", b"").status, 200);
-    eventually("the silent service is gone", || (services(&agent) == ["kept"]).then_some(()));
-    assert_eq!(register(&agent, r#"{"Name": "new"}"#).status, 200);
-    assert_eq!(agent.put("/v1/agent/service/deregister/kept", b"").status, 200);
     agent.kill();
     let agent = Agent::start_by(disk.command(), "a", &flags);
-    assert_eq!(services(&agent), ["new"]);
+    in_use(&agent, &["filed", "kept", "new"]);
+}
+
+#[test]
+fn a_file_of_services_that_hangs_delays_no_change_of_health() {
+    let dir = tempfile::tempdir().unwrap();
+    let agent = Agent::start("a", &["--data-dir", dir.path().to_str().unwrap()]);
+    for id in ["failed", "gone", "kept"] {
+        assert_eq!(register_web(&agent, id).status, 200);
+    }
+    // Opening a pipe waits until somebody reads it.
+    assert!(
+        Command::new("mkfifo").arg(dir.path().join("services.new")).status().unwrap().success()
+    );
+    assert_eq!(agent.put("/v1/agent/service/deregister/gone", b"").status, 503);
+    assert_eq!(agent.put("/v1/agent/check/fail/service:failed", b"").status, 200);
+    in_use(&agent, &["kept"]);
+}
+
+/// Registers a healthy instance of `web`.
+fn register_web(agent: &Agent, id: &str) -> Answer {
+    let service = json!({ "Name": "web", "ID": id, "Check": { "TTL": "1h", "Status": "passing" } });
+    agent.put("/v1/agent/service/register", service.to_string().as_bytes())
+}
+
+/// Waits until exactly these instances of `web` are passing.
+fn in_use(agent: &Agent, ids: &[&str]) {
+    eventually(&format!("{ids:?} are in use"), || {
+        let found = agent.get("/v1/health/service/web?passing").json();
+        found.as_array()?.iter().map(|entry| &entry["Service"]["ID"]).eq(ids).then_some(())
+    });
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Answer, eventually, one_line_failure, run, try_request_with};
+use crate::support::{Agent, Answer, eventually, one_line_failure, run, tidings, try_request_with};
 
 fn register(agent: &Agent, service: &Value) {
     let answer = agent.put("/v1/agent/service/register", service.to_string().as_bytes());
@@ -422,4 +422,34 @@ fn a_damaged_file_of_services_is_reported_before_the_agent_joins() {
     let line = one_line_failure(&run(&flags.concat()), 1);
     assert!(line.contains(file.to_str().unwrap()) && line.contains("not JSON"), "{line}");
     assert_eq!(reader.statuses().len(), 1, "{:?}", reader.statuses());
+}
+
+#[test]
+fn maintenance_is_published_at_the_limit_of_the_state() {
+    let reader = Agent::start("a", &[]);
+    let mut limited = tidings();
+    limited.env("TIDINGS_GOSSIP_STATE_BYTES_MAX", "65536");
+    let owner = Agent::start_by(limited, "b", &["--join", &reader.gossip]);
+    register(&owner, &json!({ "Name": "web" }));
+    sees(&reader, "web", &[("b", "passing")]);
+    for bit in (0..16).rev() {
+        owner.put(&format!("/v1/kv/{bit}"), &vec![0; 1 << bit]);
+    }
+    assert_eq!(owner.put("/v1/agent/service/register", br#"{"Name": "db"}"#).status, 503);
+    for path in ["/v1/agent/service/maintenance/web", "/v1/agent/maintenance"] {
+        for (enable, status) in [(true, "critical"), (false, "passing")] {
+            assert_eq!(owner.put(&format!("{path}?enable={enable}"), b"").status, 200);
+            sees(&reader, "web", &[("b", status)]);
+        }
+    }
+}
+
+#[test]
+fn a_check_that_moves_to_another_service_leaves_the_first_one() {
+    let agent = Agent::start("a", &[]);
+    for name in ["web", "db"] {
+        register(&agent, &json!({ "Name": name, "Check": { "CheckID": "up", "TTL": "1h" } }));
+    }
+    sees(&agent, "db", &[("a", "critical")]);
+    sees(&agent, "web", &[("a", "passing")]);
 }
