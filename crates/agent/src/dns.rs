@@ -4,11 +4,10 @@
 //! All answers come from the catalog and the member table of this node, so they never wait for
 //! another node. Queries are handled on a separate thread, so that clients cannot delay gossip.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
@@ -21,11 +20,11 @@ use tidings::services::{Health, Instance};
 use tidings::{Member, Node, NodeId, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::task::{self, AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::Failure;
 use crate::config::Loaded;
+use crate::connections::{Activity, Connections};
 
 const DOMAIN: &str = "consul";
 /// Clients that do not say how much they accept get at most this in a datagram (RFC 1035).
@@ -138,54 +137,27 @@ async fn serve_datagrams(socket: &UdpSocket, zone: &Zone) {
 }
 
 async fn serve_streams(listener: &TcpListener, zone: &Arc<Zone>) {
-    let since = Instant::now();
-    let now = move || since.elapsed().as_millis() as u64;
-    let (mut tasks, mut connections) = (JoinSet::new(), BTreeMap::new());
+    let mut connections = Connections::new("dns", CONNECTIONS_MAX);
     loop {
-        let accepted = tokio::select! {
-            Some(ended) = tasks.join_next_with_id() => {
-                connections.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        let Ok((stream, from)) = accepted else {
-            tokio::time::sleep(Duration::from_millis(100)).await; // no file is free
-            continue;
-        };
+        let (stream, from) = connections.accept(listener).await;
         if !zone.admits(from.ip()) {
             continue;
         }
-        if connections.len() >= CONNECTIONS_MAX {
-            task::yield_now().await; // a connection whose query has arrived is not idle
-            close_idlest(&mut connections);
-        }
-        let active_ms = Arc::new(AtomicU64::new(now()));
-        let (zone, own) = (Arc::clone(zone), Arc::clone(&active_ms));
-        let task = tasks.spawn(async move {
-            let active = || own.store(now(), Ordering::Relaxed);
-            let _ = serve_stream(stream, &zone, active).await; // the client has gone
-        });
-        connections.insert(task.id(), (active_ms, task));
+        let zone = Arc::clone(zone);
+        let serve = |activity: Arc<Activity>| async move {
+            let _ = serve_stream(stream, &zone, &activity).await; // the client has gone
+        };
+        connections.add(serve).await;
     }
 }
 
-/// Closes the connection whose last query is the oldest, so that idle clients lock nobody out.
-fn close_idlest(connections: &mut BTreeMap<task::Id, (Arc<AtomicU64>, AbortHandle)>) {
-    let idlest = connections.iter().min_by_key(|(_, (active, _))| active.load(Ordering::Relaxed));
-    let idlest = idlest.map(|(id, _)| *id);
-    if let Some((_, task)) = idlest.and_then(|id| connections.remove(&id)) {
-        task.abort();
-    }
-}
-
-/// Answers the queries of a connection, and calls `active` for each.
-async fn serve_stream(mut stream: TcpStream, zone: &Zone, active: impl Fn()) -> io::Result<()> {
+/// Answers the queries of a connection. Only a complete query counts as activity.
+async fn serve_stream(mut stream: TcpStream, zone: &Zone, activity: &Activity) -> io::Result<()> {
     loop {
         let size = timeout(IDLE_MAX, stream.read_u16()).await??;
         let mut bytes = vec![0; usize::from(size)];
         timeout(IDLE_MAX, stream.read_exact(&mut bytes)).await??;
-        active();
+        activity.moved();
         let reply = match read(&bytes) {
             Some(Ok(query)) => fitting(zone.answer(&query).await, STREAM_BYTES_MAX),
             Some(Err(refusal)) => refusal.to_vec().ok(),

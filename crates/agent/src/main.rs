@@ -5,6 +5,7 @@ mod checks;
 mod client;
 mod cmd;
 mod config;
+mod connections;
 mod daemon;
 #[cfg(feature = "dns")]
 mod dns;

@@ -18,11 +18,11 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// How to recognise that data has changed since a client's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum IndexKind {
     /// By a higher index. A lower one comes from another agent, which counts differently.
-    Later,
+    Counter,
     /// By any different index, because this one does not count up.
-    Other,
+    Hash,
 }
 
 /// What a client asked for: the index that it knows, and how long to wait for a later one.
@@ -69,7 +69,7 @@ impl Wait {
         self,
         mut changes: watch::Receiver<C>,
         position: fn(&C) -> u64,
-        news: News,
+        kind: IndexKind,
         mut read: F,
     ) -> Result<Reading<T>, Fault>
     where
@@ -83,7 +83,7 @@ impl Wait {
             let mut reading = read().await?;
             reading.index = reading.index.max(1);
             let changed = match known {
-                None if news == News::Later => reading.index > self.index,
+                None if kind == IndexKind::Counter => reading.index > self.index,
                 None => reading.index != self.index,
                 Some(signature) => reading.signature != signature,
             };

@@ -14,7 +14,7 @@ use tidings::errors::CommandError;
 use tidings::watch::UserEvent;
 use tidings::{Error, Member, NodeId, Status};
 
-use super::blocking::{self, News, Reading, Wait};
+use super::blocking::{self, IndexKind, Reading, Wait};
 use super::query::Query;
 use super::{App, Fault, body_within, coordinates, json};
 use crate::config::contact;
@@ -211,7 +211,7 @@ pub(super) async fn events(State(app): State<Arc<App>>, query: Query) -> Result<
         .read(
             journal.arrivals(),
             |count| *count,
-            News::Other,
+            IndexKind::Hash,
             || async {
                 let mut events = journal.events();
                 events.retain(|event| name.as_ref().is_none_or(|name| event.name == *name));

@@ -10,7 +10,7 @@ use tidings::{Member, NodeId};
 use tidings_proto::View;
 use tidings_proto::detection::coordinates::Coordinate;
 
-use super::blocking::{self, News, Reading, Wait};
+use super::blocking::{self, IndexKind, Reading, Wait};
 use super::query::Query;
 use super::{App, Fault, json, millis};
 
@@ -26,7 +26,7 @@ pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<R
     };
     let read = || async { Ok(app.node.query(move |view, _| known(view)).await?) };
     let wait = Wait::parse(&query)?;
-    let reading = wait.read(app.node.indexes(), |at| at.members, News::Later, read).await?;
+    let reading = wait.read(app.node.indexes(), |at| at.members, IndexKind::Counter, read).await?;
     let mut placed: Vec<(String, NodeId, Coordinate)> = reading.value;
     placed.sort_unstable_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
     let records: Vec<_> = placed

@@ -21,7 +21,7 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_M
 
 use tidings_settings::duration;
 
-use super::blocking::{self, News, Reading, Wait};
+use super::blocking::{self, IndexKind, Reading, Wait};
 use super::query::{Query, path_bytes};
 use super::receipt::Wanted;
 use super::{App, Fault, body_within, json, session, value};
@@ -275,7 +275,7 @@ async fn read(
         .read(
             app.node.indexes(),
             |indexes| indexes.entries,
-            News::Later,
+            IndexKind::Counter,
             || {
                 let (keyspace, key) = (Arc::clone(&keyspace), Arc::clone(&key));
                 let counted = Arc::clone(&counted);

@@ -2,16 +2,15 @@
 //! longest, and incomplete requests time out. HTTP never uses all files, because gossip needs some
 //! too.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::Future as _;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
@@ -24,10 +23,10 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{self, AbortHandle, JoinSet};
 use tokio::time::Sleep;
 
 use super::{App, output, router, watch};
+use crate::connections::{Activity, Connections};
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
@@ -48,8 +47,6 @@ const LONG_HEADS_MAX: usize = 256;
 const SEND_BUFFER_BYTES: u32 = 128 * 1024;
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
-/// Pause after a failure to accept a connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Opens the port.
 pub(crate) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
@@ -89,54 +86,17 @@ pub(crate) fn start(
 
 async fn serve(listener: TcpListener, router: Router, files_max: usize) {
     let files = (files_max / 4 * 3).min(files_max.saturating_sub(AGENT_FILES));
-    let most = CONNECTIONS_MAX.min(files).max(1);
-    let since = Instant::now();
+    let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files).max(1));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
-    let (mut tasks, mut connections) = (JoinSet::new(), BTreeMap::new());
     loop {
-        let accepted = tokio::select! {
-            Some(ended) = tasks.join_next_with_id() => {
-                connections.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
-            Err(error) if is_of_the_peer(&error) => continue,
-            Err(error) => {
-                tracing::warn!("http: cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        let (stream, _) = connections.accept(&listener).await;
         let _ = stream.set_nodelay(true);
-        if connections.len() >= most {
-            // Other connections first read what has arrived, because one with a new request is not
-            // idle.
-            task::yield_now().await;
-            give_way(&mut connections);
-        }
-        let activity = Arc::new(Activity::new(since));
-        let patient = Patient::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
-        let task = tasks.spawn(answer(patient, router.clone(), Arc::clone(&activity)));
-        connections.insert(task.id(), (activity, task));
+        let serve = |activity| {
+            let patient = Patient::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
+            answer(patient, router.clone(), activity)
+        };
+        connections.add(serve).await;
     }
-}
-
-/// Closes the connection that is idle for longest, so that a client that leaks connections locks
-/// nobody out. Closes one with an open request only if all have one.
-fn give_way(connections: &mut BTreeMap<task::Id, (Arc<Activity>, AbortHandle)>) {
-    let idlest = connections.iter().min_by_key(|(_, (activity, _))| activity.rank());
-    let idlest = idlest.map(|(id, _)| *id);
-    if let Some((_, task)) = idlest.and_then(|id| connections.remove(&id)) {
-        task.abort();
-    }
-}
-
-fn is_of_the_peer(error: &io::Error) -> bool {
-    use io::ErrorKind::*;
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
 async fn answer(stream: Patient<TcpStream>, router: Router, activity: Arc<Activity>) {
@@ -155,38 +115,6 @@ async fn answer(stream: Patient<TcpStream>, router: Router, activity: Arc<Activi
     let mut http = http1::Builder::new();
     http.max_buf_size(HEAD_BYTES_MAX);
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
-}
-
-/// The activity of a connection.
-#[derive(Debug)]
-struct Activity {
-    begun: AtomicU64,
-    answering: AtomicBool,
-    /// Time of the last byte in either direction, in milliseconds after `since`.
-    moved_ms: AtomicU64,
-    since: Instant,
-}
-
-impl Activity {
-    fn new(since: Instant) -> Activity {
-        let activity = Activity {
-            begun: AtomicU64::new(0),
-            answering: AtomicBool::new(false),
-            moved_ms: AtomicU64::new(0),
-            since,
-        };
-        activity.moved();
-        activity
-    }
-
-    fn moved(&self) {
-        self.moved_ms.store(self.since.elapsed().as_millis() as u64, Ordering::Relaxed);
-    }
-
-    /// The connection with the lowest rank is closed first.
-    fn rank(&self) -> (bool, u64) {
-        (self.answering.load(Ordering::Relaxed), self.moved_ms.load(Ordering::Relaxed))
-    }
 }
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many
@@ -318,7 +246,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let (mut client, stream) = duplex(64);
-            let activity = Arc::new(Activity::new(Instant::now()));
+            let activity = Arc::new(Activity::new());
             let head_wait = Duration::from_millis(50);
             let long_heads = Arc::new(Semaphore::new(1));
             let mut patient = Patient::new(stream, Arc::clone(&activity), long_heads);
@@ -342,7 +270,7 @@ mod tests {
         let long_heads = Arc::new(Semaphore::new(1));
         let patient = || {
             let (client, stream) = duplex(2 * SHORT_HEAD_BYTES);
-            let activity = Arc::new(Activity::new(Instant::now()));
+            let activity = Arc::new(Activity::new());
             (client, Patient::new(stream, activity, Arc::clone(&long_heads)))
         };
         let ((mut first, mut one), (mut second, mut other)) = (patient(), patient());

@@ -12,7 +12,7 @@ use tidings::Error;
 use tidings::services::Health;
 use tokio::time::timeout;
 
-use super::blocking::{News, Reading, Wait};
+use super::blocking::{IndexKind, Reading, Wait};
 use super::filter::{Element, Filter};
 use super::query::Query;
 use super::{App, Fault, body_within, json, shape};
@@ -49,7 +49,7 @@ pub(super) async fn service(
         Ok(Reading { index: hash, signature: hash, value })
     };
     let wait = Wait::parse_hash(&query)?;
-    let reading = wait.read(app.catalog.latest(), |index| *index, News::Other, read).await?;
+    let reading = wait.read(app.catalog.latest(), |index| *index, IndexKind::Hash, read).await?;
     let (hash, mut service) = (format!("{:016x}", reading.index), reading.value);
     service["ContentHash"] = hash.clone().into();
     service["Datacenter"] = app.datacenter().into();
