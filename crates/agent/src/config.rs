@@ -1,5 +1,8 @@
-//! The settings of the agent: their names, the values they accept, and the order of their sources
+//! The settings of the agent, put together and checked in the order of their sources
 //! (defaults < file < environment < flags).
+
+mod sources;
+mod table;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,13 +12,11 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 use tidings::kv::{Policy, PolicyError};
 use tidings_proto::Config;
-use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
-use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::duration;
-use tidings_settings::{SETTINGS, profile};
-use toml::de::{DeTable, DeValue};
 use tracing_subscriber::filter::LevelFilter;
 
+use self::sources::{from_environment, from_file, from_flags};
+use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::args::Agent;
 use crate::{Failure, os};
 
@@ -85,43 +86,6 @@ impl fmt::Display for Origin {
 pub(crate) struct Loaded {
     pub(crate) settings: Settings,
     origins: BTreeMap<String, Origin>,
-}
-
-/// How to read and show one setting, whatever its source.
-struct Setting {
-    /// The key in the file, with its section.
-    key: &'static str,
-    flag: Option<&'static str>,
-    expected: &'static str,
-    read: Read,
-    show: Show,
-}
-
-/// Whether a value belongs to the agent or to the protocol.
-enum Read {
-    Own(fn(&mut Settings, &str) -> Option<()>),
-    Gossip(fn(&mut Config, &str) -> Option<()>),
-}
-
-enum Show {
-    Own(fn(&Settings) -> String),
-    Gossip(fn(&Config) -> String),
-}
-
-impl Setting {
-    fn read(&self, settings: &mut Settings, text: &str) -> Option<()> {
-        match self.read {
-            Read::Own(read) => read(settings, text),
-            Read::Gossip(read) => read(&mut settings.gossip, text),
-        }
-    }
-
-    fn show(&self, settings: &Settings) -> String {
-        match self.show {
-            Show::Own(show) => show(settings),
-            Show::Gossip(show) => show(&settings.gossip),
-        }
-    }
 }
 
 /// A value from one source.
@@ -226,16 +190,6 @@ impl Loaded {
         self.settings.plaintext = old.settings.plaintext;
         self.settings.gossip.cluster = old.settings.gossip.cluster;
     }
-}
-
-/// Whether a setting can change at runtime.
-fn is_live(key: &str) -> bool {
-    let name = key.strip_prefix("gossip.");
-    let of_core =
-        |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
-    ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
-        .contains(&key)
-        || name.is_some_and(of_core)
 }
 
 impl Settings {
@@ -392,12 +346,6 @@ pub(crate) fn is_key(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// A path to a file with secrets. A secret in its place is refused, as users of other programs may
-/// expect it here.
-fn secret_file(text: &str) -> Option<PathBuf> {
-    (!text.is_empty() && !is_key(text)).then(|| PathBuf::from(text))
-}
-
 /// A path as it may be shown. Somebody may have given a token in place of its file.
 pub(crate) fn existing_path(path: &Path) -> String {
     match path.exists() {
@@ -413,404 +361,6 @@ fn refuse(origin: &Origin, key: &str, value: &str, expected: &str) -> Failure {
         Origin::Environment(variable) => format!("{variable}={value:?}: expected {expected}"),
         origin => format!("{origin}: {key} = {value:?}: expected {expected}"),
     })
-}
-
-fn from_flags(flags: &Agent) -> Vec<Given> {
-    let single = [
-        ("name", &flags.name),
-        ("bind", &flags.bind),
-        ("advertise", &flags.advertise),
-        ("http", &flags.http),
-        ("http_tokens", &flags.http_tokens),
-        ("dns", &flags.dns),
-        ("profile", &flags.profile),
-        ("data_dir", &flags.data_dir),
-        ("cluster", &flags.cluster),
-        ("log_level", &flags.log_level),
-        ("keyring", &flags.keyring),
-        ("services", &flags.services),
-    ];
-    let table = settings();
-    let flag_of = |key: &str| table.iter().find(|s| s.key == key).and_then(|s| s.flag);
-    let mut given = Vec::new();
-    for (key, text) in single {
-        if let (Some(text), Some(flag)) = (text, flag_of(key)) {
-            let origin = Origin::Flag(flag);
-            given.push(Given { key: key.to_owned(), text: text.clone(), origin });
-        }
-    }
-    if flags.plaintext {
-        let (key, text) = ("plaintext".to_owned(), true.to_string());
-        given.push(Given { key, text, origin: Origin::Flag("--plaintext") });
-    }
-    if !flags.join.is_empty() {
-        let (key, text) = ("join".to_owned(), flags.join.join(","));
-        given.push(Given { key, text, origin: Origin::Flag("--join") });
-    }
-    for text in &flags.tag {
-        let (key, text) = ("tags".to_owned(), text.clone());
-        given.push(Given { key, text, origin: Origin::Flag("--tag") });
-    }
-    given
-}
-
-/// Reads `TIDINGS_NAME`, `TIDINGS_GOSSIP_FANOUT` and so on.
-fn from_environment() -> Result<Vec<Given>, Failure> {
-    let mut given = Vec::new();
-    let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
-    let names: Vec<String> = settings().iter().map(|setting| variable(setting.key)).collect();
-    let found = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    if let Some(refused) = found.filter_map(|name| misspelt(&name, &names)).min() {
-        return Err(Failure::Misuse(refused));
-    }
-    for setting in settings() {
-        let variable = variable(setting.key);
-        if let Some(text) = variable_text(&variable)? {
-            let origin = Origin::Environment(variable);
-            given.push(Given { key: setting.key.to_owned(), text, origin });
-        }
-    }
-    if let Some(tags) = variable_text("TIDINGS_TAGS")? {
-        for text in tags.split(',').filter(|t| !t.is_empty()) {
-            let origin = Origin::Environment("TIDINGS_TAGS".to_owned());
-            given.push(Given { key: "tags".to_owned(), text: text.to_owned(), origin });
-        }
-    }
-    Ok(given)
-}
-
-/// Refuses a name that is close to a known one. Others are not ours: Kubernetes sets `TIDINGS_PORT`
-/// and more for a service called tidings.
-fn misspelt(name: &str, known: &[String]) -> Option<String> {
-    let others = VARIABLES_OF_COMMANDS.iter().copied();
-    let known = known.iter().map(String::as_str).chain(others);
-    let distance = |other| strsim::damerau_levenshtein(name, other);
-    let closest = known.min_by_key(|other| distance(other))?;
-    let wrong = distance(closest);
-    let letters = name.strip_prefix("TIDINGS_")?.len();
-    (wrong > 0 && wrong <= letters.div_ceil(4))
-        .then(|| format!("unknown environment variable {name}: expected {closest}"))
-}
-
-/// Variables that are not settings. Scripts of this repository find the program by the last one.
-const VARIABLES_OF_COMMANDS: [&str; 5] =
-    ["TIDINGS_CONFIG", "TIDINGS_TAGS", "TIDINGS_HTTP_ADDR", "TIDINGS_TOKEN", "TIDINGS_BIN"];
-
-/// Refuses a variable that is not valid text, because ignoring it would surprise the user.
-fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
-    let Some(value) = std::env::var_os(variable) else { return Ok(None) };
-    value.into_string().map(Some).map_err(|value| {
-        let origin = Origin::Environment(variable.to_owned());
-        refuse(&origin, variable, &value.to_string_lossy(), "UTF-8")
-    })
-}
-
-fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        let path = path.display().to_string();
-        Failure::Misuse(format!("--config {path:?}: {error}: expected a readable TOML file"))
-    })?;
-    let line = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
-    let at = |offset: usize| Origin::File { path: path.to_owned(), line: line(offset) };
-    let document = DeTable::parse(&text).map_err(|error| {
-        let origin = at(error.span().map_or(0, |span| span.start));
-        Failure::Misuse(format!("{origin}: {}: expected TOML", error.message()))
-    })?;
-    let mut given = Vec::new();
-    for (key, value) in document.get_ref() {
-        let (name, origin) = (key.get_ref().as_ref(), at(key.span().start));
-        match (name, value.get_ref()) {
-            ("gossip" | "tags", DeValue::Table(section)) => {
-                for (key, value) in section {
-                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
-                    let full = format!("{name}.{inner}");
-                    if name == "gossip" {
-                        known(&full, &origin)?;
-                    }
-                    let text = plain(value.get_ref(), &full, &origin)?;
-                    given.push(Given { key: full, text, origin });
-                }
-            }
-            ("keyspace", DeValue::Table(keyspaces)) => {
-                for (key, value) in keyspaces {
-                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
-                    let DeValue::Table(words) = value.get_ref() else {
-                        let section = format!("keyspace.{inner}");
-                        let expected = "a section of kind, consistency, lifetime, mode and hot";
-                        return Err(refuse(
-                            &origin,
-                            &section,
-                            value.get_ref().type_str(),
-                            expected,
-                        ));
-                    };
-                    for (word, value) in words {
-                        let origin = at(word.span().start);
-                        let full = format!("keyspace.{inner}.{}", word.get_ref());
-                        let text = plain(value.get_ref(), &full, &origin)?;
-                        given.push(Given { key: full, text, origin });
-                    }
-                }
-            }
-            ("gossip" | "tags" | "keyspace", other) => {
-                return Err(refuse(&origin, name, other.type_str(), "a section of keys"));
-            }
-            _ => {
-                known(name, &origin)?;
-                let text = plain(value.get_ref(), name, &origin)?;
-                given.push(Given { key: name.to_owned(), text, origin });
-            }
-        }
-    }
-    Ok(given)
-}
-
-/// Refuses an unknown key and lists the known ones.
-fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
-    let table = settings();
-    if table.iter().any(|s| s.key == key) {
-        return Ok(());
-    }
-    let (section, place) = match key.starts_with("gossip.") {
-        true => ("gossip.", " in [gossip]"),
-        false => ("", ""),
-    };
-    let mut names: Vec<&str> = table
-        .iter()
-        .filter_map(|s| s.key.strip_prefix(section).filter(|rest| !rest.contains('.')))
-        .collect();
-    if section.is_empty() {
-        names.extend(["tags", "gossip", "keyspace"]);
-    }
-    let name = key.strip_prefix(section).unwrap_or(key);
-    let names = names.join(", ");
-    Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: expected one of {names}")))
-}
-
-/// Converts a value of the file to the text that a flag would have.
-fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {
-    // Text must be quoted: `data_dir = true` is a mistake, not a directory with this name.
-    let typed = |text: String| match settings().iter().find(|s| s.key == key) {
-        Some(setting) if setting.flag.is_some() && setting.expected != BOOLEAN_EXPECTED => {
-            let expected = format!("{}, in quotes", setting.expected);
-            Err(refuse(origin, key, &text, &expected))
-        }
-        _ => Ok(text),
-    };
-    match value {
-        DeValue::String(text) => Ok(text.to_string()),
-        DeValue::Integer(number) => typed(number.to_string()),
-        DeValue::Float(number) => typed(number.to_string()),
-        DeValue::Boolean(flag) => typed(flag.to_string()),
-        DeValue::Array(items) if ["dns_clients", "http_hosts", "join"].contains(&key) => {
-            let items: Result<Vec<String>, Failure> = items
-                .iter()
-                .map(|item| plain(item.get_ref(), &format!("{key} item"), origin))
-                .collect();
-            Ok(items?.join(","))
-        }
-        other => Err(refuse(origin, key, other.type_str(), "a string, a number or a boolean")),
-    }
-}
-
-/// All settings, except `Config::durable`, which depends on the data directory.
-fn settings() -> Vec<Setting> {
-    let mut table = own_settings();
-    table.extend(SETTINGS.iter().map(|gossip| Setting {
-        key: gossip.key,
-        flag: None,
-        expected: gossip.expected,
-        read: Read::Gossip(gossip.read),
-        show: Show::Gossip(gossip.show),
-    }));
-    table
-}
-
-fn own_settings() -> Vec<Setting> {
-    let setting = |key, flag, expected, read, show| Setting {
-        key,
-        flag,
-        expected,
-        read: Read::Own(read),
-        show: Show::Own(show),
-    };
-    vec![
-        setting("name", Some("--name"), NAME_EXPECTED, read_name, |s| s.name.clone()),
-        setting("bind", Some("--bind"), ADDRESS_EXPECTED, read_bind, |s| s.bind.to_string()),
-        setting("advertise", Some("--advertise"), ADVERTISE_EXPECTED, read_advertise, |s| {
-            s.advertised().to_string()
-        }),
-        setting("http", Some("--http"), ADDRESS_EXPECTED, read_http, |s| s.http.to_string()),
-        setting(
-            "http_tokens",
-            Some("--http-tokens"),
-            "the path of a file",
-            read_http_tokens,
-            |s| s.http_tokens.as_deref().map_or_else(String::new, existing_path),
-        ),
-        setting("http_hosts", None, HOSTS_EXPECTED, read_http_hosts, |s| s.http_hosts.join(",")),
-        setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| {
-            s.dns.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
-        }),
-        setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
-            s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
-        }),
-        setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
-        setting("join", Some("--join"), JOIN_EXPECTED, read_join, |s| s.join.join(",")),
-        setting("profile", Some("--profile"), "local, lan or wan", read_profile, |s| {
-            s.profile.clone()
-        }),
-        setting("data_dir", Some("--data-dir"), "the path of a directory", read_data_dir, |s| {
-            s.data_dir.as_ref().map_or_else(String::new, |d| d.display().to_string())
-        }),
-        setting("cluster", Some("--cluster"), "1 to 128 bytes", read_cluster, |s| {
-            s.gossip.cluster.clone()
-        }),
-        setting("log_level", Some("--log-level"), LEVEL_EXPECTED, read_log_level, |s| {
-            s.log_level.to_string()
-        }),
-        setting("keyring", Some("--keyring"), KEYRING_EXPECTED, read_keyring, |s| {
-            s.keyring.as_ref().map_or_else(String::new, |file| file.display().to_string())
-        }),
-        setting("plaintext", Some("--plaintext"), BOOLEAN_EXPECTED, read_plaintext, |s| {
-            s.plaintext.to_string()
-        }),
-        setting(
-            "services",
-            Some("--services"),
-            "the path of a file or directory",
-            read_services,
-            |s| s.services.as_ref().map_or_else(String::new, |path| path.display().to_string()),
-        ),
-        setting("scripts", None, BOOLEAN_EXPECTED, read_scripts, |s| s.scripts.to_string()),
-    ]
-}
-
-const NAME_EXPECTED: &str = "1 to 128 bytes without control characters";
-const ADDRESS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:7946";
-const ADVERTISE_EXPECTED: &str = "IP:PORT that others can reach, such as 10.0.0.7:7946";
-const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
-const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
-const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
-const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits and dashes";
-const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
-const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
-const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
-const BOOLEAN_EXPECTED: &str = "true or false";
-const KEYS_EXPECTED: &str = "an address of this host only, or --keyring FILE to encrypt (`tidings \
-                             keygen FILE` makes it), or --plaintext";
-
-fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
-    let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
-    settings.name = fits.then(|| text.to_owned())?;
-    Some(())
-}
-
-fn read_bind(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.bind = listens(text)?;
-    Some(())
-}
-
-fn read_http(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.http = listens(text)?;
-    Some(())
-}
-
-fn read_http_tokens(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.http_tokens = Some(secret_file(text)?);
-    Some(())
-}
-
-fn read_http_hosts(settings: &mut Settings, text: &str) -> Option<()> {
-    let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
-    let is_name =
-        |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
-    settings.http_hosts = names.map(|n| is_name(n).then(|| n.to_owned())).collect::<Option<_>>()?;
-    Some(())
-}
-
-fn read_dns(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.dns = if text == "off" { None } else { Some(listens(text)?) };
-    Some(())
-}
-
-fn read_dns_clients(settings: &mut Settings, text: &str) -> Option<()> {
-    let networks = text.split(',').map(str::trim).filter(|network| !network.is_empty());
-    settings.dns_clients = networks.map(|network| network.parse().ok()).collect::<Option<_>>()?;
-    Some(())
-}
-
-fn read_datacenter(settings: &mut Settings, text: &str) -> Option<()> {
-    let is_name = |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    let fits = (1..=64).contains(&text.len());
-    settings.datacenter = Some(text).filter(|text| fits && is_name(text))?.to_owned();
-    Some(())
-}
-
-/// An address that one host can listen on.
-fn listens(text: &str) -> Option<SocketAddr> {
-    let addr: SocketAddr = text.parse().ok()?;
-    let group = match addr.ip() {
-        IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
-        IpAddr::V6(ip) => ip.is_multicast(),
-    };
-    (!group).then_some(addr)
-}
-
-fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr: SocketAddr = text.parse().ok()?;
-    let reachable = !addr.ip().is_unspecified() && !addr.ip().is_multicast() && addr.port() != 0;
-    settings.advertise = Some(reachable.then_some(addr)?);
-    Some(())
-}
-
-fn read_join(settings: &mut Settings, text: &str) -> Option<()> {
-    let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
-    settings.join = items.map(contact).collect::<Option<Vec<String>>>()?;
-    Some(())
-}
-
-fn read_profile(settings: &mut Settings, text: &str) -> Option<()> {
-    let cluster = settings.gossip.cluster.clone();
-    settings.gossip = Config { cluster, ..profile(text)? };
-    settings.profile = text.to_owned();
-    Some(())
-}
-
-fn read_data_dir(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.data_dir = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
-    Some(())
-}
-
-fn read_keyring(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.keyring = Some(secret_file(text)?);
-    Some(())
-}
-
-fn read_plaintext(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.plaintext = text.parse().ok()?;
-    Some(())
-}
-
-fn read_services(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.services = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
-    Some(())
-}
-
-fn read_scripts(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.scripts = text.parse().ok()?;
-    Some(())
-}
-
-fn read_cluster(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.gossip.cluster = text.to_owned();
-    Some(())
-}
-
-fn read_log_level(settings: &mut Settings, text: &str) -> Option<()> {
-    let names = ["off", "error", "warn", "info", "debug", "trace"];
-    settings.log_level = names.contains(&text).then(|| text.parse().ok())??;
-    Some(())
 }
 
 /// Reads an address to contact. The port is optional.
@@ -894,31 +444,6 @@ mod tests {
         let empty = refused(given("gossip.zones", "eu,,us"), "eu");
         assert!(empty.contains("\"eu,,us\": expected names of zones"), "{empty}");
         assert!(assemble(&[given("gossip.zones", "eu,us"), given("tags.zone", "us")]).is_ok());
-    }
-
-    #[test]
-    fn misspelt_variables_are_refused_with_the_closest_name() {
-        let known = ["TIDINGS_JOIN", "TIDINGS_DNS", "TIDINGS_DATA_DIR", "TIDINGS_SERVICES"];
-        let known = known.map(str::to_owned);
-        for (name, expected) in [
-            ("TIDINGS_JION", "TIDINGS_JOIN"),
-            ("TIDINGS_DATADIR", "TIDINGS_DATA_DIR"),
-            ("TIDINGS_TOKENS", "TIDINGS_TOKEN"),
-        ] {
-            let refused = misspelt(name, &known).unwrap();
-            assert!(refused.ends_with(&format!("{name}: expected {expected}")), "{refused}");
-        }
-        for name in [
-            "TIDINGS_DNS",
-            "TIDINGS_TOKEN",
-            "TIDINGS_PORT",
-            "TIDINGS_PORT_8500_TCP_ADDR",
-            "TIDINGS_SERVICE_HOST",
-            "TIDINGS_SERVICE_PORT",
-            "TIDING_JOIN_",
-        ] {
-            assert_eq!(misspelt(name, &known), None);
-        }
     }
 
     #[test]

@@ -1,0 +1,238 @@
+//! Reads settings as text from the flags, the environment and the file.
+
+use std::path::Path;
+
+use toml::de::{DeTable, DeValue};
+
+use super::table::{BOOLEAN_EXPECTED, settings};
+use super::{Given, Origin, refuse};
+use crate::Failure;
+use crate::args::Agent;
+
+pub(super) fn from_flags(flags: &Agent) -> Vec<Given> {
+    let single = [
+        ("name", &flags.name),
+        ("bind", &flags.bind),
+        ("advertise", &flags.advertise),
+        ("http", &flags.http),
+        ("http_tokens", &flags.http_tokens),
+        ("dns", &flags.dns),
+        ("profile", &flags.profile),
+        ("data_dir", &flags.data_dir),
+        ("cluster", &flags.cluster),
+        ("log_level", &flags.log_level),
+        ("keyring", &flags.keyring),
+        ("services", &flags.services),
+    ];
+    let table = settings();
+    let flag_of = |key: &str| table.iter().find(|s| s.key == key).and_then(|s| s.flag);
+    let mut given = Vec::new();
+    for (key, text) in single {
+        if let (Some(text), Some(flag)) = (text, flag_of(key)) {
+            let origin = Origin::Flag(flag);
+            given.push(Given { key: key.to_owned(), text: text.clone(), origin });
+        }
+    }
+    if flags.plaintext {
+        let (key, text) = ("plaintext".to_owned(), true.to_string());
+        given.push(Given { key, text, origin: Origin::Flag("--plaintext") });
+    }
+    if !flags.join.is_empty() {
+        let (key, text) = ("join".to_owned(), flags.join.join(","));
+        given.push(Given { key, text, origin: Origin::Flag("--join") });
+    }
+    for text in &flags.tag {
+        let (key, text) = ("tags".to_owned(), text.clone());
+        given.push(Given { key, text, origin: Origin::Flag("--tag") });
+    }
+    given
+}
+
+/// Reads `TIDINGS_NAME`, `TIDINGS_GOSSIP_FANOUT` and so on.
+pub(super) fn from_environment() -> Result<Vec<Given>, Failure> {
+    let mut given = Vec::new();
+    let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
+    let names: Vec<String> = settings().iter().map(|setting| variable(setting.key)).collect();
+    let found = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    if let Some(refused) = found.filter_map(|name| misspelt(&name, &names)).min() {
+        return Err(Failure::Misuse(refused));
+    }
+    for setting in settings() {
+        let variable = variable(setting.key);
+        if let Some(text) = variable_text(&variable)? {
+            let origin = Origin::Environment(variable);
+            given.push(Given { key: setting.key.to_owned(), text, origin });
+        }
+    }
+    if let Some(tags) = variable_text("TIDINGS_TAGS")? {
+        for text in tags.split(',').filter(|t| !t.is_empty()) {
+            let origin = Origin::Environment("TIDINGS_TAGS".to_owned());
+            given.push(Given { key: "tags".to_owned(), text: text.to_owned(), origin });
+        }
+    }
+    Ok(given)
+}
+
+/// Refuses a name that is close to a known one. Others are not ours: Kubernetes sets `TIDINGS_PORT`
+/// and more for a service called tidings.
+fn misspelt(name: &str, known: &[String]) -> Option<String> {
+    let others = VARIABLES_OF_COMMANDS.iter().copied();
+    let known = known.iter().map(String::as_str).chain(others);
+    let distance = |other| strsim::damerau_levenshtein(name, other);
+    let closest = known.min_by_key(|other| distance(other))?;
+    let wrong = distance(closest);
+    let letters = name.strip_prefix("TIDINGS_")?.len();
+    (wrong > 0 && wrong <= letters.div_ceil(4))
+        .then(|| format!("unknown environment variable {name}: expected {closest}"))
+}
+
+/// Variables that are not settings. Scripts of this repository find the program by the last one.
+const VARIABLES_OF_COMMANDS: [&str; 5] =
+    ["TIDINGS_CONFIG", "TIDINGS_TAGS", "TIDINGS_HTTP_ADDR", "TIDINGS_TOKEN", "TIDINGS_BIN"];
+
+/// Refuses a variable that is not valid text, because ignoring it would surprise the user.
+fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
+    let Some(value) = std::env::var_os(variable) else { return Ok(None) };
+    value.into_string().map(Some).map_err(|value| {
+        let origin = Origin::Environment(variable.to_owned());
+        refuse(&origin, variable, &value.to_string_lossy(), "UTF-8")
+    })
+}
+
+pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
+    let text = std::fs::read_to_string(path).map_err(|error| {
+        let path = path.display().to_string();
+        Failure::Misuse(format!("--config {path:?}: {error}: expected a readable TOML file"))
+    })?;
+    let line = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
+    let at = |offset: usize| Origin::File { path: path.to_owned(), line: line(offset) };
+    let document = DeTable::parse(&text).map_err(|error| {
+        let origin = at(error.span().map_or(0, |span| span.start));
+        Failure::Misuse(format!("{origin}: {}: expected TOML", error.message()))
+    })?;
+    let mut given = Vec::new();
+    for (key, value) in document.get_ref() {
+        let (name, origin) = (key.get_ref().as_ref(), at(key.span().start));
+        match (name, value.get_ref()) {
+            ("gossip" | "tags", DeValue::Table(section)) => {
+                for (key, value) in section {
+                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
+                    let full = format!("{name}.{inner}");
+                    if name == "gossip" {
+                        known(&full, &origin)?;
+                    }
+                    let text = plain(value.get_ref(), &full, &origin)?;
+                    given.push(Given { key: full, text, origin });
+                }
+            }
+            ("keyspace", DeValue::Table(keyspaces)) => {
+                for (key, value) in keyspaces {
+                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
+                    let DeValue::Table(words) = value.get_ref() else {
+                        let section = format!("keyspace.{inner}");
+                        let expected = "a section of kind, consistency, lifetime, mode and hot";
+                        return Err(refuse(
+                            &origin,
+                            &section,
+                            value.get_ref().type_str(),
+                            expected,
+                        ));
+                    };
+                    for (word, value) in words {
+                        let origin = at(word.span().start);
+                        let full = format!("keyspace.{inner}.{}", word.get_ref());
+                        let text = plain(value.get_ref(), &full, &origin)?;
+                        given.push(Given { key: full, text, origin });
+                    }
+                }
+            }
+            ("gossip" | "tags" | "keyspace", other) => {
+                return Err(refuse(&origin, name, other.type_str(), "a section of keys"));
+            }
+            _ => {
+                known(name, &origin)?;
+                let text = plain(value.get_ref(), name, &origin)?;
+                given.push(Given { key: name.to_owned(), text, origin });
+            }
+        }
+    }
+    Ok(given)
+}
+
+/// Refuses an unknown key and lists the known ones.
+fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
+    let table = settings();
+    if table.iter().any(|s| s.key == key) {
+        return Ok(());
+    }
+    let (section, place) = match key.starts_with("gossip.") {
+        true => ("gossip.", " in [gossip]"),
+        false => ("", ""),
+    };
+    let mut names: Vec<&str> = table
+        .iter()
+        .filter_map(|s| s.key.strip_prefix(section).filter(|rest| !rest.contains('.')))
+        .collect();
+    if section.is_empty() {
+        names.extend(["tags", "gossip", "keyspace"]);
+    }
+    let name = key.strip_prefix(section).unwrap_or(key);
+    let names = names.join(", ");
+    Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: expected one of {names}")))
+}
+
+/// Converts a value of the file to the text that a flag would have.
+fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {
+    // Text must be quoted: `data_dir = true` is a mistake, not a directory with this name.
+    let typed = |text: String| match settings().iter().find(|s| s.key == key) {
+        Some(setting) if setting.flag.is_some() && setting.expected != BOOLEAN_EXPECTED => {
+            let expected = format!("{}, in quotes", setting.expected);
+            Err(refuse(origin, key, &text, &expected))
+        }
+        _ => Ok(text),
+    };
+    match value {
+        DeValue::String(text) => Ok(text.to_string()),
+        DeValue::Integer(number) => typed(number.to_string()),
+        DeValue::Float(number) => typed(number.to_string()),
+        DeValue::Boolean(flag) => typed(flag.to_string()),
+        DeValue::Array(items) if ["dns_clients", "http_hosts", "join"].contains(&key) => {
+            let items: Result<Vec<String>, Failure> = items
+                .iter()
+                .map(|item| plain(item.get_ref(), &format!("{key} item"), origin))
+                .collect();
+            Ok(items?.join(","))
+        }
+        other => Err(refuse(origin, key, other.type_str(), "a string, a number or a boolean")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelt_variables_are_refused_with_the_closest_name() {
+        let known = ["TIDINGS_JOIN", "TIDINGS_DNS", "TIDINGS_DATA_DIR", "TIDINGS_SERVICES"];
+        let known = known.map(str::to_owned);
+        for (name, expected) in [
+            ("TIDINGS_JION", "TIDINGS_JOIN"),
+            ("TIDINGS_DATADIR", "TIDINGS_DATA_DIR"),
+            ("TIDINGS_TOKENS", "TIDINGS_TOKEN"),
+        ] {
+            let refused = misspelt(name, &known).unwrap();
+            assert!(refused.ends_with(&format!("{name}: expected {expected}")), "{refused}");
+        }
+        for name in [
+            "TIDINGS_DNS",
+            "TIDINGS_TOKEN",
+            "TIDINGS_PORT",
+            "TIDINGS_PORT_8500_TCP_ADDR",
+            "TIDINGS_SERVICE_HOST",
+            "TIDINGS_SERVICE_PORT",
+            "TIDING_JOIN_",
+        ] {
+            assert_eq!(misspelt(name, &known), None);
+        }
+    }
+}

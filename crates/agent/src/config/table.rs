@@ -1,0 +1,265 @@
+//! Describes each setting: its name, its flag, the values that it accepts, and how it is shown.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use ipnet::IpNet;
+use tidings_proto::Config;
+use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
+use tidings_proto::limits::NAME_BYTES_MAX;
+use tidings_settings::{SETTINGS, profile};
+
+use super::{Settings, contact, existing_path, is_key};
+
+/// How to read and show one setting, whatever its source.
+pub(super) struct Setting {
+    /// The key in the file, with its section.
+    pub(super) key: &'static str,
+    pub(super) flag: Option<&'static str>,
+    pub(super) expected: &'static str,
+    read: Read,
+    show: Show,
+}
+
+/// Whether a value belongs to the agent or to the protocol.
+enum Read {
+    Own(fn(&mut Settings, &str) -> Option<()>),
+    Gossip(fn(&mut Config, &str) -> Option<()>),
+}
+
+enum Show {
+    Own(fn(&Settings) -> String),
+    Gossip(fn(&Config) -> String),
+}
+
+impl Setting {
+    pub(super) fn read(&self, settings: &mut Settings, text: &str) -> Option<()> {
+        match self.read {
+            Read::Own(read) => read(settings, text),
+            Read::Gossip(read) => read(&mut settings.gossip, text),
+        }
+    }
+
+    pub(super) fn show(&self, settings: &Settings) -> String {
+        match self.show {
+            Show::Own(show) => show(settings),
+            Show::Gossip(show) => show(&settings.gossip),
+        }
+    }
+}
+
+/// Whether a setting can change at runtime.
+pub(super) fn is_live(key: &str) -> bool {
+    let name = key.strip_prefix("gossip.");
+    let of_core =
+        |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
+    ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
+        .contains(&key)
+        || name.is_some_and(of_core)
+}
+
+/// All settings, except `Config::durable`, which depends on the data directory.
+pub(super) fn settings() -> Vec<Setting> {
+    let mut table = own_settings();
+    table.extend(SETTINGS.iter().map(|gossip| Setting {
+        key: gossip.key,
+        flag: None,
+        expected: gossip.expected,
+        read: Read::Gossip(gossip.read),
+        show: Show::Gossip(gossip.show),
+    }));
+    table
+}
+
+fn own_settings() -> Vec<Setting> {
+    let setting = |key, flag, expected, read, show| Setting {
+        key,
+        flag,
+        expected,
+        read: Read::Own(read),
+        show: Show::Own(show),
+    };
+    vec![
+        setting("name", Some("--name"), NAME_EXPECTED, read_name, |s| s.name.clone()),
+        setting("bind", Some("--bind"), ADDRESS_EXPECTED, read_bind, |s| s.bind.to_string()),
+        setting("advertise", Some("--advertise"), ADVERTISE_EXPECTED, read_advertise, |s| {
+            s.advertised().to_string()
+        }),
+        setting("http", Some("--http"), ADDRESS_EXPECTED, read_http, |s| s.http.to_string()),
+        setting(
+            "http_tokens",
+            Some("--http-tokens"),
+            "the path of a file",
+            read_http_tokens,
+            |s| s.http_tokens.as_deref().map_or_else(String::new, existing_path),
+        ),
+        setting("http_hosts", None, HOSTS_EXPECTED, read_http_hosts, |s| s.http_hosts.join(",")),
+        setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| {
+            s.dns.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
+        }),
+        setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
+            s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
+        }),
+        setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
+        setting("join", Some("--join"), JOIN_EXPECTED, read_join, |s| s.join.join(",")),
+        setting("profile", Some("--profile"), "local, lan or wan", read_profile, |s| {
+            s.profile.clone()
+        }),
+        setting("data_dir", Some("--data-dir"), "the path of a directory", read_data_dir, |s| {
+            s.data_dir.as_ref().map_or_else(String::new, |d| d.display().to_string())
+        }),
+        setting("cluster", Some("--cluster"), "1 to 128 bytes", read_cluster, |s| {
+            s.gossip.cluster.clone()
+        }),
+        setting("log_level", Some("--log-level"), LEVEL_EXPECTED, read_log_level, |s| {
+            s.log_level.to_string()
+        }),
+        setting("keyring", Some("--keyring"), KEYRING_EXPECTED, read_keyring, |s| {
+            s.keyring.as_ref().map_or_else(String::new, |file| file.display().to_string())
+        }),
+        setting("plaintext", Some("--plaintext"), BOOLEAN_EXPECTED, read_plaintext, |s| {
+            s.plaintext.to_string()
+        }),
+        setting(
+            "services",
+            Some("--services"),
+            "the path of a file or directory",
+            read_services,
+            |s| s.services.as_ref().map_or_else(String::new, |path| path.display().to_string()),
+        ),
+        setting("scripts", None, BOOLEAN_EXPECTED, read_scripts, |s| s.scripts.to_string()),
+    ]
+}
+
+const NAME_EXPECTED: &str = "1 to 128 bytes without control characters";
+const ADDRESS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:7946";
+const ADVERTISE_EXPECTED: &str = "IP:PORT that others can reach, such as 10.0.0.7:7946";
+const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
+const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
+const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
+const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits and dashes";
+const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
+const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
+const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
+pub(super) const BOOLEAN_EXPECTED: &str = "true or false";
+pub(super) const KEYS_EXPECTED: &str = "an address of this host only, or --keyring FILE to encrypt (`tidings \
+                             keygen FILE` makes it), or --plaintext";
+
+fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
+    let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
+    settings.name = fits.then(|| text.to_owned())?;
+    Some(())
+}
+
+fn read_bind(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.bind = listens(text)?;
+    Some(())
+}
+
+fn read_http(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.http = listens(text)?;
+    Some(())
+}
+
+fn read_http_tokens(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.http_tokens = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_http_hosts(settings: &mut Settings, text: &str) -> Option<()> {
+    let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let is_name =
+        |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+    settings.http_hosts = names.map(|n| is_name(n).then(|| n.to_owned())).collect::<Option<_>>()?;
+    Some(())
+}
+
+fn read_dns(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.dns = if text == "off" { None } else { Some(listens(text)?) };
+    Some(())
+}
+
+fn read_dns_clients(settings: &mut Settings, text: &str) -> Option<()> {
+    let networks = text.split(',').map(str::trim).filter(|network| !network.is_empty());
+    settings.dns_clients = networks.map(|network| network.parse().ok()).collect::<Option<_>>()?;
+    Some(())
+}
+
+fn read_datacenter(settings: &mut Settings, text: &str) -> Option<()> {
+    let is_name = |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
+    let fits = (1..=64).contains(&text.len());
+    settings.datacenter = Some(text).filter(|text| fits && is_name(text))?.to_owned();
+    Some(())
+}
+
+/// An address that one host can listen on.
+fn listens(text: &str) -> Option<SocketAddr> {
+    let addr: SocketAddr = text.parse().ok()?;
+    let group = match addr.ip() {
+        IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
+        IpAddr::V6(ip) => ip.is_multicast(),
+    };
+    (!group).then_some(addr)
+}
+
+fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {
+    let addr: SocketAddr = text.parse().ok()?;
+    let reachable = !addr.ip().is_unspecified() && !addr.ip().is_multicast() && addr.port() != 0;
+    settings.advertise = Some(reachable.then_some(addr)?);
+    Some(())
+}
+
+fn read_join(settings: &mut Settings, text: &str) -> Option<()> {
+    let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+    settings.join = items.map(contact).collect::<Option<Vec<String>>>()?;
+    Some(())
+}
+
+fn read_profile(settings: &mut Settings, text: &str) -> Option<()> {
+    let cluster = settings.gossip.cluster.clone();
+    settings.gossip = Config { cluster, ..profile(text)? };
+    settings.profile = text.to_owned();
+    Some(())
+}
+
+fn read_data_dir(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.data_dir = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
+    Some(())
+}
+
+fn read_keyring(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.keyring = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_plaintext(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.plaintext = text.parse().ok()?;
+    Some(())
+}
+
+fn read_services(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.services = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
+    Some(())
+}
+
+fn read_scripts(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.scripts = text.parse().ok()?;
+    Some(())
+}
+
+fn read_cluster(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.gossip.cluster = text.to_owned();
+    Some(())
+}
+
+fn read_log_level(settings: &mut Settings, text: &str) -> Option<()> {
+    let names = ["off", "error", "warn", "info", "debug", "trace"];
+    settings.log_level = names.contains(&text).then(|| text.parse().ok())??;
+    Some(())
+}
+
+/// A path to a file with secrets. A secret in its place is refused, as users of other programs may
+/// expect it here.
+fn secret_file(text: &str) -> Option<PathBuf> {
+    (!text.is_empty() && !is_key(text)).then(|| PathBuf::from(text))
+}
