@@ -1,8 +1,9 @@
-//! Runs a program as a check. The program is killed together with everything that it has started:
-//! when it ends, when it takes too long, and when it writes without end.
+//! Runs a program as a check. Its process group is killed when it ends, when it takes too long, and
+//! when it writes without end. A child that has left the group survives, but delays nothing.
 
 use std::io;
 use std::process::Stdio;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tidings::services::Health;
@@ -13,6 +14,8 @@ use super::OUTPUT_BYTES_MAX;
 
 /// Bytes of output after which a program is killed.
 const FLOOD_BYTES: usize = 1024 * 1024;
+/// How long the output is read after the end. A child outside the group can keep the pipes open.
+const PIPES_WAIT: Duration = Duration::from_millis(100);
 
 /// Exit code 0 is passing, 1 is a warning, and all others are critical.
 pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
@@ -30,9 +33,10 @@ pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
         () = flood(&mut stderr, &mut output.1) => None,
     };
     drop(group);
-    // What the program wrote last can still be in the pipes, which are closed now.
-    read(&mut stdout, &mut output.0).await;
-    read(&mut stderr, &mut output.1).await;
+    // What the program wrote last can still be in the pipes.
+    let rest =
+        async { tokio::join!(read(&mut stdout, &mut output.0), read(&mut stderr, &mut output.1)) };
+    let _ = tokio::time::timeout(PIPES_WAIT, rest).await;
     let mut text = String::from_utf8_lossy(&output.0).into_owned();
     text += &String::from_utf8_lossy(&output.1);
     Ok(match ended {
@@ -75,5 +79,20 @@ struct Group(Pid);
 impl Drop for Group {
     fn drop(&mut self) {
         let _ = kill_process_group(self.0, Signal::KILL); // it has ended already
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_child_in_a_session_of_its_own_does_not_delay_the_result() {
+        // The child keeps standard error open, and ends when nobody reads it any more.
+        let script = "setsid -f sh -c 'echo up; while echo >&2; do sleep 0.1; done' | head -n 1";
+        let args = ["sh", "-c", script].map(str::to_owned);
+        let result = tokio::time::timeout(Duration::from_secs(10), run(&args)).await;
+        let (health, output) = result.unwrap().unwrap();
+        assert_eq!((health, output.trim()), (Health::Passing, "up"));
     }
 }
