@@ -9,6 +9,7 @@ use tidings::services::{Check, Health, Weights};
 use tidings_settings::duration;
 
 use super::document::Fields;
+use super::http::is_http;
 
 /// A service with the checks that its agent runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,11 +55,11 @@ pub(crate) enum Probe {
     Ttl(Duration),
     Http(HttpProbe),
     /// Connects to this address.
-    Tcp(String),
+    Tcp(String, Option<Tls>),
     /// Runs a program with its arguments.
     Script(Vec<String>),
     /// Asks a server with the gRPC health protocol, as `HOST:PORT` or `HOST:PORT/SERVICE`.
-    Grpc(String),
+    Grpc(String, Option<Tls>),
     /// Has the health of another service, on this node or the named one. Without a service, the
     /// health of the node.
     Alias {
@@ -75,16 +76,42 @@ pub(crate) struct HttpProbe {
     pub(crate) body: String,
     /// Whether the check follows redirects.
     pub(crate) redirects: bool,
+    /// Applies to `https://`, also after a redirect.
+    pub(crate) tls: Tls,
+}
+
+/// How a check verifies the certificate of its server.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Tls {
+    pub(crate) skip_verify: bool,
+    /// The name to ask for and to verify, instead of the host in the address.
+    pub(crate) server_name: Option<String>,
 }
 
 impl Probe {
+    /// Whether the check begins with TLS.
+    pub(super) fn needs_tls(&self) -> bool {
+        match self {
+            Probe::Http(probe) => probe.url.to_lowercase().starts_with("https:"),
+            _ => self.tls().is_some(),
+        }
+    }
+
+    fn tls(&self) -> Option<&Tls> {
+        match self {
+            Probe::Http(probe) => Some(&probe.tls),
+            Probe::Tcp(_, tls) | Probe::Grpc(_, tls) => tls.as_ref(),
+            _ => None,
+        }
+    }
+
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Probe::Ttl(_) => "ttl",
             Probe::Http(_) => "http",
-            Probe::Tcp(_) => "tcp",
+            Probe::Tcp(..) => "tcp",
             Probe::Script(_) => "script",
-            Probe::Grpc(_) => "grpc",
+            Probe::Grpc(..) => "grpc",
             Probe::Alias { .. } => "alias",
         }
     }
@@ -204,14 +231,20 @@ impl CheckDefinition {
         });
         match &self.probe {
             Probe::Ttl(ttl) => document["TTL"] = json!(duration::show(*ttl)),
-            Probe::Tcp(addr) => document["TCP"] = json!(addr),
+            Probe::Tcp(addr, tls) => {
+                document["TCP"] = json!(addr);
+                document["TCPUseTLS"] = json!(tls.is_some());
+            }
             Probe::Script(args) => document["Args"] = json!(args),
-            Probe::Grpc(addr) => document["GRPC"] = json!(addr),
+            Probe::Grpc(addr, tls) => {
+                document["GRPC"] = json!(addr);
+                document["GRPCUseTLS"] = json!(tls.is_some());
+            }
             Probe::Alias { node, service } => {
                 document["AliasNode"] = json!(node);
                 document["AliasService"] = json!(service);
             }
-            Probe::Http(HttpProbe { url, method, headers, body, redirects }) => {
+            Probe::Http(HttpProbe { url, method, headers, body, redirects, .. }) => {
                 let mut lists: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
                 headers.iter().for_each(|(name, value)| lists.entry(name).or_default().push(value));
                 document["HTTP"] = json!(url);
@@ -220,6 +253,10 @@ impl CheckDefinition {
                 document["Body"] = json!(body);
                 document["DisableRedirects"] = json!(!redirects);
             }
+        }
+        if let Some(tls) = self.probe.tls() {
+            document["TLSSkipVerify"] = json!(tls.skip_verify);
+            document["TLSServerName"] = json!(tls.server_name);
         }
         document
     }
@@ -252,13 +289,10 @@ fn probe(fields: &Fields, source: Source) -> Result<Probe, String> {
         return http_probe(fields, url).map(Probe::Http);
     }
     if let Some(addr) = fields.text("TCP")? {
-        return Ok(Probe::Tcp(addr));
+        return Ok(Probe::Tcp(addr, fields.flag("TCPUseTLS")?.then_some(tls(fields)?)));
     }
     if let Some(addr) = fields.text("GRPC")? {
-        if fields.flag("GRPCUseTLS")? {
-            return Err(fields.refuse("GRPCUseTLS", "false: this agent checks without TLS"));
-        }
-        return Ok(Probe::Grpc(addr));
+        return Ok(Probe::Grpc(addr, fields.flag("GRPCUseTLS")?.then_some(tls(fields)?)));
     }
     let (node, service) = (fields.text("AliasNode")?, fields.text("AliasService")?);
     if node.is_some() || service.is_some() {
@@ -288,8 +322,8 @@ fn script_probe(fields: &Fields, name: &str, source: Source) -> Result<Probe, St
 
 fn http_probe(fields: &Fields, url: String) -> Result<HttpProbe, String> {
     let uri = url.parse::<hyper::Uri>().ok();
-    if uri.is_none_or(|uri| uri.scheme_str() != Some("http") || uri.host().is_none()) {
-        return Err(fields.refuse("HTTP", "a URL that begins with http:// (TLS is not supported)"));
+    if !uri.is_some_and(|uri| is_http(&uri)) {
+        return Err(fields.refuse("HTTP", "a URL that begins with http:// or https://"));
     }
     let headers = fields.object("Header")?.map(|headers| headers.header_lists()).transpose()?;
     let method = fields.text("Method")?.unwrap_or_else(|| "GET".to_owned()).to_uppercase();
@@ -298,7 +332,21 @@ fn http_probe(fields: &Fields, url: String) -> Result<HttpProbe, String> {
     }
     let body = fields.text("Body")?.unwrap_or_default();
     let redirects = !fields.flag("DisableRedirects")?;
-    Ok(HttpProbe { url, method, headers: headers.unwrap_or_default(), body, redirects })
+    Ok(HttpProbe {
+        url,
+        method,
+        headers: headers.unwrap_or_default(),
+        body,
+        redirects,
+        tls: tls(fields)?,
+    })
+}
+
+fn tls(fields: &Fields) -> Result<Tls, String> {
+    Ok(Tls {
+        skip_verify: fields.flag("TLSSkipVerify")?,
+        server_name: fields.text("TLSServerName")?,
+    })
 }
 
 /// The texts of one check. Longer ones are refused, because other nodes could not read them.
@@ -336,6 +384,9 @@ mod tests {
             "DisableRedirects": true}"#;
         let checks = [
             http,
+            r#"{"HTTP": "https://x/", "Interval": "5s", "TLSServerName": "y"}"#,
+            r#"{"GRPC": "x:1", "Interval": "5s", "GRPCUseTLS": true, "TLSSkipVerify": true}"#,
+            r#"{"TCP": "x:1", "Interval": "5s", "TCPUseTLS": true}"#,
             r#"{"TTL": "10s", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}"#,
             r#"{"GRPC": "x:1/web", "Interval": "5s", "FailuresBeforeCritical": 3}"#,
             r#"{"AliasService": "db", "Notes": "n"}"#,

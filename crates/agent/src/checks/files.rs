@@ -184,7 +184,8 @@ impl Saved {
 
     fn parse(text: &[u8]) -> Result<Saved, String> {
         let saved = Fields::parse(text)?;
-        let (services, checks) = (saved.objects("services")?, saved.objects("checks")?);
+        let services = [saved.objects("services")?, saved.objects("tls_services")?].concat();
+        let checks = [saved.objects("checks")?, saved.objects("tls_checks")?].concat();
         let check = |check| CheckDefinition::read(check, Source::Http, "", "");
         Ok(Saved {
             services: services

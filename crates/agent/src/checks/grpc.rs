@@ -9,6 +9,7 @@ use std::io;
 use tidings::services::Health;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::definition::Tls;
 use super::runner::connect;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -26,12 +27,14 @@ const END_HEADERS: u8 = 4;
 const FRAME_BYTES_MAX: usize = 16_384;
 
 /// `target` is `HOST:PORT` or `HOST:PORT/SERVICE`.
-pub(super) async fn ask(target: &str) -> io::Result<(Health, String)> {
+pub(super) async fn ask(target: &str, tls: Option<&Tls>) -> io::Result<(Health, String)> {
     let (addr, service) = target.split_once('/').unwrap_or((target, ""));
-    let mut stream = connect(addr).await?;
-    stream.write_all(&request(addr, service)?).await?;
+    let mut stream = connect(addr, tls, &["h2"]).await?;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    stream.write_all(&request(scheme, addr, service)?).await?;
     let mut message = Vec::new();
     loop {
+        stream.flush().await?;
         let mut head = [0; 9];
         stream.read_exact(&mut head).await?;
         let len = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
@@ -67,11 +70,11 @@ pub(super) async fn ask(target: &str) -> io::Result<(Health, String)> {
 }
 
 /// Everything that a client sends for one request.
-fn request(authority: &str, service: &str) -> io::Result<Vec<u8>> {
+fn request(scheme: &str, authority: &str, service: &str) -> io::Result<Vec<u8>> {
     let mut headers = Vec::new();
     for (name, value) in [
         (":method", "POST"),
-        (":scheme", "http"),
+        (":scheme", scheme),
         (":path", "/grpc.health.v1.Health/Check"),
         (":authority", authority),
         ("content-type", "application/grpc"),

@@ -15,7 +15,7 @@ use tidings::services::Health;
 use tokio::task::JoinSet;
 
 use super::OUTPUT_BYTES_MAX;
-use super::definition::HttpProbe;
+use super::definition::{HttpProbe, Tls};
 use super::runner::connect;
 
 const REDIRECTS_MAX: usize = 10;
@@ -34,11 +34,11 @@ pub(super) async fn fetch(probe: &HttpProbe) -> io::Result<(Health, String)> {
     let mut body = probe.body.as_str();
     let mut connections = JoinSet::new(); // ends with this check, also after a timeout
     for _ in 0..=REDIRECTS_MAX {
-        let request = request(probe, &uri, host_of(&uri) == host_of(&first))
+        let request = request(probe, &uri, is_trusted(&uri, &first))
             .method(&method)
             .body(Full::new(Bytes::from(body.to_owned())))
             .map_err(io::Error::other)?;
-        let response = send(&uri, request, &mut connections).await?;
+        let response = send(&uri, &probe.tls, request, &mut connections).await?;
         let location = response.headers().get(header::LOCATION).filter(|_| probe.redirects);
         let (status, location) = (response.status().as_u16(), location.map(|l| l.as_bytes()));
         let (301 | 302 | 303 | 307 | 308, Some(location)) = (status, location) else {
@@ -83,11 +83,14 @@ fn request(probe: &HttpProbe, uri: &Uri, own: bool) -> hyper::http::request::Bui
 
 async fn send(
     uri: &Uri,
+    tls: &Tls,
     request: Request<Full<Bytes>>,
     connections: &mut JoinSet<hyper::Result<()>>,
 ) -> io::Result<Response<Incoming>> {
     let host = uri.host().unwrap_or_default();
-    let stream = connect(&format!("{host}:{}", uri.port_u16().unwrap_or(80))).await?;
+    let tls = (scheme_of(uri) == "https").then_some(tls);
+    let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let stream = connect(&format!("{host}:{port}"), tls, &["http/1.1"]).await?;
     let mut client = http1::Builder::new();
     let handshake = client.max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(io::Error::other)?;
@@ -114,6 +117,7 @@ async fn result(request: &str, response: Response<Incoming>) -> (Health, String)
 
 /// The URL of a redirect, which can be relative to the one before.
 fn resolve(base: &Uri, location: &str) -> io::Result<Uri> {
+    let scheme = scheme_of(base);
     let authority = base.authority().map_or("", Authority::as_str);
     let directory = base.path().rsplit_once('/').map_or("", |(directory, _)| directory);
     let absolute = location
@@ -121,16 +125,33 @@ fn resolve(base: &Uri, location: &str) -> io::Result<Uri> {
         .is_some_and(|(scheme, _)| scheme.chars().all(|c| c.is_ascii_alphanumeric()));
     let url = match location.as_bytes() {
         _ if absolute => location.to_owned(),
-        [b'/', b'/', ..] => format!("http:{location}"),
-        [b'/', ..] => format!("http://{authority}{location}"),
-        [b'?', ..] => format!("http://{authority}{}{location}", base.path()),
-        _ => format!("http://{authority}{directory}/{location}"),
+        [b'/', b'/', ..] => format!("{scheme}:{location}"),
+        [b'/', ..] => format!("{scheme}://{authority}{location}"),
+        [b'?', ..] => format!("{scheme}://{authority}{}{location}", base.path()),
+        _ => format!("{scheme}://{authority}{directory}/{location}"),
     };
-    let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some("http"));
-    uri.ok_or_else(|| {
-        let text = format!("{} redirects to {location}", shown(base));
-        io::Error::other(format!("{text}: expected a URL that begins with http://"))
-    })
+    let target = match url.parse::<Uri>() {
+        Ok(uri) if is_http(&uri) => return Ok(uri),
+        Ok(uri) => shown(&uri),
+        Err(_) => "a malformed URL".to_owned(), // any part of it can be a password
+    };
+    let expected = "a URL that begins with http:// or https://";
+    Err(io::Error::other(format!("{} redirects to {target}: expected {expected}", shown(base))))
+}
+
+/// Whether a check can fetch this URL.
+pub(super) fn is_http(uri: &Uri) -> bool {
+    matches!(scheme_of(uri), "http" | "https") && uri.host().is_some()
+}
+
+/// Whether a URL may receive the private headers of a check: it has the same host, and does not give
+/// up TLS.
+fn is_trusted(uri: &Uri, first: &Uri) -> bool {
+    host_of(uri) == host_of(first) && (scheme_of(first), scheme_of(uri)) != ("https", "http")
+}
+
+fn scheme_of(uri: &Uri) -> &str {
+    uri.scheme_str().unwrap_or_default()
 }
 
 /// `HOST` or `HOST:PORT`, without user and password.
@@ -146,7 +167,8 @@ fn user_of(uri: &Uri) -> Option<&str> {
 
 /// The URL without its password.
 fn shown(uri: &Uri) -> String {
-    format!("http://{}{}", host_of(uri), uri.path_and_query().map_or("/", |path| path.as_str()))
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    format!("{}://{}{path}", scheme_of(uri), host_of(uri))
 }
 
 #[cfg(test)]
@@ -177,7 +199,8 @@ mod tests {
 
     fn probe(url: String) -> HttpProbe {
         let (method, body) = ("GET".to_owned(), String::new());
-        HttpProbe { url, method, headers: Vec::new(), body, redirects: true }
+        let tls = Tls { skip_verify: false, server_name: None };
+        HttpProbe { url, method, headers: Vec::new(), body, redirects: true, tls }
     }
 
     #[tokio::test]
@@ -211,7 +234,7 @@ mod tests {
             "302 Found\r\nLocation: /b".to_owned(),
             format!("301 Moved\r\nLocation: http://{other}/c"),
             "302 Found\r\nLocation: /b".to_owned(),
-            "302 Found\r\nLocation: https://x/".to_owned(),
+            "302 Found\r\nLocation: ftp://u:secret@x/".to_owned(),
         ]);
         let mut probe = probe(format!("http://{host}/a"));
         probe.headers = vec![("Authorization".to_owned(), "secret".to_owned())];
@@ -222,9 +245,20 @@ mod tests {
         assert_eq!(fetch(&probe).await.unwrap().0, Health::Critical);
         probe.redirects = true;
         let error = fetch(&probe).await.unwrap_err().to_string();
-        assert!(error.contains("redirects to https://x/"), "{error}");
+        assert!(error.contains("redirects to ftp://x/"), "{error}");
         let requests = server.join().unwrap();
         assert!(requests[1].starts_with("GET /b ") && requests[1].contains("secret"));
+    }
+
+    #[test]
+    fn a_redirect_gives_away_no_password() {
+        let base = "https://u:secret@h/".parse().unwrap();
+        for location in ["ftp://u:secret@x/", "http://u:secret @x/", "/a b"] {
+            let error = resolve(&base, location).unwrap_err().to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
+        assert!(is_trusted(&resolve(&base, "/b").unwrap(), &base));
+        assert!(!is_trusted(&resolve(&base, "http://h/").unwrap(), &base));
     }
 
     #[test]

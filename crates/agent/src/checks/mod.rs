@@ -10,6 +10,8 @@ mod http;
 mod runner;
 mod saver;
 mod script;
+#[cfg(feature = "tls")]
+mod tls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -234,15 +236,27 @@ impl Registrar {
     /// Begins to write what was registered over HTTP to the data directory.
     fn save(&self, state: &State) {
         let Some(saver) = &self.saver else { return };
-        let over_http = state.services.values().filter(|registered| !registered.from_file);
-        let service =
-            |r: &Registered| definition::document(&r.service, state.checks_of(Some(&r.service.id)));
+        let services = |tls: bool| -> Vec<_> {
+            let over_http = state.services.iter().filter(|(_, registered)| !registered.from_file);
+            let needs_tls = |id: &str| state.checks_of(Some(id)).any(|c| c.probe.needs_tls());
+            over_http
+                .filter(|(id, _)| needs_tls(id) == tls)
+                .map(|(id, r)| definition::document(&r.service, state.checks_of(Some(id))))
+                .collect()
+        };
+        let checks = |tls: bool| -> Vec<_> {
+            let over_http = state.checks.values().filter(|r| r.service.is_none() && !r.from_file);
+            let chosen = over_http.filter(|r| r.definition.probe.needs_tls() == tls);
+            chosen.map(|r| r.definition.document()).collect()
+        };
         let maintained =
             state.services.iter().filter_map(|(id, r)| Some((id, r.maintenance.as_ref()?)));
-        let checks = state.checks.values().filter(|r| r.service.is_none() && !r.from_file);
+        // The first release does not start if it finds a check with TLS in the lists that it knows.
         let document = serde_json::json!({
-            "services": over_http.map(service).collect::<Vec<_>>(),
-            "checks": checks.map(|r| r.definition.document()).collect::<Vec<_>>(),
+            "services": services(false),
+            "checks": checks(false),
+            "tls_services": services(true),
+            "tls_checks": checks(true),
             "maintenance": state.maintenance,
             "maintained": maintained.collect::<BTreeMap<_, _>>(),
         });

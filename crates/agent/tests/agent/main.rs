@@ -38,4 +38,5 @@ mod sim_run;
 mod support;
 #[cfg(target_os = "linux")]
 mod systemd;
+mod tls;
 mod values;

@@ -1,0 +1,89 @@
+//! Health checks with TLS. The folder `tls` has a self-signed certificate for `web.test`, which is
+//! valid for a hundred years, and its key, which protects nothing.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use crate::support::{Agent, eventually, tidings};
+
+const CERTIFICATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/certificate.pem");
+
+/// Starts a server that is healthy over HTTP and gRPC.
+fn serve() -> SocketAddr {
+    let chain = vec![CertificateDer::from_pem_file(CERTIFICATE).unwrap()];
+    let key = PrivateKeyDer::from_pem_slice(include_bytes!("tls/key.pem")).unwrap();
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let (config, listener) = (Arc::new(config), TcpListener::bind("127.0.0.1:0").unwrap());
+    let addr = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let connection = ServerConnection::new(config.clone()).unwrap();
+            std::thread::spawn(move || answer(StreamOwned::new(connection, stream)));
+        }
+    });
+    addr
+}
+
+fn answer(mut stream: StreamOwned<ServerConnection, TcpStream>) -> io::Result<u64> {
+    stream.read_exact(&mut [0])?;
+    let answer: &[u8] = match stream.conn.alpn_protocol() {
+        Some(b"h2") => &[0, 0, 7, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 2, 8, 1], // a frame with SERVING
+        _ => b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
+    };
+    stream.write_all(answer)?;
+    io::copy(&mut stream, &mut io::sink())
+}
+
+fn expect(agent: &Agent, service: &str, status: &str) {
+    let check = eventually("the check has run", || {
+        let check = agent.get("/v1/agent/checks").json()[format!("service:{service}")].clone();
+        (check["Output"] != "").then_some(check)
+    });
+    assert_eq!(check["Status"], status, "{check}");
+    assert_eq!(
+        check["Output"].to_string().contains("certificate"),
+        status == "critical",
+        "{check}"
+    );
+}
+
+#[test]
+fn checks_verify_the_certificate_unless_told_otherwise_and_survive_a_restart() {
+    let (addr, dir) = (serve(), tempfile::tempdir().unwrap());
+    let (url, flags) = (format!("https://{addr}/"), ["--data-dir", dir.path().to_str().unwrap()]);
+    let mut trusting = tidings();
+    trusting.env("SSL_CERT_FILE", CERTIFICATE);
+    let mut agent = Agent::start_by(trusting, "a", &flags);
+    for (name, status, mut check) in [
+        ("named", "passing", json!({ "HTTP": url, "TLSServerName": "web.test" })),
+        ("misnamed", "critical", json!({ "HTTP": url })),
+        ("skipped", "passing", json!({ "HTTP": url, "tls_skip_verify": true })),
+        ("grpc", "passing", json!({ "GRPC": addr, "GRPCUseTLS": true, "TLSSkipVerify": true })),
+        ("tcp", "critical", json!({ "TCP": addr, "TCPUseTLS": true })),
+    ] {
+        check["Interval"] = json!("200ms");
+        let service = json!({ "Name": name, "Check": check }).to_string();
+        assert_eq!(agent.put("/v1/agent/service/register", service.as_bytes()).status, 200);
+        expect(&agent, name, status);
+    }
+    agent.kill();
+    let saved = std::fs::read(dir.path().join("services.json")).unwrap();
+    let saved: Value = serde_json::from_slice(&saved).unwrap();
+    assert_eq!(saved["services"], json!([]), "the first release would refuse to start");
+    let agent = Agent::start("a", &flags); // with the roots of the system only
+    expect(&agent, "named", "critical");
+    expect(&agent, "skipped", "passing");
+}
