@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 use super::query::Query;
+use super::services::all_published;
 use super::{App, Fault, Reloaded, json};
 use crate::Failure;
 
@@ -36,9 +37,16 @@ async fn reloaded(app: &App, force: bool) -> Result<Reloaded, Fault> {
     let (answer, answered) = oneshot::channel();
     let ending = || Fault::new(StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down");
     app.reloads.send(ReloadOrder { force, answer }).await.map_err(|_| ending())?;
-    answered.await.map_err(|_| ending())?.map_err(|failure| match failure {
+    let reloaded = answered.await.map_err(|_| ending())?.map_err(|failure| match failure {
         Failure::Misuse(text) => Fault::bad(text),
         Failure::Failed(text) => Fault::new(StatusCode::SERVICE_UNAVAILABLE, text),
         Failure::PipeClosed => ending(),
-    })
+    })?;
+    if reloaded.changed.iter().any(|key| key == "services") {
+        all_published(app).await.map_err(|fault| Fault {
+            text: format!("the settings are reloaded, but {}", fault.text),
+            ..fault
+        })?;
+    }
+    Ok(reloaded)
 }

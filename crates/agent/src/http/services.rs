@@ -206,7 +206,7 @@ async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Respon
 
 /// Waits until other nodes are told about a service or the node. An agent that has not joined yet
 /// has nobody to tell, and services must be able to register while their host starts.
-pub(super) async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
+async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
     let has_joined = app.node.query(|view, _| view.synced()).await?;
     let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };
     let why = match timeout(wait, app.node.services().published(service)).await {
@@ -218,6 +218,17 @@ pub(super) async fn published(app: &App, service: Option<&str>) -> Result<(), Fa
     };
     let subject = service.map_or("this node".to_owned(), |id| format!("service {id:?}"));
     Err(unfinished(&format!("other nodes do not see the change of {subject} yet"), &why))
+}
+
+/// The same for the node and all its services.
+pub(super) async fn all_published(app: &App) -> Result<(), Fault> {
+    if !app.node.query(|view, _| view.synced()).await? {
+        return Ok(());
+    }
+    for service in app.registrar.services() {
+        published(app, Some(&service.id)).await?;
+    }
+    published(app, None).await
 }
 
 fn unfinished(what: &str, why: &str) -> Fault {
