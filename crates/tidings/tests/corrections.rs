@@ -233,7 +233,7 @@ async fn random_step(network: &Network, node: &mut Node, maintained: &mut bool, 
                 true => network.fill_disk(&name),
                 false => network.repair_disk(&name),
             }
-            *node = start(network, &name).await;
+            *node = restart(network, &name).await;
             maintain(node, *maintained);
         }
         7 => {
@@ -249,6 +249,16 @@ async fn random_step(network: &Network, node: &mut Node, maintained: &mut bool, 
             drop(node.services().replace(service));
         }
     }
+}
+
+/// A node that remembers no member starts under a new identity, which it has to store first.
+async fn restart(network: &Network, name: &str) -> Node {
+    let mut starting = std::pin::pin!(start(network, name));
+    if let Ok(node) = tokio::time::timeout(Duration::from_secs(1), &mut starting).await {
+        return node;
+    }
+    network.repair_disk(name);
+    starting.await
 }
 
 /// Node, id and port of the instances that this node shows as passing.

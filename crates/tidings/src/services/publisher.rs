@@ -90,14 +90,21 @@ impl Publisher {
     /// Starts with the offers that the node had before it restarted.
     pub(crate) fn start(self, offers: Offers) -> Own {
         let (offers, offered) = watch::channel(offers);
-        let (progress, written) = watch::channel(Written::default());
+        // Callers and the corrector have a channel each. The readers of one channel wake in a random
+        // order, which would make runs on a test network differ.
+        let progress = [watch::Sender::default(), watch::Sender::default()];
+        let [written, followed] = progress.each_ref().map(watch::Sender::subscribe);
         let catalog = self.catalog.clone();
-        let published = Corrector::start(self.link.clone(), offered.clone(), written.clone());
+        let published = Corrector::start(self.link.clone(), offered.clone(), followed);
         tokio::spawn(self.run(offered, progress));
         Own { catalog, offers, written, published }
     }
 
-    async fn run(mut self, mut offered: watch::Receiver<Offers>, progress: watch::Sender<Written>) {
+    async fn run(
+        mut self,
+        mut offered: watch::Receiver<Offers>,
+        progress: [watch::Sender<Written>; 2],
+    ) {
         let (mut absent, mut swept) = (BTreeSet::new(), Instant::now());
         let (mut me, mut former) = (*self.id.borrow(), None);
         loop {
@@ -122,8 +129,8 @@ impl Publisher {
                 Err(Error::Stopped) => return,
                 Err(Error::Refused(refused)) if will_pass(&refused) => {}
                 written => {
-                    let error = written.err();
-                    progress.send_replace(Written { upto: offers.revision, error });
+                    let written = Written { upto: offers.revision, error: written.err() };
+                    progress.iter().for_each(|to| drop(to.send_replace(written.clone())));
                 }
             }
             tokio::select! {

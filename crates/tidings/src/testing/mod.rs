@@ -155,7 +155,8 @@ impl Network {
     }
 
     /// Fills the disk of this machine until [`Network::repair_disk`]. A node with a data directory
-    /// refuses writes then, but stays a member. It can also restart, unless its directory is new.
+    /// refuses writes then, but stays a member. It can also restart, unless its directory is new;
+    /// if it remembers no other member, its start waits for the repair.
     #[track_caller]
     pub fn fill_disk(&self, machine: &str) {
         self.set_disk(machine, Condition::Full);
