@@ -70,7 +70,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Aggregate(Aggregate),
     /// Read and change typed settings of the whole cluster, at once or in stages.
-    #[command(subcommand)]
+    #[command(subcommand, alias = "flags")]
     Flag(Flag),
     /// Read and change the tags of the agent's node.
     #[command(subcommand)]
@@ -79,6 +79,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Event(Event),
     /// Print changes in the cluster as they happen.
+    #[command(alias = "watch")]
     Monitor(Monitor),
     /// Show the settings of an agent and where each value comes from.
     #[command(subcommand)]
@@ -88,6 +89,9 @@ pub(crate) enum Command {
     /// Write the man pages of all commands into a directory.
     #[command(hide = true)]
     Man(Man),
+    /// Print the version.
+    #[command(hide = true)]
+    Version,
     /// Calculate how long an update takes to reach all nodes, and what it costs.
     #[cfg(feature = "lab")]
     Plan(plan::Flags),
@@ -121,7 +125,7 @@ pub(crate) struct Members {
     #[arg(value_parser = ["alive", "suspect", "failed", "leaving", "left"])]
     pub(crate) status: Option<String>,
     /// Only members with this tag. Repeat it to require several.
-    #[arg(long, value_name = "KEY[=VALUE]")]
+    #[arg(long, short = 'l', value_name = "KEY[=VALUE]")]
     pub(crate) tag: Vec<String>,
     /// Print JSON.
     #[arg(long)]
@@ -456,6 +460,9 @@ pub(crate) enum Kv {
     },
     /// Print every change of the keys that start with a prefix.
     Watch {
+        /// Print the present keys first. No change between them and the watch is lost.
+        #[arg(long)]
+        initial: bool,
         #[arg(default_value = "")]
         prefix: OsString,
         #[arg(long, default_value = "kv", value_name = "NAME")]
@@ -686,8 +693,12 @@ pub(crate) fn parse() -> Result<Args, ExitCode> {
 }
 
 fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
-    let command = crate::cmd::help::grouped(Args::command());
-    let matches = command.try_get_matches_from(output_as_json(line))?;
+    let matches = |words| crate::cmd::help::grouped(Args::command()).try_get_matches_from(words);
+    let words = output_as_json(line);
+    let matches = matches(words.clone()).or_else(|error| match error.kind() {
+        ErrorKind::UnknownArgument => matches(with_two_dashes(words)),
+        _ => Err(error),
+    })?;
     let args = Args::from_arg_matches(&matches)?;
     // The variable may be set for the other commands of this shell. Only the flag is a mistake.
     let asked = matches.value_source("http_addr") == Some(ValueSource::CommandLine);
@@ -709,6 +720,16 @@ fn output_as_json(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let pair = words[..end].windows(2).position(|pair| pair[0] == "-o" && pair[1] == "json");
     if let Some(at) = pair {
         words.splice(at..at + 2, [OsString::from("--json")]);
+    }
+    words
+}
+
+/// Takes `-recurse`, as Consul writes its flags, for `--recurse`.
+fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
+    for word in words.iter_mut().take_while(|word| *word != "--") {
+        if let [b'-', b'a'..=b'z', b'a'..=b'z', ..] = word.as_encoded_bytes() {
+            *word = OsString::from_iter(["-".as_ref(), word.as_os_str()]);
+        }
     }
     words
 }
@@ -745,6 +766,11 @@ mod tests {
             "tidings kv ls",
             "tidings kv rm k",
             "tidings info",
+            "tidings version",
+            "tidings flags list",
+            "tidings watch",
+            "tidings kv get -recurse app",
+            "tidings members -status=failed -l role=web",
         ] {
             assert!(understood(line), "{line}");
         }

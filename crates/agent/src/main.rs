@@ -87,6 +87,7 @@ fn run(args: args::Args) -> Result<(), Failure> {
         Command::Event(command) => cmd::event::run(&agent?, command),
         Command::Monitor(flags) => cmd::monitor::run(&agent?, &flags),
         Command::Completions(flags) => cmd::manual::completions(&flags),
+        Command::Version => cmd::help::version(),
         Command::Man(flags) => cmd::manual::pages(&flags),
         #[cfg(feature = "lab")]
         Command::Plan(flags) => cmd::plan::run(agent, &flags),

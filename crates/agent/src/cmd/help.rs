@@ -2,6 +2,8 @@
 
 use clap::Command;
 
+use crate::Failure;
+
 /// A title, an example, and the commands of the group.
 const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
@@ -34,6 +36,14 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     ("Study", "tidings plan --nodes 1000", &["plan", "advise", "sim"]),
 ];
 
+/// The commands that ask no agent.
+const WITHOUT_AGENT: [&str; 7] =
+    ["agent", "demo", "config", "keygen", "completions", "advise", "sim"];
+
+pub(crate) fn version() -> Result<(), Failure> {
+    super::print_line(concat!("tidings ", env!("CARGO_PKG_VERSION")))
+}
+
 /// Adds the groups to the help of the whole program.
 pub(crate) fn grouped(command: Command) -> Command {
     let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
@@ -49,7 +59,17 @@ pub(crate) fn grouped(command: Command) -> Command {
         }
     }
     text += "\nOptions:\n{options}\n\n`tidings help COMMAND` explains a command. Those that read also take -o json.";
-    command.help_template(text)
+    hide_unused_address(command).help_template(text)
+}
+
+/// Leaves `--http-addr` out of the help of commands on which it has no effect.
+fn hide_unused_address(command: Command) -> Command {
+    let address = command.get_arguments().find(|arg| arg.get_id() == "http_addr");
+    let hidden = address.expect("`Args` has this flag").clone().hide(true);
+    command.mut_subcommands(|sub| match WITHOUT_AGENT.contains(&sub.get_name()) {
+        true => sub.arg(hidden.clone()),
+        false => sub,
+    })
 }
 
 #[cfg(test)]

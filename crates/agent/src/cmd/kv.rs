@@ -11,6 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 use tidings::session::Session;
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -93,7 +94,7 @@ impl Kept {
 fn carry_out(agent: &Client, command: Kv) -> Result<(), Failure> {
     match command {
         Kv::Get { key, recurse: true, keyspace, json, .. } => {
-            list(agent, &keyspace, &key, json, true)
+            block_on(list(agent, &keyspace, &key, json, true))
         }
         Kv::Get { key, keyspace, json, .. } => fetch(agent, &keyspace, &key, json),
         Kv::Put { key, value, file, ttl, keyspace, receipt, timeout, durable, json, .. } => {
@@ -131,18 +132,16 @@ fn carry_out(agent: &Client, command: Kv) -> Result<(), Failure> {
             Err(refused(answer.status, String::from_utf8_lossy(&answer.body).into_owned()))
         }
         Kv::Delete { key, dry_run: true, keyspace, .. } => {
-            list(agent, &keyspace, &key, false, false)
+            block_on(list(agent, &keyspace, &key, false, false))
         }
         Kv::Delete { key, recurse, keyspace, .. } => {
-            let query = if recurse { "?recurse" } else { "" };
-            block_on(agent.delete(&format!("{}{query}", path(&keyspace, &key))))?;
-            let (which, key) =
-                (if recurse { "all keys that start with " } else { "" }, key.as_bytes());
-            confirm(&format!("deleted {which}{}", shown(key)))
+            block_on(delete(agent, &keyspace, &key, recurse))
         }
-        Kv::List { prefix, keyspace, json, .. } => list(agent, &keyspace, &prefix, json, false),
-        Kv::Watch { prefix, keyspace, json } => {
-            follow(watch(agent, &keyspace, prefix.as_bytes(), json))
+        Kv::List { prefix, keyspace, json, .. } => {
+            block_on(list(agent, &keyspace, &prefix, json, false))
+        }
+        Kv::Watch { prefix, keyspace, json, initial } => {
+            follow(watch(agent, &keyspace, &prefix, json, initial))
         }
     }
 }
@@ -275,22 +274,45 @@ fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
     print_line(&table(&["KEYSPACE", "KEY", "LOST", "WRITE", "LOST TO"], rows))
 }
 
-fn list(
+async fn delete(agent: &Client, keyspace: &str, key: &OsStr, recurse: bool) -> Result<(), Failure> {
+    let (url, name) = (path(keyspace, key), shown(key.as_bytes()));
+    if !recurse {
+        agent.delete(&url).await?;
+        return confirm(&format!("deleted {name}"));
+    }
+    // Some keyspaces refuse a read at times, which must not prevent the delete.
+    let keys = under(agent, keyspace, key, "keys")
+        .await
+        .and_then(|keys| read_json::<Vec<IgnoredAny>>(&keys));
+    agent.delete(&format!("{url}?recurse")).await?;
+    let count = keys.map_or(String::new(), |keys| format!(" ({})", keys.len()));
+    confirm(&format!("deleted all keys that start with {name}{count}"))
+}
+
+/// The keys (`keys`) or the entries (`recurse`) with this prefix, as a list in JSON.
+async fn under(
+    agent: &Client,
+    keyspace: &str,
+    prefix: &OsStr,
+    query: &str,
+) -> Result<Bytes, Failure> {
+    let url = format!("{}?{query}", path(keyspace, prefix));
+    let answer = agent.answer(Method::GET, &url, Bytes::new()).await?;
+    match answer.status {
+        StatusCode::NOT_FOUND if answer.body.is_empty() => Ok(Bytes::from_static(b"[]")),
+        status if status.is_success() => Ok(answer.body),
+        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+    }
+}
+
+async fn list(
     agent: &Client,
     keyspace: &str,
     prefix: &OsStr,
     json: bool,
     values: bool,
 ) -> Result<(), Failure> {
-    let url = format!("{}?recurse", path(keyspace, prefix));
-    let answer = block_on(agent.answer(Method::GET, &url, Bytes::new()))?;
-    let body = match answer.status {
-        StatusCode::NOT_FOUND if answer.body.is_empty() => Bytes::from_static(b"[]"),
-        status if status.is_success() => answer.body,
-        status => {
-            return Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned()));
-        }
-    };
+    let body = under(agent, keyspace, prefix, "recurse").await?;
     if json {
         return print_json(&body);
     }
@@ -303,8 +325,18 @@ fn list(
     Ok(())
 }
 
-async fn watch(agent: &Client, keyspace: &str, prefix: &[u8], json: bool) -> Result<(), Failure> {
+async fn watch(
+    agent: &Client,
+    keyspace: &str,
+    prefix: &OsStr,
+    json: bool,
+    initial: bool,
+) -> Result<(), Failure> {
     let mut events = agent.events("/v1/tidings/watch?types=key").await?;
+    if initial {
+        events.next().await?; // the snapshot of the members shows that the watch has begun
+        list(agent, keyspace, prefix, json, true).await?;
+    }
     loop {
         let line = events.next().await?;
         if line.starts_with(b"{\"type\":\"lagged\"") {
@@ -316,7 +348,7 @@ async fn watch(agent: &Client, keyspace: &str, prefix: &[u8], json: bool) -> Res
         }
         let change: KeyChange = read_json(&line)?;
         let key = key_bytes(change.key, change.key_b64);
-        if change.keyspace != keyspace || !key.starts_with(prefix) {
+        if change.keyspace != keyspace || !key.starts_with(prefix.as_bytes()) {
             continue;
         }
         if json {

@@ -1,6 +1,7 @@
 //! `tidings members`: lists the members.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -44,8 +45,22 @@ pub(crate) fn run(agent: &Client, flags: &Members) -> Result<(), Failure> {
         return print_json(Value::from(members).to_string().as_bytes());
     }
     let members: Vec<Member> = read_json(&json)?;
-    let rows = members.into_iter().filter(|member| member.is_wanted(flags)).map(row).collect();
-    print_line(&table(&["NAME", "ADDRESS", "STATUS", "ID", "TAGS"], rows))
+    // An agent that cannot join looks like a healthy cluster of one.
+    if members.len() == 1
+        && let Err(Failure::Failed(why)) = block_on(agent.get("/readyz"))
+    {
+        crate::complain(&format!("this agent is not ready: {}", plain(&why)));
+    }
+    let members: Vec<Member> = members.into_iter().filter(|m| m.is_wanted(flags)).collect();
+    let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let mut red = vec![false]; // the header
+    red.extend(members.iter().map(|member| colours && member.status == "failed"));
+    let text =
+        table(&["NAME", "ADDRESS", "STATUS", "ID", "TAGS"], members.into_iter().map(row).collect());
+    text.lines().zip(red).try_for_each(|(line, red)| match red {
+        true => print_line(&format!("\x1b[31m{line}\x1b[0m")),
+        false => print_line(line),
+    })
 }
 
 fn row(member: Member) -> Vec<String> {

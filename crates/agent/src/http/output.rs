@@ -42,8 +42,7 @@ pub(super) async fn service(
         return Err(Fault::new(StatusCode::NOT_FOUND, text));
     }
     let mut described: Vec<Value> = listing.instances.iter().map(|i| describe(i)).collect();
-    let ill =
-        listing.instances.iter().enumerate().filter(|(_, i)| i.service.health() != Health::Passing);
+    let ill = listing.instances.iter().enumerate().filter(|(_, i)| i.health() != Health::Passing);
     let mut asked = JoinSet::new();
     for (at, instance) in ill.filter(|(_, instance)| instance.host.alive).take(ASKED_MAX) {
         let (node, host, id) = (app.node.clone(), instance.host.id, instance.service.id.clone());
@@ -91,10 +90,10 @@ fn target(instance: &Instance) -> String {
     }
 }
 
-/// The output of each check of a service of this agent, by the id of the check.
+/// The output of each check of a service of this agent and of the node, by the id of the check.
 fn outputs(registrar: &Registrar, service: &str) -> Value {
     let mut checks = registrar.checks();
-    checks.retain(|view| view.service.as_ref().is_some_and(|own| own.id == service));
+    checks.retain(|view| view.service.as_ref().is_none_or(|own| own.id == service));
     checks.into_iter().map(|view| (view.check.id, json!(view.output))).collect()
 }
 

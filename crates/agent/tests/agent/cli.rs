@@ -174,3 +174,34 @@ fn join_leave_and_force_leave_work_from_the_command_line() {
     assert_eq!(second.wait(), Some(0));
     crate::support::eventually("the leave is known", || first.sees("second", "left").then_some(()));
 }
+
+#[test]
+fn members_says_so_if_its_agent_cannot_join() {
+    let holder = Agent::start("a", &[]);
+    let loser = Agent::start("a", &["--join", &holder.gossip]);
+    let note = String::from_utf8(at(&loser, &["members"]).stderr).unwrap();
+    assert!(note.contains("this agent is not ready"), "{note}");
+    assert_eq!(at(&holder, &["members"]).stderr, b"");
+}
+
+#[test]
+fn a_watch_can_begin_with_the_present_keys() {
+    let agent = Agent::start("a", &[]);
+    good(at(&agent, &["kv", "put", "k", "1"]));
+    let args = ["kv", "watch", "--initial", "k", "--http-addr", &agent.http];
+    let mut watch = tidings().args(args).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "k = 1");
+    good(at(&agent, &["kv", "put", "k", "2"]));
+    assert!(lines.any(|line| line == "k = 2"));
+    drop(lines);
+    assert!(watch.wait().unwrap().success());
+}
+
+#[test]
+fn only_commands_that_ask_an_agent_show_the_flag_for_its_address() {
+    for (command, shown) in [("members", true), ("demo", false), ("sim", false)] {
+        let help = String::from_utf8(good(run(&[command, "--help"]))).unwrap();
+        assert_eq!(help.contains("--http-addr"), shown, "{help}");
+    }
+}

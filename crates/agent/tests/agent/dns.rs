@@ -109,3 +109,26 @@ fn other_hosts_may_ask_only_if_their_network_is_listed() {
     let line = crate::support::one_line_failure(&output, 2);
     assert!(line.contains("dns_clients"), "{line}");
 }
+
+#[test]
+fn with_half_of_the_agents_dead_the_others_answer_every_query() {
+    let mut agents = vec![start("n0", &[])];
+    let seed = agents[0].0.gossip.clone();
+    agents.extend((1..6).map(|i| start(&format!("n{i}"), &["--join", &seed])));
+    for (i, (agent, _)) in agents.iter().enumerate() {
+        let web = format!(r#"{{"Name": "web", "Address": "10.0.0.{i}"}}"#);
+        assert_eq!(agent.put("/v1/agent/service/register", web.as_bytes()).status, 200);
+    }
+    // A query without an answer fails the test.
+    let found = |(agent, dns): &(Agent, String)| {
+        let http = agent.get("/v1/health/service/web?passing").json();
+        [http.as_array().unwrap().len(), answers(dns, "web.service.consul.", RecordType::A).len()]
+    };
+    eventually("all are known", || agents.iter().all(|a| found(a) == [6, 6]).then_some(()));
+    agents.drain(..3).for_each(|(mut agent, _)| agent.kill());
+    eventually("only the living are left", || {
+        let counts: Vec<usize> = agents.iter().flat_map(found).collect();
+        assert!(!counts.contains(&0), "{counts:?}");
+        (counts == [3; 6]).then_some(())
+    });
+}

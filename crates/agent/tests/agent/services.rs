@@ -346,6 +346,12 @@ fn the_commands_list_services_and_explain_what_is_wrong_elsewhere() {
     assert!(instances.contains("127.0.0.1:80") && instances.contains("critical"), "{instances}");
     let why = print(&["why", "web"]);
     assert_eq!(why, "web on b is critical\n  Service 'web' check is critical: disk full\n");
+    owner.put("/v1/agent/check/register", br#"{"Name": "fan", "TTL": "1h"}"#);
+    owner.put("/v1/agent/check/fail/fan?note=stuck", b"");
+    owner.put("/v1/agent/check/pass/service:web", b"");
+    eventually("a check of the node is explained too", || {
+        (print(&["why", "web"]) == "web on b is critical\n  fan is critical: stuck\n").then_some(())
+    });
     let line = one_line_failure(&run(&["why", "nobody", "--http-addr", &reader.http]), 1);
     assert!(line.contains("no member and no service"), "{line}");
 }
