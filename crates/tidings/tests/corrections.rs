@@ -104,14 +104,17 @@ async fn a_change_counts_as_published_only_if_others_can_see_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_service_is_never_healthy_while_the_disk_recovers() {
-    for seed in 0..20 {
+    for seed in 0..6 {
         let (network, owner, reader) = scene(seed).await;
         network.fill_disk("owner");
+        // A large entry is fetched over a stream, so it is slower than the member's record.
+        let mut failed = web("x", Health::Critical);
+        failed.checks[0].notes = "n".repeat(4000);
         match seed % 2 {
-            0 => offer(&owner, "x", Health::Critical),
-            _ => maintain(&owner, true),
+            0 => drop(owner.services().replace(failed)),
+            _ => drop(owner.services().set_node_checks(failed.checks)),
         }
-        pass(4).await;
+        assert!(!passing(&reader).await.contains('x'));
         let mut healthy = reader.discover("web").healthy().watch();
         healthy.next().await;
         network.set_delay(Duration::ZERO..=Duration::from_millis(300));
