@@ -637,6 +637,9 @@ impl Driver {
     fn react_to(&mut self, alarm: &Alarm) {
         let me = self.identity.id;
         match alarm {
+            // The core would be paused until the disk works. It keeps searching instead, and repeats
+            // the alarm.
+            Alarm::Alone { .. } if self.core.view().writes_refused() => {}
             Alarm::IdentityTaken { id } | Alarm::Alone { id } if *id == me => self.plan_renewal(),
             Alarm::NameConflict { name, holder, loser } if *loser == me => {
                 let view = self.core.view();

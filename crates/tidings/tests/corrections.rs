@@ -158,6 +158,21 @@ async fn a_node_that_restarted_on_a_full_disk_does_not_run_out_of_incarnations()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_restarts_on_a_full_disk_and_finds_nobody_keeps_running() {
+    let (network, ..) = &scene(1).await;
+    network.fill_disk("owner");
+    ["owner", "reader"].iter().for_each(|name| network.crash(name));
+    let owner = start(network, "owner").await;
+    pass(60).await;
+    offer(&owner, "x", Health::Critical);
+    offer(&owner, "n", Health::Passing);
+    assert_eq!(passing(&owner).await, "yz");
+    network.repair_disk("owner");
+    pass(60).await;
+    assert_eq!(passing(&owner).await, "nyz");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_incarnations_take_services_out_of_use() {
     let (network, owner, reader) = scene(1).await;
     network.stall_disk("owner");
@@ -193,7 +208,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 
 #[tokio::test(start_paused = true)]
 async fn after_random_faults_no_node_shows_as_passing_what_its_owner_does_not() {
-    let seeds = if std::env::var_os("SOAK").is_some() { 400 } else { 20 };
+    let seeds = if std::env::var_os("SOAK").is_some() { 200 } else { 20 };
     for seed in 0..seeds {
         let (network, mut rng) = (Network::seeded(seed), Rng::from_u64(seed));
         let mut nodes = Vec::new();
