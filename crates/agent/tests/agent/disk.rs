@@ -182,6 +182,8 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     }
     in_use(&peer, &["failed", "gone", "kept", "maintained"]);
     disk.fill();
+    // The database frees a few pages at times, which would be enough for the file of services.
+    std::os::unix::fs::symlink("/dev/full", disk.path("data/services.new")).unwrap();
     // The disk works again only when it takes this value, which is larger than its free pages.
     assert_eq!(peer.put("/v1/kv/large", &vec![0; 500_000]).status, 200);
     eventually("the disk fails", || (agent.get("/readyz").status == 503).then_some(()));
@@ -200,6 +202,7 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     in_use(&peer, &["kept"]);
 
     disk.free();
+    fs::remove_file(disk.path("data/services.new")).unwrap();
     in_use(&peer, &["filed", "kept", "new"]);
     eventually("the changes are saved", || {
         let saved = fs::read_to_string(disk.path("data/services.json")).unwrap();
