@@ -262,7 +262,7 @@ impl Keyspace {
             match view.may_read(&name) {
                 // A keyspace without writes is empty, but only a synced node can know that.
                 Err(CommandError::UnknownKeyspace { .. }) => {
-                    view.why_not_synced().map_or(Ok(()), Err)?
+                    view.why_not_synced().map_or(Ok(()), Err)?;
                 }
                 allowed => allowed?,
             }

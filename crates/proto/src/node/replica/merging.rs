@@ -147,9 +147,11 @@ impl ReplicaCx<'_> {
         self.make_durable(command, entries, Some(change));
     }
 
-    /// Updates need a known keyspace, because they build on its data. Plain writes can create one.
+    /// An update builds on the data of its keyspace. Like any write, the first one creates it.
     fn may_update(&self, keyspace: &str, kind: Kind) -> Result<(), CommandError> {
-        self.replica.may_read(keyspace, self.swim.synced)?;
+        if self.replica.knows_keyspace(keyspace) {
+            self.replica.may_read(keyspace, self.swim.synced)?;
+        }
         self.replica.policy_admits(keyspace, Some(kind))
     }
 
