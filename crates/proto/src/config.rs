@@ -587,7 +587,8 @@ impl Config {
     }
 
     /// Sets the timers of failure detection, so that a member that stops answering is usually
-    /// declared failed within `time`. The shortest time is 200 ms.
+    /// declared failed within `time`. It has to be between 200 ms and 30 minutes; otherwise
+    /// [`Config::check`] reports one of the timers.
     ///
     /// A node then probes ten times in `time`, and tolerates pauses of 0.4 times `time`. Round trips
     /// should take less than a twentieth of it. Probes choose members at random, so this is not a

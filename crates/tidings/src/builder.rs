@@ -239,7 +239,7 @@ impl Builder {
         self.find_cluster(&host, &mut driver, seeds, &orders);
         let publisher = self.publisher(links, leaving.subscribe(), &orders, &id);
         let (services, mirror) = (publisher.start(driver.offers()), driver.mirror());
-        host.runs(tokio::spawn(driver.run(ended_out)).abort_handle());
+        host.runs(tokio::spawn(driver.run(ended_out)).abort_handle(), orders.downgrade());
         let node = Node::from_shared(Shared {
             name: self.name.clone(),
             addr,

@@ -50,6 +50,13 @@ pub(crate) enum Order {
         command: Command,
         reply: oneshot::Sender<Result<Reply, CommandError>>,
     },
+    /// A command that runs only if the condition holds at that moment. If it does not, the reply is
+    /// [`Reply::Done`].
+    CommandIf {
+        condition: Box<dyn for<'a> FnOnce(&View<'a>) -> bool + Send>,
+        command: Command,
+        reply: oneshot::Sender<Result<Reply, CommandError>>,
+    },
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
     /// Reports an alarm from outside the core.
     Report(Alarm),
@@ -134,8 +141,8 @@ pub(crate) struct Driver {
     /// Declarations of keyspaces, which a core with a new identity needs too.
     expected: Vec<Command>,
     seed_task: Option<AbortHandle>,
-    /// The node has left, so it sends nothing.
-    quiet: bool,
+    /// The result of leaving. A node that has left sends nothing.
+    left: Option<Result<Reply, CommandError>>,
 
     alarms: AlarmLog,
     audience: Audience,
@@ -203,7 +210,7 @@ impl Driver {
             seeds: Vec::new(),
             expected: Vec::new(),
             seed_task: None,
-            quiet: false,
+            left: None,
             alarms: AlarmLog::default(),
             audience: parts.audience,
             bell: parts.bell,
@@ -495,10 +502,18 @@ impl Driver {
             began.get_or_insert_with(Instant::now);
             busy = true;
             match order {
-                Some(Order::Command { reply, .. }) if self.renewal == Renewal::Storing => {
+                Some(Order::Command { reply, .. } | Order::CommandIf { reply, .. })
+                    if self.renewal == Renewal::Storing =>
+                {
                     let _ = reply.send(Err(identity_taken()));
                 }
                 Some(Order::Command { command, reply }) => self.submit(command, Some(reply)),
+                Some(Order::CommandIf { condition, command, reply }) => {
+                    match condition(&self.core.view()) {
+                        true => self.submit(command, Some(reply)),
+                        false => drop(reply.send(Ok(Reply::Done))),
+                    }
+                }
                 Some(Order::Query(question)) => self.answer(question),
                 Some(Order::Report(alarm)) => {
                     let now = self.clock.now();
@@ -573,7 +588,7 @@ impl Driver {
     }
 
     fn send(&mut self, to: SocketAddr, bytes: &[u8], range: Range<usize>) {
-        if self.quiet {
+        if self.left.is_some() {
             return;
         }
         let packet = self.security.protect(bytes, range);
@@ -592,7 +607,7 @@ impl Driver {
         range: Range<usize>,
         timeout: Duration,
     ) {
-        if self.quiet {
+        if self.left.is_some() {
             return;
         }
         let (message, host) = (bytes[range].to_vec(), self.host.clone());
@@ -682,17 +697,26 @@ impl Driver {
         if let Command::Expect { .. } = &command {
             self.expected.push(command.clone());
         }
-        let id = CommandId(self.number());
+        let (id, leaving) = (CommandId(self.number()), command == Command::Leave);
         if let Some(reply) = reply {
-            let leaving = matches!(command, Command::Leave);
             self.replies.insert(id, Waiting { leaving, reply });
         }
-        self.feed(Input::Command { id, command });
+        // All calls to leave get the result of the first one.
+        match &self.left {
+            Some(result) if leaving => self.reply(id, result.clone()),
+            None if leaving && self.core.view().is_leaving() => {}
+            _ => self.feed(Input::Command { id, command }),
+        }
     }
 
     fn reply(&mut self, command: CommandId, result: Result<Reply, CommandError>) {
         let Some(waiting) = self.replies.remove(&command) else { return };
-        self.quiet |= waiting.leaving && self.core.view().left();
+        if waiting.leaving && self.core.view().left() {
+            self.left = Some(result.clone());
+            for (_, other) in self.replies.extract_if(.., |_, other| other.leaving) {
+                let _ = other.reply.send(result.clone()); // nobody waits: the caller gave up
+            }
+        }
         let _ = waiting.reply.send(result); // nobody waits: the caller gave up
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tidings_proto::config::ConfigError;
 pub use tidings_proto::io::{CommandError, JoinFailure};
@@ -231,7 +232,15 @@ pub enum JoinError {
         /// A message that identifies the other member.
         reason: String,
     },
-    /// The node has stopped before it joined.
+    /// The node has not joined in time. It keeps trying.
+    #[error("not joined within {limit:?}: {cause}")]
+    Timeout {
+        /// The time that the caller allowed.
+        limit: Duration,
+        /// What keeps the node from joining.
+        cause: CommandError,
+    },
+    /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
 }

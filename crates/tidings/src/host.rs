@@ -12,10 +12,12 @@ use std::time::{Duration, SystemTime};
 use tidings_proto::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
+use tokio::sync::mpsc::WeakSender;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::disk::{Disk, Recovered};
+use crate::driver::Order;
 use crate::errors::StartError;
 use crate::net::{self, stream, udp};
 #[cfg(feature = "testing")]
@@ -152,11 +154,11 @@ impl Host {
     }
 
     /// A test ends this task when it crashes the machine.
-    pub(crate) fn runs(&self, _node: AbortHandle) {
+    pub(crate) fn runs(&self, _node: AbortHandle, _handles: WeakSender<Order>) {
         match self {
             Host::Real { .. } => {}
             #[cfg(feature = "testing")]
-            Host::Virtual(machine) => machine.runs(_node),
+            Host::Virtual(machine) => machine.runs(_node, _handles),
         }
     }
 }

@@ -34,6 +34,8 @@ use crate::watch::{Indexes, Registry, Watch};
 
 /// How long a leaving node waits until its leases are released.
 const LEASES_WAIT: Duration = Duration::from_secs(2);
+/// How long a node that has not joined in time may take to say why.
+const CAUSE_WAIT: Duration = Duration::from_millis(100);
 
 /// A running node of a cluster: a handle that is cheap to clone. The node ends at [`Node::stop`] or
 /// when the last handle is dropped; the other members then see a failure. Call [`Node::leave`]
@@ -248,12 +250,29 @@ impl Node {
         }
     }
 
-    /// Waits until this node has found its cluster and has its data. Only then does it accept
-    /// writes. A node without seeds starts a cluster, so it has joined at once. Seeds that do not
-    /// answer are tried forever: use [`tokio::time::timeout`] to give up.
+    /// Waits until this node has the data of its cluster, or has started a new cluster. Only then
+    /// does it accept writes.
+    ///
+    /// Some node has to be the first. So a node starts a cluster if no member with data answers, and
+    ///
+    /// - it has no seeds, or is one of its own seeds, or
+    /// - its data directory has been in a cluster before, or
+    /// - it has met another new node among its seeds.
+    ///
+    /// It gives seeds that are silent up to 30 s first. They may only be behind a partition: then
+    /// both sides merge later, and the later write of a key wins. So do not write a default just
+    /// because a key is missing; apply the default when you read.
+    ///
+    /// Any other node tries its seeds forever. [`Node::joined_within`] gives up, and says why.
+    ///
+    /// # Errors
+    ///
+    /// If a live member has the same name, this node waits for 60 probe periods, because that member
+    /// may be its own previous process. Then it ends with [`JoinError::NameTaken`].
     pub async fn joined(&self) -> Result<(), JoinError> {
         let mut synced = self.shared.synced.clone();
-        if synced.wait_for(|synced| *synced).await.is_ok() {
+        // The channel closes when the node ends.
+        if synced.wait_for(|synced| *synced).await.is_ok() && synced.has_changed().is_ok() {
             return Ok(());
         }
         let reason = self.stopped().await;
@@ -261,6 +280,20 @@ impl Node {
         match (ended.as_ref().is_some_and(|ended| ended.name_taken), reason) {
             (true, Some(reason)) => Err(JoinError::NameTaken { name: self.name().into(), reason }),
             _ => Err(JoinError::Stopped),
+        }
+    }
+
+    /// As [`Node::joined`], but after `limit` it fails with [`JoinError::Timeout`], which names the
+    /// cause: for example a wrong seed, a wrong key or a name that is taken. The node keeps trying.
+    pub async fn joined_within(&self, limit: Duration) -> Result<(), JoinError> {
+        if let Ok(joined) = tokio::time::timeout(limit, self.joined()).await {
+            return joined;
+        }
+        let cause = tokio::time::timeout(CAUSE_WAIT, self.query(|view, _| view.why_not_synced()));
+        match cause.await.unwrap_or(Ok(Some(CommandError::NotSynced))) {
+            Ok(None) => Ok(()),
+            Ok(Some(cause)) => Err(JoinError::Timeout { limit, cause }),
+            Err(Stopped) => self.joined().await,
         }
     }
 
@@ -275,7 +308,7 @@ impl Node {
     }
 
     /// Announces that this node leaves, and stops gossiping. Releases the node's leases
-    /// first. Call [`Node::stop`] afterwards.
+    /// first. Call [`Node::stop`] afterwards. Further calls wait for the result of the first one.
     pub async fn leave(&self) -> Result<(), Error> {
         // The node leaves even if a lease cannot be released.
         let _ = tokio::time::timeout(LEASES_WAIT, self.shared.leaving.announce()).await;
@@ -386,6 +419,7 @@ impl Node {
         let mut ended = self.shared.ended.clone();
         match ended.wait_for(Option::is_some).await {
             Ok(ended) => ended.as_ref().and_then(|e| e.reason.clone()),
+            Err(_) if !self.shared.host.is_real() => Some("the node crashed".to_owned()),
             Err(_) => Some("the node's task was cancelled or panicked".to_owned()),
         }
     }

@@ -47,7 +47,7 @@ impl Question {
 }
 
 impl Node {
-    /// Asks the program on another node and waits for its answer.
+    /// Asks the program on another node and waits for its answer, for `limit` but at most for 10 s.
     pub async fn ask(
         &self,
         member: NodeId,

@@ -206,6 +206,9 @@ async fn typed_values_are_json_and_a_wrong_one_names_its_key() {
     assert!(matches!(loads.set("a", &vec![f64::NAN]).await, Err(Error::Value { .. })));
     assert_eq!(loads.list("").await.unwrap(), [(b"a".to_vec(), vec![0.5])]);
 
+    loads.set("exact", &vec![0.45175395145262565]).await.unwrap();
+    assert_eq!(loads.get("exact").await.unwrap().unwrap(), [0.45175395145262565]);
+
     space.set("b", "text").await.unwrap();
     let wrong = loads.list("").await.unwrap_err().to_string();
     assert!(wrong.starts_with("loads/b: expected ") && wrong.contains("Vec<f64>"), "{wrong}");

@@ -7,6 +7,7 @@ use tidings::receipt::Receipt;
 use tidings::testing::Network;
 use tidings::watch::What;
 use tidings::{Error, Event, JoinError, Node, Service, StartError, Status, Watch};
+use tidings_proto::base::rng::Rng;
 use tokio::time::{Instant, sleep, timeout};
 
 #[allow(dead_code)] // it has a `main` of its own
@@ -154,6 +155,84 @@ async fn a_node_has_joined_when_it_has_the_data_and_a_taken_name_is_an_error() {
     let refused = second.joined().await.unwrap_err();
     assert!(matches!(&refused, JoinError::NameTaken { name, .. } if name == "a"), "{refused:?}");
     assert!(refused.to_string().starts_with("the name \"a\" belongs to another"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_does_not_join_in_time_says_why() {
+    let (network, limit) = (Network::seeded(1), Duration::from_secs(10));
+    let a = network.node("a").start().await.unwrap();
+    a.joined_within(limit).await.unwrap();
+    let isolated = network.node("b").join(["a:7946"]);
+    network.partition(["b"]);
+    for (node, cause) in [(network.node("a"), "has this name"), (isolated, "no answer in time")] {
+        let error = node.start().await.unwrap().joined_within(limit).await.unwrap_err().to_string();
+        assert!(error.starts_with("not joined within 10s: ") && error.contains(cause), "{error}");
+    }
+    a.stop().await;
+    assert_eq!(a.joined().await, Err(JoinError::Stopped));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_dropped_restarts_on_its_machine() {
+    let node = Network::seeded(1).node("a").data_dir("data");
+    node.clone().start().await.unwrap().keyspace("kv").set("k", "v").await.unwrap();
+    let a = node.start().await.unwrap();
+    assert_eq!(a.keyspace("kv").get("k").await.unwrap().unwrap(), b"v");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_call_of_leave_waits_until_the_writes_are_handed_over() {
+    let network = Network::seeded(1);
+    let a = network.node("a").start().await.unwrap();
+    let b = network.node("b").start().await.unwrap();
+    pass(1.0).await;
+    let way = Duration::from_millis(20);
+    network.set_delay(way..=way);
+    b.keyspace("kv").set("large", vec![7; 100_000]).await.unwrap();
+    assert!(timeout(way / 2, b.leave()).await.is_err());
+    assert_eq!((b.leave().await, b.leave().await), (Ok(()), Ok(())));
+    b.stop().await;
+    assert!(a.keyspace("kv").get("large").await.unwrap().is_some());
+}
+
+/// Takes and drops leases and writes their key in a random order, often without a pause in between.
+#[tokio::test(start_paused = true)]
+async fn no_lease_deletes_or_replaces_a_later_write() {
+    for seed in 0..20 {
+        let node = Network::seeded(seed).node("a").data_dir("data").start().await.unwrap();
+        let (kv, mut rng, mut leases) = (node.keyspace("kv"), Rng::from_u64(seed), Vec::new());
+        for step in 0..30 {
+            leases.retain(|_| rng.chance(0.5));
+            match rng.chance(0.5) {
+                true => leases.push(kv.lease("k", [step], Duration::from_secs(3)).await.unwrap()),
+                false => drop(kv.set("k", [step]).await.unwrap()),
+            }
+            pass(rng.below(4) as f64).await;
+            assert_eq!(kv.get("k").await.unwrap(), Some(vec![step]), "seed {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_holders_one_keeps_the_key_and_the_other_succeeds_it() {
+    let (network, ttl) = (Network::seeded(1), Duration::from_secs(6));
+    let a = network.node("a").start().await.unwrap().keyspace("kv");
+    let b = network.node("b").start().await.unwrap().keyspace("kv");
+    pass(1.0).await;
+    network.partition(["a"]);
+    let mut leases = vec![a.lease("k", [0], ttl).await.unwrap()];
+    pass(1.0).await;
+    leases.push(b.lease("k", [1], ttl).await.unwrap());
+    network.heal();
+    pass(10.0).await;
+    let winner = a.get("k").await.unwrap().unwrap()[0];
+    for _ in 0..20 {
+        pass(0.7).await;
+        assert_eq!(b.get("k").await.unwrap().unwrap(), [winner]);
+    }
+    leases.remove(winner.into()).release().await.unwrap();
+    pass(3.0).await;
+    assert_eq!(b.get("k").await.unwrap().unwrap(), [1 - winner]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -269,6 +269,17 @@ impl<'a> View<'a> {
         self.node.replica.store.find(keyspace, key).map(entry_view)
     }
 
+    /// The write whose value a key has once this node's pending writes are on disk. `None` if the
+    /// key has no value then.
+    pub fn last_write(&self, keyspace: &str, key: &[u8]) -> Option<Dot> {
+        let replica = &self.node.replica;
+        let stored = replica.store.find(keyspace, key).map(|kept| &kept.entry);
+        let pending =
+            replica.writes.waiting().filter(|e| *e.keyspace == *keyspace && *e.key == *key);
+        let last = stored.into_iter().chain(pending).max_by_key(|entry| entry.timestamp);
+        last.filter(|entry| entry.is_live()).map(|entry| entry.dot)
+    }
+
     /// The live entries whose key starts with `prefix`, in key order.
     pub fn entries(&self, keyspace: &str, prefix: &[u8]) -> impl Iterator<Item = EntryView> + 'a {
         let live = |kept: &&Kept| kept.entry.is_live();

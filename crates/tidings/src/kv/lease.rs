@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use tidings_proto::View;
+use tidings_proto::io::{Command, Reply};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::{Keyspace, Token};
+use super::{Dot, Keyspace};
+use crate::driver::Order;
 use crate::errors::Error;
 
 /// Renewals in the lifetime of a key, so two may fail.
@@ -13,8 +16,11 @@ const RENEWALS: u32 = 3;
 
 /// A key that lives as long as its holder. It is deleted when the lease is dropped or released, or
 /// when the node leaves. If the process dies, it expires. A lease shows that the holder was alive
-/// recently, but it is not a lock: during a partition, both sides can hold the key. Later one of
-/// them wins, and the other is reported as a conflict.
+/// recently, but it is not a lock: during a partition, both sides can hold the key.
+///
+/// The latest write of the key wins. A lease whose value was replaced neither renews nor deletes the
+/// key; it sets the key again once that is gone. Read the key to see who holds it. A lease keeps its
+/// node running.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -51,7 +57,8 @@ impl Keyspace {
         let (key, value) = (key.as_ref().to_vec(), value.as_ref().to_vec());
         let token = self.set(&key, &value).ttl(ttl).await?;
         let (held, dropped) = oneshot::channel();
-        let renewing = tokio::spawn(hold(self.clone(), key, value, ttl, token, dropped));
+        let renewer = Renewer { space: self.clone(), key, ttl, last: token.dots[0] };
+        let renewing = tokio::spawn(renewer.run(value, dropped));
         Ok(Lease { held: Some(held), renewing })
     }
 }
@@ -64,33 +71,58 @@ impl Lease {
     }
 }
 
-async fn hold(
+/// The task of a lease.
+struct Renewer {
     space: Keyspace,
     key: Vec<u8>,
-    value: Vec<u8>,
     ttl: Duration,
-    mut last: Token,
-    mut dropped: oneshot::Receiver<()>,
-) -> Result<(), Error> {
-    let leaving = space.node().leaving();
-    loop {
-        tokio::select! {
-            biased; // a random order would make runs on a test network differ
-            _ = &mut dropped => break,
-            () = leaving.begun() => break,
-            () = tokio::time::sleep(ttl / RENEWALS) => {}
+    /// The last write of this lease.
+    last: Dot,
+}
+
+impl Renewer {
+    async fn run(
+        mut self,
+        value: Vec<u8>,
+        mut dropped: oneshot::Receiver<()>,
+    ) -> Result<(), Error> {
+        let leaving = self.space.node().leaving();
+        loop {
+            tokio::select! {
+                biased; // a random order would make runs on a test network differ
+                _ = &mut dropped => break,
+                () = leaving.begun() => break,
+                () = tokio::time::sleep(self.ttl / RENEWALS) => {}
+            }
+            match self.write(Some(value.clone())).await {
+                Ok(()) => {}
+                Err(Error::Stopped) => return Err(Error::Stopped),
+                // The disk may recover before the key expires.
+                Err(error) => tracing::warn!("a lease was not renewed: {error}"),
+            }
         }
-        match space.set(&key, &value).ttl(ttl).await {
-            Ok(token) => last = token,
-            Err(Error::Stopped) => return Err(Error::Stopped),
-            // The disk may recover before the key expires.
-            Err(error) => tracing::warn!("a lease was not renewed: {error}"),
+        self.write(None).await
+    }
+
+    /// Renews or deletes the key, unless it has the value of another write. The node checks and
+    /// writes in one step, so that no write of this program can come in between.
+    async fn write(&mut self, value: Option<Vec<u8>>) -> Result<(), Error> {
+        let (keyspace, key) = (self.space.name.clone(), self.key.clone());
+        let (own, renews) = (self.last, value.is_some());
+        let command = Command::WriteWith {
+            keyspace: keyspace.clone(),
+            writes: vec![(key.clone(), value)],
+            lifetime: renews.then_some(self.ttl),
+            client_flags: 0,
+        };
+        let condition = Box::new(move |view: &View<'_>| {
+            view.last_write(&keyspace, &key).map_or(renews, |last| last == own)
+        });
+        let (reply, replied) = oneshot::channel();
+        self.space.node().order(Order::CommandIf { condition, command, reply }).await?;
+        if let Reply::Written { dots, .. } = replied.await.map_err(|_| Error::Stopped)?? {
+            self.last = dots[0];
         }
+        Ok(())
     }
-    // If another holder has taken the key, do not delete it.
-    let standing = space.entry(&key).await?;
-    if standing.is_some_and(|entry| entry.value.is_some() && last.dots.contains(&entry.dot)) {
-        space.delete(&key).await?;
-    }
-    Ok(())
 }

@@ -32,7 +32,8 @@ use crate::receipt::Waiting;
 /// wins.
 ///
 /// A key has 1 to 512 bytes, a value at most 512 KiB. Reads return what this node knows now. Writes
-/// complete when they are safe on this node, and are refused before [`Node::joined`].
+/// complete when they are safe on this node. Before [`Node::joined`], writes are refused, and so are
+/// reads of keyspaces that the node does not know yet.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]

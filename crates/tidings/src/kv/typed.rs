@@ -62,7 +62,7 @@ impl<T: Serialize + DeserializeOwned> TypedKeyspace<T> {
     }
 
     /// Sets a key, as [`Keyspace::set`] does. Fails with [`Error::Value`] if nobody could read the
-    /// value back: JSON has no NaN, for example.
+    /// value back: JSON has no NaN, for example. Inside an `Option`, NaN becomes `None`.
     pub fn set(&self, key: impl AsRef<[u8]>, value: &T) -> Set {
         let key = key.as_ref();
         let json = serde_json::to_vec(value).map_err(|error| self.invalid(key, &error));

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use tidings_proto::NodeId;
+use tokio::sync::mpsc::WeakSender;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
@@ -17,6 +18,7 @@ use super::disk::open;
 use super::pipe::{Pipe, connect};
 use super::{MachineState, Network, address};
 use crate::disk::Recovered;
+use crate::driver::Order;
 use crate::errors::StartError;
 
 use super::disk::MemoryDisk;
@@ -44,7 +46,8 @@ pub(super) struct Running {
     /// Connections that it has not accepted yet.
     backlog: VecDeque<(Pipe, SocketAddr)>,
     waker: Option<Waker>,
-    task: Option<AbortHandle>,
+    /// The task of the node, and the channel that its handles hold.
+    task: Option<(AbortHandle, WeakSender<Order>)>,
 }
 
 struct Packet {
@@ -170,9 +173,10 @@ impl Machine {
         Poll::Pending
     }
 
-    pub(crate) fn runs(&self, node: AbortHandle) {
-        let running = &mut self.network.lock().machines[self.at].running;
-        running.iter_mut().for_each(|running| running.task = Some(node.clone()));
+    pub(crate) fn runs(&self, node: AbortHandle, handles: WeakSender<Order>) {
+        if let Some(running) = &mut self.network.lock().machines[self.at].running {
+            running.task = Some((node, handles));
+        }
     }
 
     /// Calls `act` unless the node of this start has ended.
@@ -210,7 +214,12 @@ impl Running {
     }
 
     pub(super) fn end(&self) {
-        self.task.iter().for_each(AbortHandle::abort);
+        self.task.iter().for_each(|(task, _)| task.abort());
+    }
+
+    /// Whether all handles of the node were dropped. Its task may not have noticed that yet.
+    pub(super) fn is_dropped(&self) -> bool {
+        self.task.as_ref().is_some_and(|(_, handles)| handles.strong_count() == 0)
     }
 }
 

@@ -47,8 +47,8 @@ use crate::watch::locked;
 
 /// A network in memory. Each node runs on a machine of its own, which is named after it.
 ///
-/// Packets take 1 to 3 ms, and none is lost, until the test changes that. Methods that take the name
-/// of a machine panic if there is none.
+/// Packets take 1 to 3 ms, and none is lost, until the test changes that. Methods panic if they get
+/// an unknown machine or a number out of range.
 #[derive(Clone)]
 pub struct Network {
     state: Arc<Mutex<State>>,
@@ -102,7 +102,11 @@ impl Network {
     /// address of a machine is fixed, so only the port of [`Builder::bind`] counts, and
     /// [`Builder::advertise`] has no effect. All other settings work as in production.
     pub fn node(&self, name: impl Into<String>) -> Builder {
-        Builder::on_network(name.into(), self.clone())
+        let (name, mut state) = (name.into(), self.lock());
+        if state.machines.iter().all(|machine| machine.name != name) {
+            state.add(&name); // so that a test can partition it before the node starts
+        }
+        Builder::on_network(name, self.clone())
     }
 
     /// Separates these machines from all others. They still reach each other. A further call
@@ -123,13 +127,18 @@ impl Network {
 
     /// Loses this share of all datagrams, from 0 to 1. Connections repeat what is lost, so they
     /// become slower.
+    #[track_caller]
     pub fn set_loss(&self, share: f64) {
+        assert!((0.0..=1.0).contains(&share), "loss {share}: expected 0 to 1");
         self.lock().loss = share;
     }
 
     /// Changes how long packets take. The time of each is drawn from this range, so they can
-    /// overtake each other.
+    /// overtake each other. The longest delay is one hour.
+    #[track_caller]
     pub fn set_delay(&self, delay: RangeInclusive<Duration>) {
+        let valid = !delay.is_empty() && *delay.end() <= Duration::from_secs(3600);
+        assert!(valid, "delay {delay:?}: expected a rising range up to one hour");
         self.lock().delay = delay;
     }
 
@@ -137,20 +146,15 @@ impl Network {
     /// node has reported as written. To restart it, start its [`Builder`] again.
     #[track_caller]
     pub fn crash(&self, machine: &str) {
-        let mut state = self.lock();
-        let mut ended = Vec::new();
-        for machine in state.named(machine) {
-            machine.paused = false;
-            ended.extend(machine.running.take());
-            machine.disks.values().for_each(|files| locked(files).free());
-        }
-        drop(state); // open connections take the lock when they are dropped
+        let ended: Vec<Running> =
+            self.lock().named(machine).filter_map(MachineState::kill).collect();
         ended.iter().for_each(Running::end);
     }
 
-    /// Deletes all data directories of this machine.
+    /// Deletes all data directories of this machine. If a node runs on it, that crashes first.
     #[track_caller]
     pub fn erase_disk(&self, machine: &str) {
+        self.crash(machine);
         self.lock().named(machine).for_each(|machine| machine.disks.clear());
     }
 
@@ -180,7 +184,7 @@ impl Network {
     /// does. Packets that arrive wait.
     #[track_caller]
     pub fn pause(&self, machine: &str) {
-        self.lock().named(machine).for_each(|machine| machine.paused = true);
+        self.lock().named(machine).for_each(|machine| machine.paused = machine.running.is_some());
     }
 
     /// Continues a node after [`Network::pause`].
@@ -195,6 +199,15 @@ impl Network {
     /// The machine of this name on which no node runs. There is a new one if necessary, so two
     /// nodes with the same name can meet.
     pub(crate) fn machine(&self, name: &str) -> Machine {
+        let dropped = |it: &&mut MachineState| it.running.as_ref().is_some_and(Running::is_dropped);
+        let ended: Vec<Running> = self
+            .lock()
+            .machines
+            .iter_mut()
+            .filter(dropped)
+            .filter_map(MachineState::kill)
+            .collect();
+        ended.into_iter().for_each(|running| running.end());
         let mut state = self.lock();
         let free = |machine: &MachineState| machine.name == name && machine.running.is_none();
         let at = state.machines.iter().position(free).unwrap_or_else(|| state.add(name));
@@ -221,6 +234,16 @@ impl fmt::Debug for Network {
     }
 }
 
+impl MachineState {
+    /// Frees the machine and returns its node. Drop that without the lock of the network, which its
+    /// open connections take.
+    fn kill(&mut self) -> Option<Running> {
+        self.paused = false;
+        self.disks.values().for_each(|files| locked(files).free());
+        self.running.take()
+    }
+}
+
 impl State {
     fn add(&mut self, name: &str) -> usize {
         let at = self.machines.len();
@@ -244,7 +267,10 @@ impl State {
     #[track_caller]
     fn named(&mut self, name: &str) -> impl Iterator<Item = &mut MachineState> {
         let known = self.machines.iter().any(|machine| machine.name == name);
-        assert!(known, "no node {name:?} on this network: expected one that was started");
+        assert!(
+            known,
+            "no node {name:?} on this network: expected a name given to `Network::node`"
+        );
         self.machines.iter_mut().filter(move |machine| machine.name == name)
     }
 
