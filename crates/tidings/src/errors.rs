@@ -46,8 +46,8 @@ pub enum StartError {
     },
     /// The node of this data directory encrypts, and was started without a keyring.
     #[error(
-        "data directory {}: its node encrypts: expected its keyring (--keyring FILE), or --plaintext \
-         to give up encryption", path.display()
+        "data directory {}: it was last used with encryption: expected its keyring (--keyring FILE), \
+         or --plaintext to give up encryption", path.display()
     )]
     Encrypted {
         /// The data directory.

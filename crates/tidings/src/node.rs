@@ -34,6 +34,8 @@ use crate::watch::{Indexes, Registry, Watch};
 
 /// How long a leaving node waits until its leases are released.
 const LEASES_WAIT: Duration = Duration::from_secs(2);
+/// How long the last node with data looks for another one before it leaves.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
 /// How long a node that has not joined in time may take to say why.
 const CAUSE_WAIT: Duration = Duration::from_millis(100);
 
@@ -312,7 +314,24 @@ impl Node {
     pub async fn leave(&self) -> Result<(), Error> {
         // The node leaves even if a lease cannot be released.
         let _ = tokio::time::timeout(LEASES_WAIT, self.shared.leaving.announce()).await;
+        // It also leaves if no seed answers: then it is the last node of its cluster.
+        let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
         self.command(Command::Leave).await.map(|_| ())
+    }
+
+    /// Gives the data to the seeds if this node has the last copy and no disk. That happens in a
+    /// rolling restart: the first node comes back without seeds and without data, and the others
+    /// join it one by one.
+    async fn find_successor(&self) -> Result<(), Error> {
+        let seeds = self.query(|view, _| {
+            let is_last = view.synced() && view.alive() == 1 && !view.settings().durable;
+            (is_last && view.entry_counts().0 > 0).then(|| view.seeds())
+        });
+        if let Some(seeds) = seeds.await? {
+            self.join(seeds).await?;
+            self.agreement().timeout(SUCCESSOR_WAIT).await?;
+        }
+        Ok(())
     }
 
     /// Declares a failed member as left; `prune` retires its identity forever.

@@ -195,6 +195,35 @@ async fn a_second_call_of_leave_waits_until_the_writes_are_handed_over() {
     assert!(a.keyspace("kv").get("large").await.unwrap().is_some());
 }
 
+/// The first node has no seeds, so it comes back as a new cluster without data.
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_without_disks_keeps_the_data() {
+    for seed in 0..30 {
+        let (network, mut rng) = (Network::seeded(seed), Rng::from_u64(seed));
+        let start = async |n: usize| {
+            let node = network.node(format!("n{n}")).join(["n0:7946"]).start().await.unwrap();
+            node.joined().await.unwrap();
+            node
+        };
+        let mut nodes = Vec::new();
+        for n in 0..2 + rng.index(3) {
+            nodes.push(start(n).await);
+        }
+        nodes[0].keyspace("kv").set("k", "v").await.unwrap();
+        pass(1.0 + rng.below(10) as f64).await;
+        for (n, node) in nodes.iter_mut().enumerate() {
+            node.leave().await.unwrap();
+            node.stop().await;
+            pass(rng.below(3) as f64).await;
+            *node = start(n).await;
+        }
+        pass(5.0).await;
+        for node in &nodes {
+            assert!(node.keyspace("kv").get("k").await.unwrap().is_some(), "seed {seed}");
+        }
+    }
+}
+
 /// Takes and drops leases and writes their key in a random order, often without a pause in between.
 #[tokio::test(start_paused = true)]
 async fn no_lease_deletes_or_replaces_a_later_write() {

@@ -13,6 +13,10 @@ pub(crate) fn run(flags: &Keygen) -> Result<(), Failure> {
     let path = flags.file.display();
     let keys = tidings::keyring::add_key(&flags.file, &today)
         .map_err(|fault| Failure::Misuse(format!("keyring {path}: {fault}")))?;
-    let all = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
-    print_line(&format!("{path}: {all}; copy the file to every node and run agents with --keyring"))
+    print_line(&match keys {
+        1 => format!("{path}: 1 key; copy the file to every node and run agents with --keyring"),
+        _ => format!(
+            "{path}: {keys} keys; copy the file to every node and run `tidings reload` on each"
+        ),
+    })
 }

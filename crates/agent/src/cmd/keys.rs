@@ -13,7 +13,13 @@ struct Record {
     in_use: bool,
     held_by: usize,
     missing: Vec<String>,
+    /// An agent of release 0.1 omits this, because it lists only its own keys.
+    #[serde(default = "yes")]
     in_keyring: bool,
+}
+
+fn yes() -> bool {
+    true
 }
 
 /// Members named in one line.

@@ -245,12 +245,30 @@ async fn hold(
             _ = ended.recv() => break,
             () = tokio::time::sleep(lifetime / 3) => {}
         }
-        match agent.put(&renewal, value.clone()).await {
+        let renewed = match is_replaced(agent, url, &value).await {
+            Ok(false) => agent.put(&renewal, value.clone()).await,
+            Ok(true) => Err(Failure::Failed("the key has another value now".to_owned())),
+            Err(failure) => Err(failure),
+        };
+        match renewed {
             Err(Failure::Failed(text)) => print_note(&format!("not renewed: {text}")),
             renewed => renewed.map(|_| ())?,
         }
     }
-    agent.delete(url).await.map(|_| ())
+    if !is_replaced(agent, url, &value).await? {
+        agent.delete(url).await?;
+    }
+    Ok(())
+}
+
+/// Whether the key has another value than that of the lease.
+async fn is_replaced(agent: &Client, url: &str, own: &[u8]) -> Result<bool, Failure> {
+    let answer = agent.answer(Method::GET, &format!("{url}?raw"), Bytes::new()).await?;
+    match answer.status {
+        StatusCode::OK => Ok(answer.body != own),
+        StatusCode::NOT_FOUND => Ok(false),
+        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+    }
 }
 
 fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {

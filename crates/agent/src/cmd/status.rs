@@ -171,7 +171,8 @@ fn in_sync(status: &Value) -> String {
     let more = if status["state_groups"]["more"].as_u64() > Some(0) { " ..." } else { "" };
     let unheard = status["state_groups"]["unheard"].as_u64().unwrap_or(0);
     let unknown = if unheard > 0 { format!(", {unheard} not known yet") } else { String::new() };
-    format!("{groups_of}{} members{more}{unknown}", groups.join(" + "))
+    let members = if groups == ["1"] { "member" } else { "members" };
+    format!("{groups_of}{} {members}{more}{unknown}", groups.join(" + "))
 }
 
 /// The probability that all nodes have all changes, from the rounds without a change.

@@ -1,5 +1,6 @@
 //! Tests keys that expire and keys that a lease keeps alive, and the list of discarded writes.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -40,6 +41,21 @@ fn a_lease_lives_as_long_as_its_holder() {
     assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
     assert!(holder.wait().unwrap().success());
     assert_eq!(agent.get("/v1/kv/k").status, 404, "given back at the end");
+}
+
+#[test]
+fn a_lease_neither_renews_nor_deletes_a_later_write() {
+    let agent = Agent::start("a", &[]);
+    let http = format!("--http-addr=http://{}", agent.http);
+    let lease = [&*http, "kv", "lease", "k", "v", "--ttl", "6s"];
+    let mut holder = tidings().args(lease).stderr(Stdio::piped()).spawn().unwrap();
+    let mut notes = BufReader::new(holder.stderr.take().unwrap()).lines();
+    assert!(notes.next().unwrap().unwrap().contains("key written"));
+    agent.put("/v1/kv/k", b"later");
+    thread::sleep(Duration::from_secs(3));
+    assert!(Command::new("kill").arg(holder.id().to_string()).status().unwrap().success());
+    assert!(holder.wait().unwrap().success());
+    assert_eq!(agent.get("/v1/kv/k?raw").body, b"later");
 }
 
 #[test]
