@@ -352,6 +352,10 @@ impl Zone {
             Some(subject) => self.find(&subject, asked).await,
             None => None,
         };
+        // An agent that has not joined cannot know that a name does not exist.
+        if found.is_none() && self.node.joined_within(Duration::ZERO).await.is_err() {
+            return refuse(ResponseCode::ServFail);
+        }
         let mut reply = refuse(match found {
             Some(_) => ResponseCode::NoError,
             None => ResponseCode::NXDomain,

@@ -1,12 +1,14 @@
 //! Services in files: those that users write, and the one in which the agent keeps what was
 //! registered over HTTP.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::definition::{CheckDefinition, Definition, Source};
@@ -47,6 +49,12 @@ pub(crate) fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
         })?;
         service.checks.push(check);
     }
+    let mut ids = BTreeSet::new();
+    let mut checks = defined.services.iter().flat_map(|it| &it.checks).chain(&defined.checks);
+    if let Some(twice) = checks.find(|check| !ids.insert(&check.id)) {
+        let text = format!("{}: check {:?} is defined twice", path.display(), twice.id);
+        return Err(format!("{text}: expected an ID of its own for each"));
+    }
     for Definition { service, checks } in &defined.services {
         let mut record = service.clone();
         record.checks = checks.iter().map(|check| check.record(Default::default())).collect();
@@ -69,13 +77,7 @@ impl Defined {
             }
             self.services.push(definition);
         }
-        for check in file.checks {
-            if self.checks.iter().any(|known| known.id == check.id) {
-                let text = format!("check {:?} is defined twice", check.id);
-                return Err(format!("{text}: expected an ID of its own for each"));
-            }
-            self.checks.push(check);
-        }
+        self.checks.extend(file.checks);
         Ok(found)
     }
 }
@@ -160,6 +162,10 @@ pub(crate) struct Saved {
     pub(super) services: Vec<Definition>,
     /// Checks of the node.
     pub(super) checks: Vec<CheckDefinition>,
+    /// Checks of services from files, each with the id of its service.
+    pub(super) added_checks: Vec<(String, CheckDefinition)>,
+    /// How long ago this was saved; zero if that is unknown.
+    pub(super) age: Duration,
     /// The reason, if the node was in maintenance mode.
     pub(super) maintenance: Option<String>,
     /// The services in maintenance mode with their reasons. Some can come from service files.
@@ -186,13 +192,21 @@ impl Saved {
         let saved = Fields::parse(text)?;
         let services = [saved.objects("services")?, saved.objects("tls_services")?].concat();
         let checks = [saved.objects("checks")?, saved.objects("tls_checks")?].concat();
-        let check = |check| CheckDefinition::read(check, Source::Http, "", "");
+        let check = |check: &Fields| CheckDefinition::read(check, Source::Http, "", "");
+        let added = |it: &Fields| Ok((it.text("ServiceID")?.unwrap_or_default(), check(it)?));
+        let saved_at = saved.text("saved_at")?.and_then(|text| text.parse::<Timestamp>().ok());
         Ok(Saved {
             services: services
                 .iter()
                 .map(|service| Definition::read(service, Source::Http))
                 .collect::<Result<_, _>>()?,
             checks: checks.iter().map(check).collect::<Result<_, _>>()?,
+            added_checks: saved
+                .objects("added_checks")?
+                .iter()
+                .map(added)
+                .collect::<Result<_, String>>()?,
+            age: saved_at.and_then(|at| SystemTime::from(at).elapsed().ok()).unwrap_or_default(),
             maintenance: saved.text("maintenance")?,
             maintained: saved.map("maintained")?,
         })

@@ -33,6 +33,9 @@ use saver::Saver;
 
 /// Bytes of a check's output that are kept. The rest is cut off.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 4096;
+/// While services report, the agent saves its file this often. So after a restart, the age of the
+/// file says for how long no service has reported.
+const REPORTS_SAVED_EVERY: Duration = Duration::from_secs(1);
 
 /// All registrations of this agent.
 #[derive(Debug)]
@@ -74,6 +77,34 @@ impl State {
         record.checks = self.results(Some(id));
         record.checks.extend(service_maintenance(registered));
         Some(record)
+    }
+
+    /// Refuses a check that has replaced one of another service, which would look healthy then.
+    fn keeps_checks_of(&self, before: &State) -> Result<(), Error> {
+        for (check, old) in &before.checks {
+            if let Some(new) = self.checks.get(check).filter(|new| new.service != old.service) {
+                let owner =
+                    old.service.as_ref().map_or("the node".to_owned(), |id| format!("{id:?}"));
+                let expected = format!("another check ID than {check:?}, which belongs to {owner}");
+                return Err(Error::Service {
+                    id: new.service.clone().unwrap_or_default(),
+                    expected,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The checks that were added over HTTP to services from files, as documents.
+    fn added_checks(&self) -> Vec<serde_json::Value> {
+        let added = |running: &Running| {
+            let id = running.service.as_ref().filter(|_| !running.from_file)?;
+            let mut document =
+                self.services.get(id)?.from_file.then(|| running.definition.document())?;
+            document["ServiceID"] = id.clone().into();
+            Some(document)
+        };
+        self.checks.values().filter_map(added).collect()
     }
 
     fn results(&self, id: Option<&str>) -> Vec<Check> {
@@ -133,7 +164,7 @@ impl Running {
         if self.failures >= definition.critical_after {
             Health::Critical
         } else if self.failures >= definition.warning_after {
-            Health::Warning
+            self.health.max(Health::Warning) // a failure never improves the health
         } else {
             self.health
         }
@@ -185,6 +216,12 @@ impl Registrar {
             self.run(&mut state, check, None, false);
         }
         self.put_files(&mut state, files);
+        for (id, check) in saved.added_checks {
+            if state.services.contains_key(&id) && !state.checks.contains_key(&check.id) {
+                self.run(&mut state, check, Some(id), false);
+            }
+        }
+        self.expire(&mut state, saved.age.saturating_sub(REPORTS_SAVED_EVERY));
         state.maintenance = saved.maintenance;
         for (id, reason) in saved.maintained {
             if let Some(registered) = state.services.get_mut(&id) {
@@ -196,6 +233,20 @@ impl Registrar {
         let ids: BTreeSet<String> = offered.chain(state.services.keys().cloned()).collect();
         ids.iter().for_each(|id| self.publish(&state, Some(id)));
         self.publish(&state, None);
+    }
+
+    /// Fails the checks whose TTL ran out while the agent was down, and got no report for `silence`.
+    fn expire(self: &Arc<Registrar>, state: &mut State, silence: Duration) {
+        let mut expired = Vec::new();
+        for (id, running) in &mut state.checks {
+            let is_new = running.from_file && self.recorded(&running.service, id).is_none();
+            if !is_new && matches!(running.definition.probe, Probe::Ttl(ttl) if ttl <= silence) {
+                running.health = Health::Critical;
+                running.output = "the TTL expired while the agent was down".to_owned();
+                expired.push(id.clone());
+            }
+        }
+        expired.iter().for_each(|id| self.plan_removal(state, id));
     }
 
     /// Makes and publishes a change of a service or, without an id, of the node. `change` returns
@@ -211,18 +262,13 @@ impl Registrar {
             return Ok(false);
         }
         let record = service.and_then(|id| state.record(id));
-        if let Err(error) = record.map_or(Ok(()), |record| record.check_limits()) {
+        let fits = record.map_or(Ok(()), |record| record.check_limits());
+        if let Err(error) = fits.and_then(|()| state.keeps_checks_of(&before)) {
             *state = before;
             return Err(error);
         }
         self.save(&state);
         self.publish(&state, service);
-        // A check can have replaced one of another service that had the same id.
-        for (id, old) in &before.checks {
-            if state.checks.get(id).is_some_and(|new| new.service != old.service) {
-                self.publish(&state, old.service.as_deref());
-            }
-        }
         Ok(true)
     }
 
@@ -257,6 +303,7 @@ impl Registrar {
             "checks": checks(false),
             "tls_services": services(true),
             "tls_checks": checks(true),
+            "added_checks": state.added_checks(),
             "maintenance": state.maintenance,
             "maintained": maintained.collect::<BTreeMap<_, _>>(),
         });
@@ -353,11 +400,15 @@ impl Registrar {
         let Definition { service, checks } = definition;
         let id = service.id.clone();
         let known = state.services.remove(&id);
+        // A changed file leaves the checks that were added over HTTP.
+        let keeps_added = from_file && known.as_ref().is_some_and(|known| known.from_file);
         let maintenance = known.and_then(|known| known.maintenance);
         state.services.insert(id.clone(), Registered { service, from_file, maintenance });
         if only {
             let kept = |check: &String| checks.iter().any(|new| new.id == *check);
-            state.checks.retain(|check, r| r.service.as_ref() != Some(&id) || kept(check));
+            state.checks.retain(|check, r| {
+                r.service.as_ref() != Some(&id) || kept(check) || keeps_added && !r.from_file
+            });
         }
         for check in checks {
             self.run(state, check, Some(id.clone()), from_file);
@@ -417,6 +468,9 @@ impl Registrar {
         let reported = self.state().checks.get(check).map(|running| running.reported.clone());
         reported.iter().for_each(|reported| reported.notify_one());
         self.note(check, health, output);
+        if self.saver.as_ref().is_some_and(|saver| saver.is_older_than(REPORTS_SAVED_EVERY)) {
+            self.save(&self.state());
+        }
         reported.is_some()
     }
 

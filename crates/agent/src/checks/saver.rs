@@ -2,8 +2,8 @@
 //! disk that is full or hangs delays no check, and keeps no service in use.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -19,6 +19,8 @@ pub(super) struct Saver {
     wanted: watch::Sender<(u64, Arc<Value>)>,
     /// The revision of the last attempt, and its outcome.
     tried: watch::Receiver<(u64, Result<(), String>)>,
+    /// When the newest document was made.
+    made: Mutex<Option<Instant>>,
 }
 
 impl Saver {
@@ -38,11 +40,18 @@ impl Saver {
                 documents.mark_changed();
             }
         });
-        Saver { wanted, tried }
+        Saver { wanted, tried, made: Mutex::default() }
     }
 
-    pub(super) fn save(&self, document: Value) {
+    pub(super) fn save(&self, mut document: Value) {
+        document["saved_at"] = jiff::Timestamp::now().to_string().into();
+        *self.made.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         self.wanted.send_modify(|wanted| *wanted = (wanted.0 + 1, Arc::new(document)));
+    }
+
+    pub(super) fn is_older_than(&self, age: Duration) -> bool {
+        let made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        made.is_none_or(|made| made.elapsed() >= age)
     }
 
     /// Waits for an attempt to save the newest document, and returns its outcome.

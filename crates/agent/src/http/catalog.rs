@@ -12,28 +12,38 @@ use tidings::services::{Catalog, Health, Instance};
 
 use super::blocking::{self, Wait};
 use super::filter::{Element, Filter};
-use super::health::{Near, Selection, is_listed};
+use super::health::{Near, Selection, is_listed, may_look_up};
 use super::query::Query;
 use super::shape::{self, NodeFacts};
 use super::{App, Fault, json};
 
 /// `/v1/catalog/services`: the names of all services with their tags.
 pub(super) async fn services(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
-    let names = Wait::parse(&query)?.follow(app.catalog.names(), |names| names.index).await?;
+    let filter = Filter::parse(&query, Element::CatalogEntry)?;
+    // A selection can change although all names and tags stay the same.
+    let selects = query.has("node-meta") || query.has("filter");
+    let index = match selects {
+        true => app.follow_all(&query).await?,
+        false => Wait::parse(&query)?.follow(app.catalog.names(), |names| names.index).await?.index,
+    };
+    let names = app.catalog.names().borrow().clone();
+    let fits = |i: &&Arc<Instance>| {
+        wanted.admits(i) && filter.admits(&shape::catalog_entry(i, app.datacenter()))
+    };
     let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for (name, tags) in &names.tags {
-        if !query.has("node-meta") {
+        if !selects {
             services.insert(name, tags.clone());
             continue;
         }
         let listing = app.catalog.service(name);
-        for instance in listing.instances.iter().filter(|instance| wanted.admits(instance)) {
+        for instance in listing.instances.iter().filter(fits) {
             services.entry(name).or_default().extend(instance.service.tags.iter().cloned());
         }
     }
-    Ok((blocking::headers(names.index), json(&services, query.pretty())?).into_response())
+    Ok((blocking::headers(index), json(&services, query.pretty())?).into_response())
 }
 
 /// `/v1/catalog/service/NAME`: the instances of a service, in the order of `/v1/health/service`.
@@ -42,7 +52,7 @@ pub(super) async fn service(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
     let (filter, near) = (Filter::parse(&query, Element::CatalogEntry)?, Near::parse(&query));
     let listing = Wait::parse(&query)?.follow(app.catalog.follow(&name), |l| l.index).await?;
@@ -56,7 +66,7 @@ pub(super) async fn service(
 
 /// `/v1/catalog/nodes`: all members that have not left.
 pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
     let (filter, near) = (Filter::parse(&query, Element::Node)?, Near::parse(&query));
     let index = app.follow_all(&query).await?;
@@ -75,7 +85,8 @@ pub(super) async fn node(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
+    let filter = Filter::parse(&query, Element::Service)?;
     let index = app.follow_all(&query).await?;
     let members = app.node.members();
     let member = members.iter().find(|member| member.name == name && is_listed(member));
@@ -84,7 +95,8 @@ pub(super) async fn node(
         let service = |i: &Arc<Instance>| {
             (i.service.id.clone(), shape::service(&i.service, i.created, i.modified))
         };
-        let services: Map<String, Value> = instances.iter().map(service).collect();
+        let services: Map<String, Value> =
+            instances.iter().map(service).filter(|(_, it)| filter.admits(it)).collect();
         let node = shape::node(&NodeFacts::from(member), app.datacenter());
         json!({ "Node": node, "Services": services })
     });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use tidings::services::{Health, Instance};
@@ -13,6 +14,7 @@ use tidings::{Member, NodeId, Status};
 use super::blocking::{self, Wait};
 use super::filter::{Element, Filter};
 use super::query::Query;
+use super::services::JOIN_WAIT;
 use super::shape::{self, NodeFacts};
 use super::{App, Fault, json};
 
@@ -22,7 +24,7 @@ pub(super) async fn service(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let (passing, wanted) = (passing(&query)?, Selection::parse(&query)?);
     let (filter, near) = (Filter::parse(&query, Element::HealthEntry)?, Near::parse(&query));
     let listing = Wait::parse(&query)?.follow(app.catalog.follow(&name), |l| l.index).await?;
@@ -40,7 +42,7 @@ pub(super) async fn checks(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let (wanted, filter) = (Selection::parse(&query)?, Filter::parse(&query, Element::Check)?);
     let listing = Wait::parse(&query)?.follow(app.catalog.follow(&name), |l| l.index).await?;
     let instances = listing.instances.iter().filter(|instance| wanted.admits(instance));
@@ -55,7 +57,7 @@ pub(super) async fn node(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     let filter = Filter::parse(&query, Element::Check)?;
     let index = app.follow_all(&query).await?;
     let members = app.node.members();
@@ -71,7 +73,7 @@ pub(super) async fn state(
     Path(state): Path<String>,
     query: Query,
 ) -> Result<Response, Fault> {
-    query.check_common(app.datacenter())?;
+    may_look_up(&app, &query).await?;
     if state != "any" && Health::parse(&state).is_none() {
         let text = format!("state {state:?}: expected any, passing, warning or critical");
         return Err(Fault::bad(text));
@@ -83,6 +85,15 @@ pub(super) async fn state(
     let fits = |c: &Value| (state == "any" || c["Status"] == *state) && filter.admits(c);
     let checks: Vec<Value> = all.filter(fits).collect();
     Ok((blocking::headers(index), json(&checks, query.pretty())?).into_response())
+}
+
+/// Checks the parameters that all lookups share, and that this agent knows the catalog. After an
+/// empty answer, a proxy would drop all its backends; after an error, it keeps them.
+pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), Fault> {
+    query.check_common(app.datacenter())?;
+    // The box keeps parked requests small.
+    let joined = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
+    joined.map_err(|error| Fault::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 fn checks_on(app: &App, member: &Member) -> Vec<Value> {

@@ -23,7 +23,7 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 /// How long a request waits until a change is published. The agent keeps trying afterwards.
 const CHANGE_WAIT: Duration = Duration::from_secs(8);
 /// How long it waits if the agent has not joined its cluster yet.
-const JOIN_WAIT: Duration = Duration::from_secs(3);
+pub(super) const JOIN_WAIT: Duration = Duration::from_secs(3);
 const STALLED: &str = "the write takes too long";
 
 pub(super) async fn services(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
@@ -204,8 +204,8 @@ async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Respon
     Ok(StatusCode::OK.into_response())
 }
 
-/// Waits until other nodes are told about a service or the node. An agent that has not joined yet
-/// has nobody to tell, and services must be able to register while their host starts.
+/// Waits until other nodes can see the change of a service or the node. An agent that has not joined
+/// yet has no peers, and services must be able to register while their host starts.
 async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
     let has_joined = app.node.query(|view, _| view.synced()).await?;
     let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };

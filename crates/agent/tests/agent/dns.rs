@@ -132,3 +132,12 @@ fn with_half_of_the_agents_dead_the_others_answer_every_query() {
         (counts == [3; 6]).then_some(())
     });
 }
+
+#[test]
+fn an_agent_that_has_not_joined_does_not_deny_that_a_service_exists() {
+    let (agent, dns) = start("lost", &["--join", "127.0.0.1:1"]);
+    let reply = ask(&dns, "web.service.consul.", RecordType::A);
+    assert_eq!(reply.metadata.response_code, ResponseCode::ServFail);
+    let answer = agent.get("/v1/health/service/web");
+    assert!(answer.status == 503 && answer.text().contains("127.0.0.1:1"), "{}", answer.text());
+}

@@ -32,7 +32,7 @@ fn instances(answer: &Answer) -> Vec<(String, String)> {
 fn sees(agent: &Agent, service: &str, expected: &[(&str, &str)]) {
     let path = format!("/v1/health/service/{service}");
     eventually(&format!("{service} is {expected:?}"), || {
-        let found = instances(&agent.get(&path));
+        let found = instances(&Some(agent.get(&path)).filter(|answer| answer.status != 503)?);
         let same = found.iter().map(|(node, status)| (node.as_str(), status.as_str()));
         same.eq(expected.iter().copied()).then_some(())
     });
@@ -211,7 +211,7 @@ fn registrations_survive_a_restart_with_their_checks() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--data-dir", dir.path().to_str().unwrap()];
     let mut agent = Agent::start("a", &flags);
-    let check = json!({ "TTL": "2s", "Status": "passing" });
+    let check = json!({ "TTL": "4s", "Status": "passing" });
     register(&agent, &json!({ "Name": "web", "Port": 80, "Check": check }));
     register(&agent, &json!({ "Name": "old" }));
     assert_eq!(agent.put("/v1/agent/service/deregister/old", b"").status, 200);
@@ -451,11 +451,101 @@ fn maintenance_is_published_at_the_limit_of_the_state() {
 }
 
 #[test]
-fn a_check_that_moves_to_another_service_leaves_the_first_one() {
+fn a_service_cannot_take_the_check_of_another_one() {
     let agent = Agent::start("a", &[]);
-    for name in ["web", "db"] {
-        register(&agent, &json!({ "Name": name, "Check": { "CheckID": "up", "TTL": "1h" } }));
+    let service = |name| json!({ "Name": name, "Check": { "CheckID": "up", "TTL": "1h" } });
+    register(&agent, &service("web"));
+    let refused = agent.put("/v1/agent/service/register", service("db").to_string().as_bytes());
+    assert_eq!(refused.status, 400);
+    assert!(refused.text().contains(r#""up", which belongs to "web""#), "{}", refused.text());
+    sees(&agent, "web", &[("a", "critical")]);
+    sees(&agent, "db", &[]);
+}
+
+#[test]
+fn a_check_that_was_added_to_a_service_of_a_file_survives_a_restart_and_a_reload() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, file) = (dir.path().join("data"), dir.path().join("web.json"));
+    std::fs::write(&file, r#"{"name": "web", "port": 1}"#).unwrap();
+    let flags = ["--data-dir", data.to_str().unwrap(), "--services", file.to_str().unwrap()];
+    let mut agent = Agent::start("a", &flags);
+    let check = br#"{"Name": "extra", "ServiceID": "web", "TTL": "1h"}"#;
+    assert_eq!(agent.put("/v1/agent/check/register", check).status, 200);
+    agent.kill();
+    let agent = Agent::start("a", &flags);
+    sees(&agent, "web", &[("a", "critical")]);
+    std::fs::write(&file, r#"{"name": "web", "port": 2}"#).unwrap();
+    assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+    assert_eq!(agent.get("/v1/agent/checks").json()["extra"]["ServiceID"], "web");
+}
+
+#[test]
+fn a_ttl_expires_while_the_agent_is_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", dir.path().to_str().unwrap()];
+    let mut agent = Agent::start("a", &flags);
+    for ttl in ["1h", "3h"] {
+        register(&agent, &json!({ "Name": ttl, "Check": { "TTL": ttl, "Status": "passing" } }));
     }
-    sees(&agent, "db", &[("a", "critical")]);
+    let file = dir.path().join("services.json");
+    let read = || serde_json::from_slice::<Value>(&std::fs::read(&file).unwrap()).unwrap();
+    let mut saved = read();
+    eventually("a report is saved", || {
+        agent.put("/v1/agent/check/pass/service:1h", b"");
+        (read()["saved_at"] != saved["saved_at"]).then_some(())
+    });
+    agent.kill();
+    saved["saved_at"] = (jiff::Timestamp::now() - Duration::from_secs(7200)).to_string().into();
+    std::fs::write(&file, saved.to_string()).unwrap();
+    let agent = Agent::start("a", &flags);
+    sees(&agent, "1h", &[("a", "critical")]);
+    sees(&agent, "3h", &[("a", "passing")]);
+}
+
+#[test]
+fn a_failure_does_not_improve_a_critical_check() {
+    let agent = Agent::start("a", &[]);
+    let check = json!({
+        "TCP": "127.0.0.1:1", "Interval": "100ms", "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 1000,
+    });
+    register(&agent, &json!({ "Name": "web", "Check": check }));
+    let check = eventually("the check has run", || {
+        Some(agent.get("/v1/agent/checks").json()["service:web"].take())
+            .filter(|c| c["Output"] != "")
+    });
+    assert_eq!(check["Status"], "critical");
+}
+
+#[test]
+fn the_catalog_is_filtered_and_ids_may_contain_slashes() {
+    let agent = Agent::start("a", &[]);
+    register(&agent, &json!({ "Name": "web", "ID": "shop/web", "Tags": ["v1"] }));
+    register(&agent, &json!({ "Name": "db" }));
+    sees(&agent, "db", &[("a", "passing")]);
+    let names = agent.get("/v1/catalog/services?filter=ServiceName==web").json();
+    assert_eq!(names, json!({ "web": ["v1"] }));
+    let node = agent.get("/v1/catalog/node/a?filter=Service==db").json();
+    assert_eq!(node["Services"].as_object().unwrap().keys().collect::<Vec<_>>(), ["db"]);
+    assert_eq!(agent.put("/v1/agent/service/deregister/shop/web", b"").status, 200);
+    sees(&agent, "web", &[]);
+}
+
+#[test]
+fn services_return_under_a_new_identity_at_the_limit_of_the_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || {
+        let mut command = tidings();
+        command.env("TIDINGS_GOSSIP_STATE_BYTES_MAX", "65536");
+        Agent::start_by(command, "a", &["--data-dir", dir.path().to_str().unwrap()])
+    };
+    let mut agent = start();
+    register(&agent, &json!({ "Name": "web" }));
+    for bytes in [8000, 500, 30, 1] {
+        let put = |n| agent.put(&format!("/v1/kv/{bytes}/{n}"), &vec![0; bytes]).status;
+        assert!((0..100).any(|n| put(n) != 200), "the state is full");
+    }
+    agent.kill();
+    let agent = start();
+    eventually("it is ready", || (agent.get("/readyz").status == 200).then_some(()));
     sees(&agent, "web", &[("a", "passing")]);
 }

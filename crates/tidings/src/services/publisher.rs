@@ -111,6 +111,9 @@ impl Publisher {
             self.disturbed.borrow_and_update();
             let offers = offered.borrow_and_update().clone();
             let written = self.write(&offers.services).await;
+            if let Err(Error::Refused(CommandError::Full { .. })) = written {
+                self.make_room().await;
+            }
             let now = *self.id.borrow();
             if now != me {
                 former = Some((me, Instant::now()));
@@ -215,6 +218,21 @@ impl Publisher {
         match entries.await {
             Ok(Some(writes)) => self.offer(writes).await.is_ok(),
             Ok(None) | Err(Stopped) => false,
+        }
+    }
+
+    /// Deletes the entries of this node's previous identity, which take the room of its new ones.
+    async fn make_room(&self) {
+        let outdated = self.link.query(|view| {
+            let former = view.facts(view.me().id)?.replaces.filter(|&id| !view.is_live(id))?;
+            Some(
+                view.entries(SERVICES, &former.0).map(|entry| (entry.key.to_vec(), None)).collect(),
+            )
+        });
+        if let Ok(Some(deletes)) = outdated.await
+            && let Err(error) = self.offer(deletes).await
+        {
+            tracing::debug!("services of the previous identity were not deleted: {error}");
         }
     }
 
