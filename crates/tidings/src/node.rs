@@ -323,8 +323,9 @@ impl Node {
     /// rolling restart: the first node comes back without seeds and without data, and the others
     /// join it one by one.
     async fn find_successor(&self) -> Result<(), Error> {
-        let seeds = self.query(|view, _| {
-            let is_last = view.synced() && view.alive() == 1 && !view.settings().durable;
+        let alone = self.members().healthy().count() == 1;
+        let seeds = self.query(move |view, _| {
+            let is_last = alone && view.synced() && !view.settings().durable;
             (is_last && view.entry_counts().0 > 0).then(|| view.seeds())
         });
         if let Some(seeds) = seeds.await? {
