@@ -1,10 +1,11 @@
 //! The identity of a node: 128 random bits, independent of its name and address.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 /// Identity of a node. It stays the same as long as the data directory does; a node without one
 /// draws a new identity at each start.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct NodeId(pub [u8; 16]);
 
 impl NodeId {
@@ -36,6 +37,22 @@ impl NodeId {
             return None;
         }
         u128::from_str_radix(text, 16).ok().map(NodeId::from_u128)
+    }
+}
+
+/// The order is that of the bytes. Comparing them as one number saves a call to `memcmp` in every
+/// step of a lookup.
+impl Ord for NodeId {
+    #[inline]
+    fn cmp(&self, other: &NodeId) -> Ordering {
+        self.as_u128().cmp(&other.as_u128())
+    }
+}
+
+impl PartialOrd for NodeId {
+    #[inline]
+    fn partial_cmp(&self, other: &NodeId) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

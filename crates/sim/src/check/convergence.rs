@@ -34,12 +34,13 @@ pub fn becomes_equal(
     loop {
         probing.check(world)?;
         let now = world.now();
-        if is_equal(world) {
+        // Comparing all entries is expensive. Between the first and the last such comparison, it is
+        // enough that the fingerprints stay equal.
+        let in_between = equal_since.is_some_and(|since| now.since(since) < calm);
+        if looks_equal(world) && (in_between || world.check_quiet().is_ok()) {
             let since = *equal_since.get_or_insert(now);
             if now.since(since) >= calm {
-                let took = since.since(start);
-                world.check_quiet()?;
-                return Ok(Healed { took, bound });
+                return Ok(Healed { took: since.since(start), bound });
             }
         } else {
             equal_since = None;
@@ -51,8 +52,8 @@ pub fn becomes_equal(
     }
 }
 
-fn is_equal(world: &World) -> bool {
-    world.all_see_their_own() && equal_fingerprints(world) && world.check_quiet().is_ok()
+fn looks_equal(world: &World) -> bool {
+    world.all_see_their_own() && equal_fingerprints(world)
 }
 
 /// Describes what is still wrong at the end.

@@ -23,8 +23,8 @@ pub fn vectors_hold(world: &World) -> Result<(), String> {
             let clock = (written.timestamp, dot.origin);
             let entry = view.entry(place.0, place.1);
             let stands = |e: &EntryView| (e.timestamp, e.dot.origin) >= clock;
-            let deleted = written.value.is_none() || world.seen().deleted_after(place, clock);
-            if !deleted && !entry.as_ref().is_some_and(stands) {
+            let deleted = || written.value.is_none() || world.seen().deleted_after(place, clock);
+            if !entry.as_ref().is_some_and(stands) && !deleted() {
                 return Err(format!(
                     "rule 4: {} covers {dot:?} of key {} but holds {:?}",
                     world.name(host),
