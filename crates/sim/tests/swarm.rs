@@ -64,6 +64,9 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[516], "the last node waited for seeds that were gone"),
     (4, &[3346], "a node paused syncs with a peer that lacked something"),
     (4, &[792, 1131, 1406, 2854], "a copied directory was used under the identity of the original"),
+    (4, &[19034, 19211], "rule 14 did not wait while a full member read large values slowly"),
+    (4, &[19867], "rule 3 expected a delete to win against a later value that it had not seen"),
+    (4, &[19955], "rule 13 ignored the member from which the node had taken the state"),
 ];
 
 fn asked(name: &str) -> Option<u64> {

@@ -1,5 +1,6 @@
 //! Rule 13: a node that reports ready has the state of the cluster. It has every write that all
-//! ready members had when the node began to join, if it could reach them since.
+//! ready members had when the node began to join, if it could reach them since. A member that became
+//! reachable in the meantime counts as well, because the node may have taken the state from it.
 
 use std::collections::BTreeMap;
 
@@ -78,12 +79,12 @@ impl World {
 
     /// A write that all ready members had and this node lacks.
     fn lacks(&self, host: usize, joiner: &Joiner) -> Option<String> {
-        let reached = |ready: &&Ready| {
-            self.life(ready.host) == ready.life
-                && self.were_in_reach(host, ready.host, joiner.since)
+        let reached = |ready: &Ready, since| {
+            self.life(ready.host) == ready.life && self.were_in_reach(host, ready.host, since)
         };
-        let ready: Vec<&Ready> = joiner.ready.iter().filter(reached).collect();
-        let first = ready.iter().find(|ready| joiner.targets.contains(&ready.host))?;
+        let ready: Vec<&Ready> = joiner.ready.iter().filter(|r| reached(r, self.now)).collect();
+        let first =
+            ready.iter().find(|r| joiner.targets.contains(&r.host) && reached(r, joiner.since))?;
         if self.node(host).stats().entry_limit > 0 {
             return None; // a member at its limits cannot store everything
         }

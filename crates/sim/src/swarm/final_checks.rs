@@ -27,16 +27,27 @@ impl Run<'_> {
         let healed = self.all_become_members()?;
         self.lives_hold()?;
         self.end_aggregates();
-        // A member at its limits asks each other member once for the entries that it could not
-        // store, with one sync per minute.
-        let sessions = if self.is_full() { 2 * self.world.members().count() as u32 } else { 0 };
-        self.world.run_for(MINUTE * (1 + sessions));
+        self.world.run_for(MINUTE + self.time_for_rejected_entries());
         becomes_idle(&mut self.world, 20)?;
         let deleted = self.delete_all()?;
         self.collect()?;
         self.stays_deleted(&deleted)?;
         self.check()?;
         Ok(healed)
+    }
+
+    /// A member at its limits reads the entries of each member with another state once, to find
+    /// those that it can store. It starts one sync per minute, and reads a kilobyte per second.
+    fn time_for_rejected_entries(&self) -> Duration {
+        if !self.is_full() {
+            return Duration::ZERO;
+        }
+        let views = || self.world.members().map(|host| self.world.view(host));
+        let to_read = views().map(|reader| {
+            let others = views().filter(|peer| peer.fingerprints() != reader.fingerprints());
+            others.map(|peer| peer.state_bytes() as u64).sum()
+        });
+        MINUTE * 2 * views().count() as u32 + Duration::from_millis(to_read.max().unwrap_or(0))
     }
 
     fn lives_hold(&mut self) -> Result<(), String> {
@@ -122,10 +133,17 @@ impl Run<'_> {
         let mut deleted = Vec::new();
         for (at, key) in keys.into_iter().enumerate() {
             let host = members[at % members.len()];
+            // A full member may have rejected the value. Its delete is then concurrent with that
+            // value, and loses if the value has a later timestamp.
+            let entry = |host| self.world.view(host).entry("kv", &key);
+            let held = entry(host).map(|entry| entry.dot);
+            let unseen = members.iter().filter_map(|&m| entry(m)).filter(|e| Some(e.dot) != held);
+            let rejected = unseen.map(|entry| entry.timestamp).max().filter(|_| self.is_full());
             let delete = self.world.delete(host, &key);
             let every = Duration::from_millis(10);
             self.world.run_while(self.period(), every, |w| w.reply_to(delete).is_none());
             match self.world.reply_to(delete) {
+                Some(Ok(Reply::Written { timestamp, .. })) if Some(*timestamp) < rejected => {}
                 Some(Ok(Reply::Written { dots, .. })) => deleted.push((key, dots[0])),
                 Some(Err(error @ CommandError::Full { .. })) => {
                     let name = self.world.name(host);
