@@ -67,6 +67,7 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[19034, 19211], "rule 14 did not wait while a full member read large values slowly"),
     (4, &[19867], "rule 3 expected a delete to win against a later value that it had not seen"),
     (4, &[19955], "rule 13 ignored the member from which the node had taken the state"),
+    (4, &[19137], "a node left its sync to busy peers, and lost its turn each time"),
 ];
 
 fn asked(name: &str) -> Option<u64> {

@@ -217,6 +217,11 @@ impl ReplicaCx<'_> {
         self.replica.sync.pace.next = now + if short { wait.max(SYNC_EVERY) } else { wait };
         self.replica.state_mismatch.sync_started(now);
         if quiet && pinged && !short && self.leaves_it_to(peer) {
+            // The peer ignores the summary if it has just synced with another node. With slow
+            // gossip, that must not cost this node its whole turn.
+            if !self.replica.sync.pace.is_slowed() {
+                self.replica.sync.pace.next = now + wait.min(self.env.config.probe_period);
+            }
             return (!self.is_comparing(peer)).then(|| self.summary(peer));
         }
         if quiet {
