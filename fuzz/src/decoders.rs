@@ -128,6 +128,10 @@ pub fn probe(data: &[u8]) {
     if let Ok(ping) = Ping::decode(data) {
         assert_eq!(Ping::decode(&body(|out| ping.put(out))), Ok(ping));
     }
+    let receiver = Default::default();
+    if let Ok(ping) = Ping::decode_short(data, receiver) {
+        assert_eq!(Ping::decode_short(&body(|out| ping.put_short(out)), receiver), Ok(ping));
+    }
     if let Ok(ack) = Ack::decode(data) {
         assert_eq!(Ack::decode(&body(|out| ack.put(out))), Ok(ack));
     }

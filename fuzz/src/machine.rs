@@ -315,9 +315,14 @@ impl Scene {
                 assert!(packet.len() <= 1400, "a datagram of {} bytes", packet.len());
                 sealed_by_us(packet);
                 packet.clone_into(&mut self.last_packet);
-                if let Some(Ok((kind::PING, body))) = Frames::new(&packet[HEADER_BYTES..]).next() {
-                    self.pings.push((Ping::decode(body).expect("our own ping").seq, *to));
-                }
+                let ping = match Frames::new(&packet[HEADER_BYTES..]).next() {
+                    Some(Ok((kind::PING, body))) => Some(Ping::decode(body)),
+                    Some(Ok((kind::SHORT_PING, body))) => {
+                        Some(Ping::decode_short(body, NodeId::default()))
+                    }
+                    _ => None,
+                };
+                self.pings.extend(ping.map(|ping| (ping.expect("our own ping").seq, *to)));
             }
             Output::Request { to, id, bytes: range, .. } => {
                 assert!(range.len() <= STREAM_BYTES_MAX, "a request of {} bytes", range.len());

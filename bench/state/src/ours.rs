@@ -256,12 +256,12 @@ impl Link {
         let (_, frames) = packet::open(bytes, &key).expect("a packet of ours");
         let (of, body) = Frames::new(frames).next().expect("a frame").expect("a whole one");
         match of {
-            kind::PING => self.pings += 1,
+            kind::SHORT_PING => self.pings += 1,
             kind::ACK => {}
             other => panic!("node {from} sends a frame {other} to {to}: not at rest"),
         }
         if to < 2 {
-            if of == kind::PING && to == 1 {
+            if of == kind::SHORT_PING && to == 1 {
                 self.exchanges.push(bytes.len());
                 self.last_ping = bytes.to_vec();
             } else if of == kind::ACK
@@ -272,7 +272,7 @@ impl Link {
             }
             return self.send(from, to, Mail::Datagram(bytes.to_vec()));
         }
-        let ping = Ping::decode(body).expect("a ping of ours");
+        let ping = Ping::decode_short(body, id(to)).expect("a ping of ours");
         let mut ack = Vec::new();
         let start = packet::begin(&mut ack, &key, id(to));
         Ack { seq: ping.seq, fingerprints: None, summary: None }.put(&mut ack);

@@ -283,7 +283,11 @@ fn answer_of_real_peer(
     let n = (1..=PEERS).find(|&n| addr(n) == to)?;
     let (_, body) = packet::open(packet, &key()).expect("sealed for this cluster");
     let (frame, body) = Frames::new(body).next()?.expect("a whole frame");
-    let ping = (frame == kind::PING).then(|| Ping::decode(body).expect("a ping"))?;
+    let ping = match frame {
+        kind::PING => Ping::decode(body).expect("a ping"),
+        kind::SHORT_PING => Ping::decode_short(body, id(n)).expect("a ping"),
+        _ => return None,
+    };
     let ours = ping.target == id(n).short();
     let mut answer = Vec::new();
     let fingerprints =

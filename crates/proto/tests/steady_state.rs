@@ -130,9 +130,9 @@ fn an_idle_cluster_allocates_nothing_and_sends_small_packets() {
     assert_eq!(allocations, 0, "allocations in {calls} calls");
     assert!((3.6..=4.4).contains(&per_node), "{per_node}");
     let largest = sizes.iter().max().expect("datagrams were sent");
-    assert!(*largest <= 52, "a ping takes {largest} bytes");
+    assert!(*largest <= 46, "a ping takes {largest} bytes");
     let mean = sizes.iter().sum::<usize>() as f64 / sizes.len() as f64;
-    assert!((40.0..=42.0).contains(&mean), "ping and ack, one in five with a coordinate: {mean}");
+    assert!((37.0..=38.0).contains(&mean), "ping and ack, one in 16 with a coordinate: {mean}");
 }
 
 /// Heartbeats need more and larger packets, but no allocations either.

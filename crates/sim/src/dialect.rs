@@ -86,7 +86,7 @@ fn extended(bytes: &[u8], key: &HashKey) -> Option<Vec<u8>> {
         let (frame, body) = frame.ok()?;
         put_frame(&mut out, frame, |out| {
             out.extend_from_slice(body);
-            if frame == kind::PING {
+            if matches!(frame, kind::PING | kind::SHORT_PING) {
                 out.extend_from_slice(UNKNOWN_FIELD);
             }
         });

@@ -139,7 +139,9 @@ fn invented_members_are_pinged_barely() {
         world.set(i % 4, format!("k{i}"), vec![b'v'; 100]);
         world.run_for(Duration::from_millis(100));
     }
-    let is_ping = |packet: &&Arc<[u8]>| packet.get(HEADER_BYTES) == Some(&kind::PING);
+    let is_ping = |packet: &&Arc<[u8]>| {
+        matches!(packet.get(HEADER_BYTES), Some(&(kind::PING | kind::SHORT_PING)))
+    };
     let pings: Vec<usize> =
         world.recorded_packets().filter(is_ping).map(|ping| ping.len()).collect();
     let longest = pings.iter().max().expect("they are pinged");

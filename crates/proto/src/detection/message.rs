@@ -57,6 +57,26 @@ impl Ping {
             fingerprints: Fingerprints::read(&mut r)?,
         })
     }
+
+    /// Appends the short form, with only the low 16 bits of the target. If another node with the
+    /// same bits answers, its ack is ignored, because the packet names its whole identity.
+    pub fn put_short(&self, out: &mut Vec<u8>) {
+        put_frame(out, kind::SHORT_PING, |out| {
+            put_u16(out, self.seq);
+            put_u16(out, self.target as u16);
+            self.fingerprints.put(out);
+        });
+    }
+
+    /// Decodes the short form. The missing bits of the target are taken from the receiver.
+    pub fn decode_short(body: &[u8], receiver: NodeId) -> Decoded<Ping> {
+        let mut r = Reader::new(body);
+        Ok(Ping {
+            seq: r.u16("seq")?,
+            target: receiver.short() & !0xffff | u64::from(r.u16("target")?),
+            fingerprints: Fingerprints::read(&mut r)?,
+        })
+    }
 }
 
 /// Details about the state of a node. An ack carries them if the fingerprints have differed for

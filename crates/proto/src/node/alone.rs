@@ -14,7 +14,7 @@ use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
 use crate::io::Output;
-use crate::membership::facts::FactStore;
+use crate::membership::facts::{FactStore, Facts};
 use crate::membership::table::Slot;
 use crate::state::disk::{Recovered, Reserved};
 use crate::state::store::Store;
@@ -61,6 +61,11 @@ impl Alone {
 
     /// Adds another live member.
     pub(crate) fn add_member(&mut self, number: u8) -> Slot {
+        self.add_member_with(number, |_| {})
+    }
+
+    /// Adds another live member with changed facts.
+    pub(crate) fn add_member_with(&mut self, number: u8, change: impl FnOnce(&mut Facts)) -> Slot {
         let record = own_record(
             &self.env.key,
             &self.env.config.zones,
@@ -68,7 +73,8 @@ impl Alone {
             None,
             self.env.now,
         );
-        let (facts, precedence) = record.expect("a short name");
+        let (mut facts, precedence) = record.expect("a short name");
+        change(&mut facts);
         let facts = self.swim.facts.intern(facts);
         self.swim.table.insert(facts, precedence, self.env.now.mono, &mut self.swim.rng_probe)
     }

@@ -142,7 +142,7 @@ impl Node {
                 continue;
             }
             fresh += u64::from(is_update(kind));
-            probing |= matches!(kind, kind::PING | kind::PING_REQ | kind::ACK);
+            probing |= matches!(kind, kind::PING | kind::SHORT_PING | kind::PING_REQ | kind::ACK);
             if let Some(trail) = trail.take() {
                 self.gossip.provenance =
                     Provenance::decode(trail, self.env.now.mono, self.one_way_delay(sender))?;
@@ -253,6 +253,7 @@ impl Node {
         };
         match kind {
             kind::PING => self.on_ping(Ping::decode(body)?, sender, from),
+            kind::SHORT_PING => self.on_ping(Ping::decode_short(body, self.env.id)?, sender, from),
             kind::ACK => self.on_ack(Ack::decode(body)?, sender, from),
             kind::PING_REQ => self.swim().on_ping_req(&PingReq::decode(body)?, from),
             kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?),
@@ -379,14 +380,14 @@ impl Node {
 /// Whether the answer to a frame can be larger than the frame. A datagram has one such frame at
 /// most, so that no packet causes many times its own size.
 fn can_amplify(frame: u8) -> bool {
-    use kind::{ASK, FORGET_ASK, PING, PING_REQ, PULL};
-    matches!(frame, PING | PING_REQ | PULL | ASK | FORGET_ASK)
+    use kind::{ASK, FORGET_ASK, PING, PING_REQ, PULL, SHORT_PING};
+    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | FORGET_ASK)
 }
 
 /// Whether this node would send something in return that can be larger than the frame or goes to a
 /// third address. Only members get that, and only at the address in their record, because a sender
 /// can forge the source address of a datagram.
 fn needs_member(frame: u8) -> bool {
-    frame != kind::PING && can_amplify(frame)
+    !matches!(frame, kind::PING | kind::SHORT_PING) && can_amplify(frame)
         || matches!(frame, kind::AGGREGATE | kind::ADVERT | kind::BRANCH)
 }

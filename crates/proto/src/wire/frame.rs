@@ -13,6 +13,8 @@ pub mod kind {
     pub const NOT_ME: u8 = 6;
     /// Travels next to an ack.
     pub const COORDINATE: u8 = 7;
+    /// Only for members that understand version 2 of the protocol.
+    pub const SHORT_PING: u8 = 8;
     pub const PULL: u8 = 14;
     pub const INTEREST: u8 = 15;
     pub const AGGREGATE: u8 = 12;

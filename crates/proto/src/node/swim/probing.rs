@@ -21,6 +21,8 @@ use crate::wire::frame::kind;
 /// Probes to lost members per period and node. The limit keeps a large cluster from flooding a dead
 /// rack.
 const RECONTACTS_MAX: usize = 1;
+/// The version of the protocol that introduced the frame `SHORT_PING`.
+const SHORT_PINGS_SINCE: u8 = 2;
 
 impl SwimCx<'_> {
     pub(crate) fn run_probes(&mut self) {
@@ -168,14 +170,32 @@ impl SwimCx<'_> {
         let Some(seq) = self.swim.probes.start(probe) else { return };
         if purpose != Purpose::Retired {
             self.env.stats.probes_sent += 1;
-            self.put_ping(BytesFor::Probe, seq, target, addr);
+            // Only the first ping of a regular probe is short. If the member has gone back to an
+            // earlier release, it still understands the repeated one.
+            let short = purpose == Purpose::Round && self.reads_short_pings(target);
+            self.put_ping(BytesFor::Probe, seq, (target, addr), short);
         }
     }
 
-    fn put_ping(&mut self, spent: BytesFor, seq: u16, target: NodeId, addr: SocketAddr) {
+    fn reads_short_pings(&self, member: NodeId) -> bool {
+        let table = &self.swim.table;
+        table.find(member).is_some_and(|slot| table.facts(slot).protocol >= SHORT_PINGS_SINCE)
+    }
+
+    fn put_ping(
+        &mut self,
+        spent: BytesFor,
+        seq: u16,
+        (target, addr): (NodeId, SocketAddr),
+        short: bool,
+    ) {
         let start = self.env.begin();
-        Ping { seq, target: target.short(), fingerprints: self.fingerprints() }
-            .put(&mut self.env.out.bytes);
+        let ping = Ping { seq, target: target.short(), fingerprints: self.fingerprints() };
+        if short {
+            ping.put_short(&mut self.env.out.bytes);
+        } else {
+            ping.put(&mut self.env.out.bytes);
+        }
         self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
         self.send_probe(spent, start, (target, addr));
     }
@@ -188,7 +208,7 @@ impl SwimCx<'_> {
         probe.repeat_at = self.env.now.mono + probe.timeout_at.since(probe.sent);
         let (target, addr) = (probe.target, probe.addr);
         self.env.stats.probes_repeated += 1;
-        self.put_ping(BytesFor::Repeat, seq, target, addr);
+        self.put_ping(BytesFor::Repeat, seq, (target, addr), false);
     }
 
     /// The direct ping was not answered in time. Asks helpers and probes over a stream at the same
@@ -428,6 +448,53 @@ impl SwimCx<'_> {
     pub(crate) fn on_seed_answered(&mut self, addr: SocketAddr, id: NodeId) {
         for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
             seed.id = Some(id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::io::Output;
+    use crate::node::alone::Alone;
+    use crate::wire::frame::Frames;
+    use crate::wire::packet::HEADER_BYTES;
+
+    /// The kinds of the first two pings to a member that does not answer.
+    fn pings(protocol: u8) -> Vec<u8> {
+        let mut node = Alone::new(Config::lan());
+        let member = node.add_member_with(2, |facts| facts.protocol = protocol);
+        node.swim.next_probe = Time::NEVER;
+        node.swim().probe(member, Purpose::Round, Config::lan().probe_period);
+        node.wait(Config::lan().probe_timeout);
+        node.swim().run_probes();
+        let out = &node.env.out;
+        let first_frame = |item: &Output| match item {
+            Output::Datagram { bytes, .. } => Some(out.bytes[bytes.start + HEADER_BYTES]),
+            _ => None,
+        };
+        out.items.iter().filter_map(first_frame).collect()
+    }
+
+    #[test]
+    fn a_ping_is_short_only_at_first_and_only_if_the_member_reads_it() {
+        assert_eq!(pings(2), [kind::SHORT_PING, kind::PING]);
+        assert_eq!(pings(1), [kind::PING, kind::PING]);
+    }
+
+    #[test]
+    fn only_the_target_of_a_short_ping_acknowledges_it() {
+        let mut node = Alone::new(Config::lan());
+        for (target, expected) in [(node.env.id, kind::ACK), (NodeId([2; 16]), kind::NOT_ME)] {
+            let (mut frame, mut answer) = (Vec::new(), Vec::new());
+            let fingerprints = Default::default();
+            Ping { seq: 7, target: target.short(), fingerprints }.put_short(&mut frame);
+            let (_, body) = Frames::new(&frame).next().unwrap().unwrap();
+            let ping = Ping::decode_short(body, node.env.id).unwrap();
+            node.swim().answer_ping(&ping, None, NodeId::default(), &mut answer);
+            assert_eq!(answer[0], expected);
+            assert!(answer.len() <= frame.len(), "a stranger gets no more than it sent");
         }
     }
 }
