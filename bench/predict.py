@@ -213,7 +213,7 @@ def cpu_of(agents):
 
 
 def idle_rate(agents, seconds):
-    """CPU seconds per second of agents that have nothing to tell. The first half is for settling."""
+    """CPU seconds per second of agents that have nothing to send. The first half is for settling."""
     time.sleep(seconds / 2)
     before, began = cpu_of(agents), time.monotonic()
     time.sleep(seconds / 2)

@@ -292,8 +292,8 @@ pub fn tree_page(data: &[u8]) {
     for n in 0..100u32 {
         tree.insert(key().wide(0, &[&n.to_le_bytes()]), n);
     }
-    let told = merkle::answer(&mut tree, &page, 4096);
-    assert!(told.handled <= page.items.len() && told.items.len() <= 16 * told.handled);
+    let answer = merkle::answer(&mut tree, &page, 4096);
+    assert!(answer.handled <= page.items.len() && answer.items.len() <= 16 * answer.handled);
     let mut walk = TreeWalk::new(&tree, HashRange::ALL);
     walk.request(&mut tree, 4096);
     let _ = walk.answered(&mut tree, &page);

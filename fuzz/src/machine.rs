@@ -349,8 +349,8 @@ impl Scene {
         let (live, deleted) = view.entry_counts();
         assert!(members <= MEMBERS_MAX && live + deleted <= ENTRIES_MAX);
         assert!(view.seeds().len() <= SEEDS_MAX);
-        let news = members + SUSPICIONS_MAX + live + deleted + EVENTS_KEPT_MAX;
-        assert!(view.queued_updates() <= news);
+        let updates = members + SUSPICIONS_MAX + live + deleted + EVENTS_KEPT_MAX;
+        assert!(view.queued_updates() <= updates);
         assert!(view.members().any(|m| m.id == id(0)) || view.left());
         let mut last = None;
         for (origin, upto) in view.vector() {

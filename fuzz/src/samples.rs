@@ -239,17 +239,17 @@ pub fn entry_deltas() -> Samples {
     let mut entry = sample_entry(0);
     let remove = Operation::RemoveField { name: vec![3], kind: Kind::Set };
     let mut all = Vec::new();
-    let mut told: Option<EntryDelta> = None;
+    let mut previous: Option<EntryDelta> = None;
     for (seq, operation) in (10..).zip([remove, Operation::Clear]) {
         entry.dot = Dot { origin: id(1), seq };
         let event = ShortDot { writer: id(1).short(), seq };
         let change = value.apply(event, &operation).expect("it fits the map");
         let one = EntryDelta::of_write(&entry, change).expect("no fields");
         let mut both = one.clone();
-        told.iter().for_each(|told| assert!(both.merge(told)));
+        previous.iter().for_each(|previous| assert!(both.merge(previous)));
         all.push(body(|out| one.put(out, &key())));
         all.push(body(|out| both.put(out, &key())));
-        told = Some(one);
+        previous = Some(one);
     }
     all
 }
@@ -470,13 +470,13 @@ fn put_long(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-fn tell(script: &mut Vec<u8>, frames: &[u8]) {
+fn send_frames(script: &mut Vec<u8>, frames: &[u8]) {
     script.extend_from_slice(&[op::DATAGRAM, 1, 1, 0]);
     put_long(script, frames);
 }
 
 /// Conflicting writes, an event, and an entry with a wrong checksum.
-fn twice_told() -> Samples {
+fn duplicates() -> Samples {
     let rival = |n: u64| Entry {
         dot: Dot { origin: id(n as usize), seq: 1 },
         timestamp: Hlc(n << 16),
@@ -501,7 +501,7 @@ fn pulls(script: &mut Vec<u8>) {
         script.extend_from_slice(&[op::COMMAND, 12, 0, mode, op::SLEEP, 200]);
         let mut frames = Vec::new();
         Pull::put(&mut frames, false, 7, [Dot { origin: id(1), seq: 9 }].into_iter());
-        tell(script, &frames);
+        send_frames(script, &frames);
     }
 }
 
@@ -544,18 +544,18 @@ fn wishes() -> Vec<u8> {
     ask.put(&mut frames);
     exchange(1, "n1").put(kind::AGGREGATE, &mut frames);
     exchange(2, "n1").put(kind::AGGREGATE_ANSWER, &mut frames);
-    tell(&mut script, &frames);
+    send_frames(&mut script, &frames);
     for block in 0..7 {
         let mut frames = Vec::new();
         for n in 0..10 {
             exchange(1, &format!("other {block}{n}")).put(kind::AGGREGATE, &mut frames);
         }
-        tell(&mut script, &frames);
+        send_frames(&mut script, &frames);
     }
     pulls(&mut script);
-    for frames in twice_told() {
-        tell(&mut script, &frames);
-        tell(&mut script, &frames);
+    for frames in duplicates() {
+        send_frames(&mut script, &frames);
+        send_frames(&mut script, &frames);
     }
     for (session, wait) in [(1, 0), (1, 40), (200, 0)] {
         script.extend_from_slice(&[op::COMMAND, 13, 0, 1, session, wait, 0, op::SLEEP, 20]);

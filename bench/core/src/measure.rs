@@ -31,7 +31,7 @@ impl What {
             What::Known => "known update",
             What::Fresh => "fresh update, applied and queued",
             What::Fill => "one packet of 1200 bytes from a backlog of all",
-            What::Ping => "ping without news, answered",
+            What::Ping => "ping without updates, answered",
         }
     }
 

@@ -104,9 +104,9 @@ impl Measured for Work {
         if self.what == What::Fill {
             // Fills the queue again.
             self.incarnation += 1;
-            let news = self.ours.records(self.incarnation, self.members, &mut self.rng);
+            let updates = self.ours.records(self.incarnation, self.members, &mut self.rng);
             // Spread over time, because the rate of forwarded incarnations is limited.
-            for (from, bytes) in &news {
+            for (from, bytes) in &updates {
                 self.ours.now.mono += TICK;
                 self.ours.datagram(*from, bytes);
                 self.ours.out.clear();

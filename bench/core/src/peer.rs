@@ -116,8 +116,8 @@ impl Measured for Work {
     fn check(&self) {
         let backlog = self.peer.foca.updates_backlog();
         match self.what {
-            What::Known | What::Ping => assert_eq!(backlog, 0, "nothing is news"),
-            What::Fresh => assert_eq!(backlog, self.peer.members.min(1000), "all is news"),
+            What::Known | What::Ping => assert_eq!(backlog, 0, "nothing is new"),
+            What::Fresh => assert_eq!(backlog, self.peer.members.min(1000), "all is new"),
             What::Fill => assert_eq!(backlog, self.peer.members, "the backlog has shrunk"),
         }
     }

@@ -108,8 +108,8 @@ fn instructions(what: What) -> Option<Row> {
         valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]).arg(me);
         let counts = ["--spin", what.name(), &MEMBERS.to_string(), &runs.to_string()];
         let done = valgrind.args(counts).output().ok()?;
-        let told = String::from_utf8_lossy(&done.stderr).into_owned();
-        let counted = told.lines().find_map(|line| line.split_once("Collected : "))?.1;
+        let output = String::from_utf8_lossy(&done.stderr).into_owned();
+        let counted = output.lines().find_map(|line| line.split_once("Collected : "))?.1;
         let units = String::from_utf8_lossy(&done.stdout).trim().parse().ok()?;
         Some((counted.parse().ok()?, units))
     };

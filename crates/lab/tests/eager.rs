@@ -77,7 +77,7 @@ fn means_and_tails_are_those_of_the_packet_simulator() {
     }
 }
 
-/// A3: the histograms of all nodes together are the infection curve; at no point is its height more
+/// The histograms of all nodes together are the infection curve; at no point is its height more
 /// than 5 % off the model of the agent's timers.
 #[test]
 fn the_live_infection_curve_is_that_of_the_model() {
@@ -102,30 +102,30 @@ fn the_live_infection_curve_is_that_of_the_model() {
             hops.iter_mut().zip(&topic.hops).for_each(|(sum, h)| *sum += h);
         }
     }
-    let told: u64 = live.iter().sum();
+    let reached: u64 = live.iter().sum();
     let all = (writes * (n - 1)) as u64;
-    assert!(told as f64 > 0.999 * all as f64, "{told} of {all} came by gossip");
+    assert!(reached as f64 > 0.999 * all as f64, "{reached} of {all} came by gossip");
     let cluster = Cluster { nodes: n as u32, config: &config, latency, loss: 0.0 };
     let mut curve: Vec<f64> =
         (0..400).flat_map(|run| cluster.infection(1, &mut stream(2, run)).split_off(1)).collect();
     curve.sort_by(f64::total_cmp);
     let (mut below, mut worst) = (0, 0.0f64);
-    for (bucket, told_in) in live.iter().enumerate().take(BOUNDS) {
-        below += told_in;
+    for (bucket, in_bucket) in live.iter().enumerate().take(BOUNDS) {
+        below += in_bucket;
         let model = curve.partition_point(|&t| t <= bound(bucket).as_secs_f64());
-        let off = below as f64 / told as f64 - model as f64 / curve.len() as f64;
+        let off = below as f64 / reached as f64 - model as f64 / curve.len() as f64;
         worst = worst.max(off.abs());
     }
     println!("{n} nodes, {writes} writes: at most {:.2} % off the model", worst * 100.0);
     println!("hops {:?}", &hops[..8]);
     assert!(worst <= 0.05, "{worst}");
-    // The writer tells eager_fanout peers, each of those as many: hops grow by that factor.
+    // The writer sends to eager_fanout peers, each of those to as many: hops grow by that factor.
     let first = hops[0] as f64 / writes as f64;
-    assert!((first - config.eager_fanout as f64).abs() < 1.0, "{first} were told by the writer");
+    assert!((first - config.eager_fanout as f64).abs() < 1.0, "{first} were reached by the writer");
 }
 
 #[test]
-fn the_smallest_clusters_are_told_at_once() {
+fn the_smallest_clusters_are_reached_at_once() {
     let lan = Config::lan();
     let of = |nodes| Summary::of(&mut model(nodes, &lan, 0.0, 100));
     assert_eq!(of(1).max, 0.0);
@@ -134,7 +134,7 @@ fn the_smallest_clusters_are_told_at_once() {
 }
 
 #[test]
-fn either_path_alone_tells_all_and_reconciliation_is_not_to_be_left_out() {
+fn either_path_alone_reaches_all_and_anti_entropy_is_required() {
     let silent = Config { gossip: false, ..Config::lan() };
     let alone = Summary::of(&mut model(20, &silent, 0.0, 200));
     assert!(alone.p50 > 1.0 && alone.max < 60.0, "syncs alone take periods: {alone:?}");

@@ -1,4 +1,4 @@
-//! The bare epidemic (rows A1, A8, A10, B1-B3): the chain of counts, the node level and the
+//! The bare epidemic: the chain of counts, the node level and the
 //! published figures agree; edges; loss; fanout.
 
 use tidings_lab::epidemic::{

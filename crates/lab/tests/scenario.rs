@@ -427,7 +427,7 @@ fn distance_shows_and_nodes_are_chosen_by_region() {
     assert_eq!((apart.groups_at_end, apart.alive_at_end), (2, (6, 6)));
 }
 
-/// Unknown frames and fields are skipped (K5); another packet layout is another cluster.
+/// Unknown frames and fields are skipped; another packet layout is another cluster.
 #[test]
 fn versions_mix_where_the_packet_is_the_same() {
     let mixed = |version: &str| {

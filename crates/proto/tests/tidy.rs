@@ -1,6 +1,7 @@
 //! Checks the sources: layers, banned calls, sizes, names, module documentation, and dependencies
 //! between crates. Each finding names its file and line.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -344,6 +345,26 @@ fn names_say_something() {
         }
     }
     report("a name is a noun of the domain", findings);
+}
+
+#[test]
+fn a_type_name_has_one_meaning_in_its_crate() {
+    let mut findings = Vec::new();
+    for folder in ["crates/proto/src", "crates/sim/src", "crates/lab/src"] {
+        let mut names = BTreeSet::new();
+        for source in sources(folder) {
+            for (n, line) in source.code() {
+                let mut words = line.split(' ').skip_while(|word| word.starts_with("pub"));
+                if let (Some("struct" | "enum" | "trait" | "type"), Some(name)) =
+                    (words.next(), words.next().map(first_word))
+                    && !names.insert(name.to_owned())
+                {
+                    findings.push(source.at(n, &format!("`{name}` is defined twice")));
+                }
+            }
+        }
+    }
+    report("one word has one meaning", findings);
 }
 
 #[test]

@@ -225,7 +225,7 @@ fn a_dead_member_does_not_lower_the_local_health_of_others() {
     println!("nacks received {nacks}, worst local health of a healthy node {worst}");
     assert!(nacks > 0);
     assert_eq!(worst, 0);
-    assert!(world.view(11).local_health() > 0, "the isolated node doubts itself");
+    assert!(world.view(11).local_health() > 0, "the isolated node is in bad local health");
 }
 
 /// A malicious member that declares others failed on its own convinces no other node.

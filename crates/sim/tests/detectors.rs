@@ -228,10 +228,10 @@ fn detection_and_membership_settings_are_independent() {
         assert!(later > verdict + secs(5), "{detector}: {verdict:?} and {later:?}");
 
         let patient = Config { heartbeat_rounds: 14, phi_threshold: 16.0, ..base };
-        let (late_doubts, late_verdict) = course(&patient);
-        let (soon, late) = (own_suspicions[0].1, late_doubts[0].1);
+        let (late_suspicions, late_verdict) = course(&patient);
+        let (soon, late) = (own_suspicions[0].1, late_suspicions[0].1);
         println!(
-            "{detector}: first doubt {soon:?} then {late:?}; verdict {verdict:?} then {late_verdict:?}"
+            "{detector}: first suspicion {soon:?} then {late:?}; verdict {verdict:?} then {late_verdict:?}"
         );
         assert!(late > soon + secs(1), "{detector}: {soon:?} {late:?}");
         let waited = |first: Duration, verdict: Duration| (verdict - first).as_secs_f64();

@@ -236,5 +236,5 @@ fn flags_survive_a_restart() {
     world.restart(3);
     settle(&mut world, SETTLED);
     assert_eq!(value(&world, 3).as_deref(), Some("2"));
-    assert_eq!(reported(&world, 3).len(), before, "nothing is news to its users");
+    assert_eq!(reported(&world, 3).len(), before, "its users see no change");
 }

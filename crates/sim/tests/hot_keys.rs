@@ -128,11 +128,11 @@ fn active_readers_get_updates_first_and_no_other_node_later() {
         println!("  active, last {:.1} {:.1}", uniform.readers * 1e3, biased.readers * 1e3);
         println!("  everyone {:.1} {:.1}", uniform.all * 1e3, biased.all * 1e3);
         println!("  stale reads, biased to chance: of the active {active:.3}, of all {all:.3}");
-        assert!(mean(&biased) <= 0.5 * mean(&uniform), "C3: active readers, mean");
-        assert!(biased.readers <= 0.5 * uniform.readers, "C3: active readers, the last");
-        assert!(biased.all <= 1.2 * uniform.all, "C3: everyone");
-        assert!(active <= if mode == Mode::Pull { 0.1 } else { 0.5 }, "C5: active readers");
-        assert!(all <= if mode == Mode::Pull { 0.2 } else { 0.55 }, "C5: all");
+        assert!(mean(&biased) <= 0.5 * mean(&uniform), "active readers, mean");
+        assert!(biased.readers <= 0.5 * uniform.readers, "active readers, the last");
+        assert!(biased.all <= 1.2 * uniform.all, "everyone");
+        assert!(active <= if mode == Mode::Pull { 0.1 } else { 0.5 }, "active readers");
+        assert!(all <= if mode == Mode::Pull { 0.2 } else { 0.55 }, "all");
     }
 }
 

@@ -133,7 +133,7 @@ fn concurrent_ties_converge() {
     settle(&mut world, secs(10));
     let discarded: u64 = world.up().map(|h| world.node(h).stats().conflicts_discarded).sum();
     println!("{rounds} rounds of five-way ties: {discarded} discards counted");
-    assert!(discarded > 0, "D5: discarded writes are counted");
+    assert!(discarded > 0, "discarded writes are counted");
 }
 
 /// Clocks differ by ten minutes and step. A write that has seen another one still wins against it.

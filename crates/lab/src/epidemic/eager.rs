@@ -37,7 +37,7 @@ pub struct Cluster<'a> {
 
 /// The cost of one update.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Run {
+pub struct EagerRun {
     /// Time from the write until the last node knew it.
     pub seconds: f64,
     /// Datagrams that carried it until then, including lost ones, divided by the number of nodes.
@@ -67,7 +67,7 @@ enum Content {
 }
 
 /// All timers of one kind have the same length, so they end in the order in which they started.
-struct Spread<'a, 'r> {
+struct EagerSpread<'a, 'r> {
     cluster: Cluster<'a>,
     /// Number of sends after which a node stops.
     limit: u32,
@@ -109,12 +109,12 @@ impl Cluster<'_> {
     }
 
     /// Spreads one update in a checked cluster until all nodes know it.
-    pub fn run(&self, rng: &mut Rng) -> Run {
+    pub fn run(&self, rng: &mut Rng) -> EagerRun {
         if self.nodes == 1 {
-            return Run { seconds: 0.0, messages_per_node: 0.0 };
+            return EagerRun { seconds: 0.0, messages_per_node: 0.0 };
         }
         let spread = self.spread(rng);
-        Run {
+        EagerRun {
             seconds: spread.now as f64 / 1e9,
             messages_per_node: spread.messages as f64 / f64::from(self.nodes),
         }
@@ -131,7 +131,7 @@ impl Cluster<'_> {
         sums.iter().map(|sum| sum / f64::from(runs.max(1))).collect()
     }
 
-    fn spread<'r>(&self, rng: &'r mut Rng) -> Spread<'_, 'r> {
+    fn spread<'r>(&self, rng: &'r mut Rng) -> EagerSpread<'_, 'r> {
         // Nodes start at different times, so their rounds never synchronise.
         let period = nanos(self.config.probe_period);
         let mut probes: Vec<_> = (0..self.nodes).map(|node| (rng.below(period), node)).collect();
@@ -141,7 +141,7 @@ impl Cluster<'_> {
         } else {
             0
         };
-        let mut spread = Spread {
+        let mut spread = EagerSpread {
             cluster: *self,
             limit,
             rng,
@@ -163,7 +163,7 @@ impl Cluster<'_> {
     }
 }
 
-impl Spread<'_, '_> {
+impl EagerSpread<'_, '_> {
     /// Handles the next event. There always is one, because probes never end.
     fn next(&mut self) {
         let at = |timer: Option<&(Instant, u32)>| timer.map_or(Instant::MAX, |&(at, _)| at);
@@ -219,21 +219,21 @@ impl Spread<'_, '_> {
         }
         let others = self.cluster.nodes - 1;
         let fanout = fanout.min(others as usize) as u32;
-        let mut told = [0; 64]; // the most that a fanout may be
+        let mut chosen = [0; 64]; // the most that a fanout may be
         let mut hits = 0;
         for call in 0..fanout {
             let missed = self.unaware.len() - hits;
             if !self.rng.chance(missed as f64 / f64::from(others - call)) {
                 continue;
             }
-            told[hits] = loop {
+            chosen[hits] = loop {
                 let peer = self.unaware[self.rng.index(self.unaware.len())];
-                if !told[..hits].contains(&peer) {
+                if !chosen[..hits].contains(&peer) {
                     break peer;
                 }
             };
             if let Some(delay) = self.carried() {
-                self.after(delay, Arrival::Update { to: told[hits] });
+                self.after(delay, Arrival::Update { to: chosen[hits] });
             }
             hits += 1;
         }

@@ -12,7 +12,7 @@ use super::{ROUNDS_MAX, Run, Setting};
 /// uninformed nodes at the start and after each period. Its rounds are periods, with fractions.
 pub fn run(setting: &Setting, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
     let nodes = setting.nodes as u32;
-    let mut spread = Spread { setting, rng, aware: Aware::new(nodes), messages: 0 };
+    let mut spread = JitteredSpread { setting, rng, aware: Aware::new(nodes), messages: 0 };
     let source = below(spread.rng, nodes);
     spread.aware.learn(source);
     seen(u64::from(spread.aware.left()));
@@ -22,20 +22,20 @@ pub fn run(setting: &Setting, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
         periods += 1;
         seen(u64::from(spread.aware.left()));
     }
-    let Spread { rng, messages, .. } = spread;
+    let JitteredSpread { rng, messages, .. } = spread;
     let whole = periods.saturating_sub(1) as f64;
     let rounds = last.map_or(periods as f64, |node| whole + phase(rng, node, nodes));
     Run { rounds, messages_per_node: messages as f64 / setting.nodes as f64 }
 }
 
-struct Spread<'a> {
+struct JitteredSpread<'a> {
     setting: &'a Setting,
     rng: &'a mut Rng,
     aware: Aware,
     messages: u64,
 }
 
-impl Spread<'_> {
+impl JitteredSpread<'_> {
     /// Fires all timers once, in the order of their phases, which is the order of the node numbers.
     /// Returns the node whose contact informed the last one.
     fn period(&mut self) -> Option<u32> {

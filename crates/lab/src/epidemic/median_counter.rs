@@ -26,7 +26,7 @@ pub struct MedianCounter {
 
 /// The result of one run, when no site spreads the update any more.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Outcome {
+pub struct CounterOutcome {
     /// Sites that never received it.
     pub missed: u32,
     /// Transmissions divided by the number of nodes.
@@ -36,7 +36,7 @@ pub struct Outcome {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Site {
+struct CounterSite {
     /// 0 is A, then the Bs, then one value per round of C, then D.
     stage: u8,
     /// In this round: received it from a B, received it from a C, met a D.
@@ -48,8 +48,8 @@ struct Site {
 }
 
 impl MedianCounter {
-    pub fn run(&self, rng: &mut Rng) -> Outcome {
-        let mut sites = vec![Site::default(); self.nodes as usize];
+    pub fn run(&self, rng: &mut Rng) -> CounterOutcome {
+        let mut sites = vec![CounterSite::default(); self.nodes as usize];
         sites[below(rng, self.nodes) as usize].stage = 1;
         let (mut missed, mut spreading, mut sent) = (self.nodes - 1, 1, 0);
         let (mut round, mut last) = (0, 0);
@@ -68,11 +68,11 @@ impl MedianCounter {
             }
         }
         let messages_per_node = sent as f64 / f64::from(self.nodes);
-        Outcome { missed, messages_per_node, t_last: last as f64 }
+        CounterOutcome { missed, messages_per_node, t_last: last as f64 }
     }
 
     /// Each site contacts one other. Returns the number of transmissions.
-    fn calls(&self, rng: &mut Rng, sites: &mut [Site]) -> u64 {
+    fn calls(&self, rng: &mut Rng, sites: &mut [CounterSite]) -> u64 {
         let mut sent = 0;
         for caller in 0..self.nodes {
             let drawn = below(rng, self.nodes - 1);
@@ -89,7 +89,7 @@ impl MedianCounter {
         stage > 0 && stage <= self.counter_max + self.quiet_after
     }
 
-    fn meet(&self, site: &mut Site, other: u8) {
+    fn meet(&self, site: &mut CounterSite, other: u8) {
         let is_b = (1..=self.counter_max).contains(&other);
         site.ahead += if is_b && other >= site.stage { 1 } else { -1 };
         site.heard_b |= is_b;
@@ -97,7 +97,7 @@ impl MedianCounter {
         site.met_d |= other > self.counter_max + self.quiet_after;
     }
 
-    fn judge(&self, site: &mut Site) {
+    fn judge(&self, site: &mut CounterSite) {
         let first_c = self.counter_max + 1;
         let stage = match site.stage {
             0 if site.heard_c => first_c,
@@ -106,6 +106,6 @@ impl MedianCounter {
             b if b < first_c => b + u8::from(site.ahead > 0),
             c_or_d => c_or_d + u8::from(self.spreads(c_or_d)),
         };
-        *site = Site { stage, ..Site::default() };
+        *site = CounterSite { stage, ..CounterSite::default() };
     }
 }

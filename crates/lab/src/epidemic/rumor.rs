@@ -100,7 +100,7 @@ impl Rumor {
 
 /// The result of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Outcome {
+pub struct RumorOutcome {
     /// The share of sites that never receive the update.
     pub residue: f64,
     /// Updates that were sent or announced, divided by the number of sites.
@@ -134,7 +134,8 @@ pub fn sample(rumor: &Rumor, runs: usize, work: &Work<'_>) -> Option<Outcomes> {
     if all.is_empty() {
         return None;
     }
-    let sum = |of: fn(&Outcome) -> f64| Summary::of(&mut all.iter().map(of).collect::<Vec<_>>());
+    let sum =
+        |of: fn(&RumorOutcome) -> f64| Summary::of(&mut all.iter().map(of).collect::<Vec<_>>());
     let complete = all.iter().filter(|o| o.residue == 0.0).count();
     Some(Outcomes {
         residue: sum(|o| o.residue),
@@ -147,7 +148,7 @@ pub fn sample(rumor: &Rumor, runs: usize, work: &Work<'_>) -> Option<Outcomes> {
 }
 
 /// One run of a checked variant, until no site is infective.
-pub fn run(rumor: &Rumor, rng: &mut Rng) -> Outcome {
+pub fn run(rumor: &Rumor, rng: &mut Rng) -> RumorOutcome {
     let mut sites = Sites::new(rumor);
     sites.learn(below(rng, rumor.nodes as u32), 0);
     sites.heat();
@@ -264,26 +265,27 @@ impl Sites<'_> {
     fn contact(&mut self, caller: u32, partner: u32, cycle: u32) {
         let mode = self.rumor.mode;
         if mode.pushes() && self.at(caller).infective {
-            self.tell(caller, partner, cycle);
+            self.transmit(caller, partner, cycle);
         }
         if mode.pulls() && self.at(partner).infective {
-            self.tell(partner, caller, cycle);
+            self.transmit(partner, caller, cycle);
         }
         if self.rumor.minimize && self.at(caller).infective && self.at(partner).infective {
             self.sent -= 1; // the second answers with its counter
         }
     }
 
-    fn tell(&mut self, from: u32, to: u32, cycle: u32) {
+    fn transmit(&mut self, from: u32, to: u32, cycle: u32) {
         self.sent += 1;
-        let (teller, told) = (self.sites[from as usize], self.sites[to as usize]);
-        if told.since >= cycle {
+        let (sender, receiver) = (self.sites[from as usize], self.sites[to as usize]);
+        if receiver.since >= cycle {
             self.at(from).useful = true;
-            if told.since == NEVER {
+            if receiver.since == NEVER {
                 self.asked += 1;
                 self.learn(to, cycle);
             }
-        } else if !(self.rumor.minimize && told.infective && teller.counter > told.counter) {
+        } else if !(self.rumor.minimize && receiver.infective && sender.counter > receiver.counter)
+        {
             self.at(from).useless = true;
         }
     }
@@ -328,9 +330,9 @@ impl Sites<'_> {
         self.hot.append(&mut self.fresh);
     }
 
-    fn outcome(&self) -> Outcome {
+    fn outcome(&self) -> RumorOutcome {
         let nodes = self.rumor.nodes as f64;
-        Outcome {
+        RumorOutcome {
             residue: 1.0 - self.reached as f64 / nodes,
             traffic: self.sent as f64 / nodes,
             copies: if self.rumor.announce { self.asked } else { self.sent } as f64 / nodes,

@@ -20,7 +20,7 @@ type Printed = &'static str;
 
 /// One row of a table: the paper's values, and the reference values of 20,000 runs with the same
 /// rules: (residue, traffic, t_ave, t_last), empty if there is none.
-struct Line {
+struct PublishedRow {
     k: u32,
     paper: [Option<f64>; 4],
     reference: [Printed; 4],
@@ -29,7 +29,7 @@ struct Line {
 struct Variant {
     name: &'static str,
     rumor: Rumor,
-    lines: Vec<Line>,
+    lines: Vec<PublishedRow>,
 }
 
 const MEASURES: [&str; 4] =
@@ -70,7 +70,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     table
 }
 
-fn rows(variant: &Variant, line: &Line, found: &Outcomes) -> Vec<Row> {
+fn rows(variant: &Variant, line: &PublishedRow, found: &Outcomes) -> Vec<Row> {
     let measured = [found.residue, found.traffic, found.t_ave, found.t_last];
     let mut rows = Vec::new();
     for (at, ours) in measured.into_iter().enumerate() {
@@ -125,8 +125,8 @@ const PUSH: Rumor = Rumor {
     hunt: 0,
 };
 
-fn printed(k: u32, paper: [f64; 4], reference: [Printed; 4]) -> Line {
-    Line { k, paper: paper.map(Some), reference }
+fn printed(k: u32, paper: [f64; 4], reference: [Printed; 4]) -> PublishedRow {
+    PublishedRow { k, paper: paper.map(Some), reference }
 }
 
 fn tables() -> Vec<Variant> {
@@ -163,8 +163,8 @@ fn tables() -> Vec<Variant> {
     ]
 }
 
-fn unprinted(k: u32, reference: [Printed; 4]) -> Line {
-    Line { k, paper: [None; 4], reference }
+fn unprinted(k: u32, reference: [Printed; 4]) -> PublishedRow {
+    PublishedRow { k, paper: [None; 4], reference }
 }
 
 /// Variants that the text of the paper mentions without a table.

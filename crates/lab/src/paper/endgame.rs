@@ -153,12 +153,12 @@ fn after_a_broadcast(work: &Work<'_>, table: &mut Table) {
     };
     let runs = if work.quick { 1_000 } else { 20_000 };
     let found = each_run("rumours, then repair", runs, work, |rng| {
-        let told = rumor::run(&rumor, rng);
-        let left = (told.residue * nodes as f64).round() as u64;
+        let outcome = rumor::run(&rumor, rng);
+        let left = (outcome.residue * nodes as f64).round() as u64;
         let mut after = Vec::new(); // 0, 1, 2 ... cycles
         chain::run_from(&setting(Mode::PushPull, nodes), left, rng, &mut |n| after.push(n));
         let closed = after.get(1).is_none_or(|&left| left == 0);
-        (told.traffic, f64::from(u8::from(closed)))
+        (outcome.traffic, f64::from(u8::from(closed)))
     });
     if work.stopped() {
         return;

@@ -25,7 +25,7 @@ const FOUND_WITHIN: Duration = Duration::from_secs(300);
 
 /// The protections that are enabled: each step includes all previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
-enum Step {
+enum Protection {
     /// Pings and helpers. One accuser is enough, and a verdict follows as soon as the settings
     /// allow.
     Helpers,
@@ -41,33 +41,38 @@ enum Step {
     Stream,
 }
 
-const STEPS: [Step; 5] =
-    [Step::Helpers, Step::Suspicion, Step::Confirmations, Step::LocalHealth, Step::Stream];
+const STEPS: [Protection; 5] = [
+    Protection::Helpers,
+    Protection::Suspicion,
+    Protection::Confirmations,
+    Protection::LocalHealth,
+    Protection::Stream,
+];
 
-impl Step {
+impl Protection {
     fn label(self) -> &'static str {
         match self {
-            Step::Helpers => "only helpers",
-            Step::Suspicion => "+ suspicion",
-            Step::Confirmations => "+ confirmations",
-            Step::LocalHealth => "+ local health",
-            Step::Stream => "+ TCP (defaults)",
+            Protection::Helpers => "only helpers",
+            Protection::Suspicion => "+ suspicion",
+            Protection::Confirmations => "+ confirmations",
+            Protection::LocalHealth => "+ local health",
+            Protection::Stream => "+ TCP (defaults)",
         }
     }
 
     fn config(self, helpers: usize) -> Config {
         let mut config = Config { indirect_probes: helpers, ..Config::lan() };
-        if self < Step::Stream {
+        if self < Protection::Stream {
             config.stream_probe = false;
         }
-        if self < Step::LocalHealth {
+        if self < Protection::LocalHealth {
             config.local_health_max = 0;
         }
-        if self < Step::Confirmations {
+        if self < Protection::Confirmations {
             (config.accusers_required, config.witnesses) = (1, 0);
             (config.suspicion_confirmations, config.suspicion_beta) = (0, 1.0);
         }
-        if self < Step::Suspicion {
+        if self < Protection::Suspicion {
             (config.pause_tolerated, config.suspicion_alpha) = (Duration::ZERO, 0.1);
         }
         config
@@ -75,15 +80,15 @@ impl Step {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Cell {
-    step: Step,
+struct Trial {
+    step: Protection,
     helpers: usize,
     loss: f64,
 }
 
 /// The result of one cluster.
 #[derive(Clone, Debug)]
-struct Found {
+struct AlarmCounts {
     /// Failed probes of live members.
     own_suspicions: u64,
     /// Failure verdicts about live members, counted at each member.
@@ -104,12 +109,12 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     rounds(work, &mut table);
     let cells = cells(work.quick);
     let found = work.map("clusters", &cells, |cell| play(cell, work.seed, work.quick));
-    let found: Vec<(Cell, Found)> =
+    let found: Vec<(Trial, AlarmCounts)> =
         cells.iter().copied().zip(found).filter_map(|(cell, f)| Some((cell, f?))).collect();
     if found.len() < cells.len() {
         return table; // stopped
     }
-    doubt_rows(&found, &mut table);
+    suspicion_rows(&found, &mut table);
     step_rows(&found, &mut table);
     delay_rows(&found, &mut table);
     table.charts = vec![by_helpers(&found), by_step(&found), delay_chart(&found)];
@@ -148,11 +153,11 @@ fn helpers(quick: bool) -> Vec<usize> {
     if quick { vec![0, 3] } else { (0..=HELPERS_MAX).collect() }
 }
 
-fn cells(quick: bool) -> Vec<Cell> {
+fn cells(quick: bool) -> Vec<Trial> {
     let mut cells = Vec::new();
     for step in STEPS {
         for &loss in losses(quick) {
-            cells.extend(helpers(quick).into_iter().map(|helpers| Cell { step, helpers, loss }));
+            cells.extend(helpers(quick).into_iter().map(|helpers| Trial { step, helpers, loss }));
         }
     }
     cells
@@ -202,7 +207,7 @@ fn percent(loss: f64) -> String {
 
 // The core.
 
-fn play(cell: &Cell, seed: u64, quick: bool) -> Found {
+fn play(cell: &Trial, seed: u64, quick: bool) -> AlarmCounts {
     let (alive_for, deaths) = if quick { (40, 1) } else { (240, 8) };
     let conditions = Conditions { loss: cell.loss, ..Conditions::lan() };
     let unwatched = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -210,13 +215,13 @@ fn play(cell: &Cell, seed: u64, quick: bool) -> Found {
     let mut world = World::converged(seed, unwatched, NODES, &config);
     // Timeouts depend on measured round trips, so every member first probes every other.
     world.run_for(config.probe_period * NODES as u32);
-    let doubted =
+    let suspected =
         |world: &World| -> u64 { (0..NODES).map(|h| world.node(h).stats().probes_failed).sum() };
     let declared = |world: &World| world.seen().counts.of(MemberChange::Failed);
-    let before = (doubted(&world), declared(&world));
+    let before = (suspected(&world), declared(&world));
     world.run_for(Duration::from_secs(alive_for));
-    let mut found = Found {
-        own_suspicions: doubted(&world) - before.0,
+    let mut found = AlarmCounts {
+        own_suspicions: suspected(&world) - before.0,
         deaths: declared(&world) - before.1,
         periods: NODES as f64 * alive_for as f64,
         first: Vec::new(),
@@ -230,7 +235,7 @@ fn play(cell: &Cell, seed: u64, quick: bool) -> Found {
     found
 }
 
-fn die_silently(world: &mut World, victim: usize, found: &mut Found) {
+fn die_silently(world: &mut World, victim: usize, found: &mut AlarmCounts) {
     let died = world.now();
     world.crash(victim);
     world.split_off([victim]);
@@ -249,13 +254,16 @@ fn holds_dead(world: &World, host: usize, victim: usize) -> bool {
 
 // Rows.
 
-fn of(found: &[(Cell, Found)], step: Step) -> impl Iterator<Item = &(Cell, Found)> {
+fn of(
+    found: &[(Trial, AlarmCounts)],
+    step: Protection,
+) -> impl Iterator<Item = &(Trial, AlarmCounts)> {
     found.iter().filter(move |(cell, _)| cell.step == step)
 }
 
 /// The core with only helpers, compared with the formula for its minimum number of pings.
-fn doubt_rows(found: &[(Cell, Found)], table: &mut Table) {
-    for (cell, f) in of(found, Step::Helpers) {
+fn suspicion_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
+    for (cell, f) in of(found, Protection::Helpers) {
         let most = 1000.0 * fails(PINGS.0, cell.helpers, cell.loss);
         let se = 1000.0 * (f.own_suspicions.max(1) as f64).sqrt() / f.periods;
         table.rows.push(Row {
@@ -265,7 +273,7 @@ fn doubt_rows(found: &[(Cell, Found)], table: &mut Table) {
                 cell.helpers
             ),
             paper: Some(1000.0 * fails(1, cell.helpers, cell.loss)),
-            ours: f.doubts_per_thousand(),
+            ours: f.suspicions_per_thousand(),
             se,
             bar: Bar::AtMost(most + 4.0 * se),
         });
@@ -273,7 +281,7 @@ fn doubt_rows(found: &[(Cell, Found)], table: &mut Table) {
 }
 
 /// The effect of each protection with the default number of helpers.
-fn step_rows(found: &[(Cell, Found)], table: &mut Table) {
+fn step_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
     let standard = Config::lan().indirect_probes;
     for (cell, f) in found.iter().filter(|(cell, _)| cell.helpers == standard) {
         let what = |what: &str| {
@@ -282,8 +290,8 @@ fn step_rows(found: &[(Cell, Found)], table: &mut Table) {
         let se = 1000.0 * (f.deaths as f64).sqrt() / f.periods;
         let bar = match cell.step {
             // One in 20,000 at 30 % loss: now and then, all refutations are lost.
-            Step::Confirmations | Step::LocalHealth => Bar::AtMost(1.0),
-            Step::Stream => Bar::AtMost(0.0),
+            Protection::Confirmations | Protection::LocalHealth => Bar::AtMost(1.0),
+            Protection::Stream => Bar::AtMost(0.0),
             _ => Bar::None,
         };
         let deaths = 1000.0 * f.deaths as f64 / f.periods;
@@ -294,8 +302,8 @@ fn step_rows(found: &[(Cell, Found)], table: &mut Table) {
 }
 
 /// Helpers do not delay a verdict, because a dead member answers none of them.
-fn delay_rows(found: &[(Cell, Found)], table: &mut Table) {
-    for (cell, f) in of(found, Step::Stream) {
+fn delay_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
+    for (cell, f) in of(found, Protection::Stream) {
         let what = |what: &str| {
             format!("core, defaults, {}, k={}: {what}", percent(cell.loss), cell.helpers)
         };
@@ -320,8 +328,8 @@ fn delay(what: String, seconds: &[f64], bar: Bar) -> Row {
     Row { what, paper: None, ours: mean(seconds), se, bar }
 }
 
-impl Found {
-    fn doubts_per_thousand(&self) -> f64 {
+impl AlarmCounts {
+    fn suspicions_per_thousand(&self) -> f64 {
         1000.0 * self.own_suspicions as f64 / self.periods
     }
 }
@@ -331,7 +339,7 @@ impl Found {
 /// Stands for zero on a logarithmic axis, per thousand.
 const NOTHING: f64 = 0.01;
 
-fn by_helpers(found: &[(Cell, Found)]) -> Chart {
+fn by_helpers(found: &[(Trial, AlarmCounts)]) -> Chart {
     let mut series = Vec::new();
     for loss in [0.1, 0.3] {
         let formula = |pings| {
@@ -342,8 +350,8 @@ fn by_helpers(found: &[(Cell, Found)]) -> Chart {
         series.push(Series::new(label("one ping (SWIM)"), Style::Dashed, formula(1)));
         series.push(Series::new(label("two pings"), Style::Line, formula(PINGS.0)));
         series.push(Series::new(label("five pings"), Style::Line, formula(PINGS.1)));
-        let cells = of(found, Step::Helpers).filter(|(cell, _)| cell.loss == loss);
-        let core = cells.map(|(c, f)| (c.helpers as f64, f.doubts_per_thousand().max(NOTHING)));
+        let cells = of(found, Protection::Helpers).filter(|(cell, _)| cell.loss == loss);
+        let core = cells.map(|(c, f)| (c.helpers as f64, f.suspicions_per_thousand().max(NOTHING)));
         series.push(Series::new(label("core"), Style::Points, core.collect()));
     }
     Chart {
@@ -355,7 +363,7 @@ fn by_helpers(found: &[(Cell, Found)]) -> Chart {
     }
 }
 
-fn by_step(found: &[(Cell, Found)]) -> Chart {
+fn by_step(found: &[(Trial, AlarmCounts)]) -> Chart {
     let standard = Config::lan().indirect_probes;
     let series = [0.01, 0.1, 0.3].into_iter().map(|loss| {
         let cells = found.iter().filter(|(c, _)| c.helpers == standard && c.loss == loss);
@@ -374,9 +382,9 @@ fn by_step(found: &[(Cell, Found)]) -> Chart {
     }
 }
 
-fn delay_chart(found: &[(Cell, Found)]) -> Chart {
+fn delay_chart(found: &[(Trial, AlarmCounts)]) -> Chart {
     let mut series = Vec::new();
-    for step in [Step::Helpers, Step::Suspicion, Step::Stream] {
+    for step in [Protection::Helpers, Protection::Suspicion, Protection::Stream] {
         for loss in [0.1, 0.3] {
             let cells = of(found, step).filter(|(cell, _)| cell.loss == loss);
             let points = cells.map(|(c, f)| (c.helpers as f64, mean(&f.first))).collect();

@@ -5,7 +5,7 @@ use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
 
 use crate::epidemic::each_run;
-use crate::epidemic::median_counter::{MedianCounter, Outcome};
+use crate::epidemic::median_counter::{CounterOutcome, MedianCounter};
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Bar, Row, Table};
 
@@ -42,7 +42,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             break;
         }
         let name = format!("({counter_max}, {quiet_after}), {nodes} nodes");
-        let of = |value: fn(&Outcome) -> f64| {
+        let of = |value: fn(&CounterOutcome) -> f64| {
             Summary::of(&mut found.iter().map(value).collect::<Vec<_>>())
         };
         let spent = of(|o| o.messages_per_node);

@@ -206,7 +206,7 @@ fn turn_probability(turns: usize, others: usize, choice: Choice) -> f64 {
 
 // The core.
 
-struct Found {
+struct DetectionTimes {
     first_probe: f64,
     first_verdict: f64,
     all_know: f64,
@@ -222,7 +222,7 @@ fn core(work: &Work<'_>, table: &mut Table) {
             let seeds: Vec<u64> = (0..worlds).map(|i| work.seed ^ i << 16 ^ n as u64).collect();
             let what = format!("core, n={n}, {}", if silent { "silence" } else { "kill" });
             let found = work.map(&what, &seeds, |&seed| deaths(seed, n, silent));
-            let found: Vec<Found> = found.into_iter().flatten().flatten().collect();
+            let found: Vec<DetectionTimes> = found.into_iter().flatten().flatten().collect();
             if !found.is_empty() {
                 core_rows(&what, n, silent, &found, table);
             }
@@ -230,8 +230,8 @@ fn core(work: &Work<'_>, table: &mut Table) {
     }
 }
 
-fn core_rows(what: &str, n: usize, silent: bool, found: &[Found], table: &mut Table) {
-    let of = |value: fn(&Found) -> f64| {
+fn core_rows(what: &str, n: usize, silent: bool, found: &[DetectionTimes], table: &mut Table) {
+    let of = |value: fn(&DetectionTimes) -> f64| {
         let mut values: Vec<f64> = found.iter().map(value).collect();
         (Summary::of(&mut values), values)
     };
@@ -276,7 +276,7 @@ fn suspicion(config: &Config, n: usize) -> f64 {
 }
 
 /// Several deaths in one cluster, one after another, at random times.
-fn deaths(seed: u64, n: usize, silent: bool) -> Vec<Found> {
+fn deaths(seed: u64, n: usize, silent: bool) -> Vec<DetectionTimes> {
     let unwatched = WorldConfig { checks: false, ..WorldConfig::default() };
     let mut world = World::converged(seed, unwatched, n, &Config::lan());
     let mut rng = Rng::from_u64(seed);
@@ -300,7 +300,7 @@ fn deaths(seed: u64, n: usize, silent: bool) -> Vec<Found> {
 }
 
 /// Runs until all remaining members have declared the victim failed.
-fn follow(world: &mut World, victim: usize, left: usize) -> Found {
+fn follow(world: &mut World, victim: usize, left: usize) -> DetectionTimes {
     let (id, died) = (world.id(victim), world.now());
     world.await_send_to(victim);
     let know = |world: &World| verdicts(world, victim, id).count();
@@ -309,7 +309,7 @@ fn follow(world: &mut World, victim: usize, left: usize) -> Found {
     let since = |at: Time| at.since(died).as_secs_f64();
     let times: Vec<f64> = verdicts(world, victim, id).map(since).collect();
     assert!(times.len() >= left, "{} of {left} know of a death after two minutes", times.len());
-    Found {
+    DetectionTimes {
         first_probe: world.first_sent_to(victim).map_or(f64::INFINITY, since),
         first_verdict: times.iter().copied().fold(f64::INFINITY, f64::min),
         all_know: times.iter().copied().fold(0.0, f64::max),

@@ -133,17 +133,17 @@ struct Held {
 }
 
 /// Updates, and how often each was sent.
-type Updates = BTreeMap<usize, u32>;
+type SendCounts = BTreeMap<usize, u32>;
 
 #[derive(Clone, Debug, Default)]
 struct Process {
     runs: bool,
     held: BTreeMap<usize, Held>,
     order: Vec<usize>,
-    updates: Updates,
+    updates: SendCounts,
 }
 
-struct Group {
+struct ProcessGroup {
     version: Version,
     processes: Vec<Process>,
     period: usize,
@@ -153,7 +153,7 @@ struct Group {
 /// The mean member list of the running processes in each period.
 pub fn group_sizes(version: Version, seed: u64) -> Vec<f64> {
     let processes = vec![Process::default(); PROCESSES];
-    let mut group = Group { version, processes, period: 0, rng: Rng::from_u64(seed) };
+    let mut group = ProcessGroup { version, processes, period: 0, rng: Rng::from_u64(seed) };
     let mut sizes = Vec::new();
     for period in 0..=PROCESSES + AFTER {
         group.period = period;
@@ -170,7 +170,7 @@ pub fn group_sizes(version: Version, seed: u64) -> Vec<f64> {
     sizes
 }
 
-impl Group {
+impl ProcessGroup {
     fn mean_size(&self) -> f64 {
         let running: Vec<_> = self.processes.iter().filter(|p| p.runs).collect();
         let listed = running.iter().map(|p| p.live().count()).sum::<usize>();
@@ -263,10 +263,10 @@ impl Group {
     }
 
     fn message(&mut self, from: usize, to: usize) -> bool {
-        let news = self.processes[from].piggyback();
+        let updates = self.processes[from].piggyback();
         let passes = self.passes();
         if passes && self.processes[to].runs && self.version != Version::Basic {
-            for (about, held) in news {
+            for (about, held) in updates {
                 self.learn(to, about, held);
             }
         }

@@ -5,7 +5,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
-use super::model::hot_key::{Choice, Spread, article_picks, spread};
+use super::model::hot_key::{KeySpread, PeerBias, article_picks, spread};
 use super::{Question, exactly, near, row, table};
 use crate::report::table::{Bar, Row, Table};
 
@@ -37,21 +37,22 @@ const ROUNDS_PER_CHANGE: f64 = 20.0;
 fn run(work: &Work<'_>) -> Table {
     let readers: Vec<usize> = (1..=READERS).collect();
     let uniform =
-        Choice { nodes: NODES, fanout: FANOUT, favoured: &readers, bias: 0.0, biased_rounds: 0 };
-    let ending = Choice { bias: BIAS, biased_rounds: BIASED_ROUNDS, ..uniform };
-    let endless = Choice { bias: BIAS, biased_rounds: u32::MAX, ..uniform };
-    let runs = |choice: &Choice<'_>| -> Vec<Spread> {
+        PeerBias { nodes: NODES, fanout: FANOUT, favoured: &readers, bias: 0.0, biased_rounds: 0 };
+    let ending = PeerBias { bias: BIAS, biased_rounds: BIASED_ROUNDS, ..uniform };
+    let endless = PeerBias { bias: BIAS, biased_rounds: u32::MAX, ..uniform };
+    let runs = |choice: &PeerBias<'_>| -> Vec<KeySpread> {
         let mut rng = Rng::from_u64(work.seed);
         (0..RUNS).map(|_| spread(choice, &mut rng)).collect()
     };
     let (uniform, ending, endless) = (runs(&uniform), runs(&ending), runs(&endless));
-    let of = |runs: &[Spread], pick: fn(&Spread) -> f64| {
+    let of = |runs: &[KeySpread], pick: fn(&KeySpread) -> f64| {
         mean(&runs.iter().map(pick).collect::<Vec<_>>())
     };
-    let (readers, all) = (|s: &Spread| s.favoured, |s: &Spread| s.all);
-    let ratio = |runs: &[Spread], pick: fn(&Spread) -> f64| of(runs, pick) / of(&uniform, pick);
+    let (readers, all) = (|s: &KeySpread| s.favoured, |s: &KeySpread| s.all);
+    let ratio =
+        |runs: &[KeySpread], pick: fn(&KeySpread) -> f64| of(runs, pick) / of(&uniform, pick);
     // A reader asks the owner until it has received the update.
-    let asks = |runs: &[Spread]| of(runs, |s| s.favoured_mean) / ROUNDS_PER_CHANGE;
+    let asks = |runs: &[KeySpread]| of(runs, |s| s.favoured_mean) / ROUNDS_PER_CHANGE;
     let mut rows = vec![
         row("rounds until all 50 readers know, uniform", of(&uniform, readers), Bar::None),
         row("rounds until all 50 readers know, biased while new", of(&ending, readers), Bar::None),

@@ -7,7 +7,7 @@ use tidings_sim::world::{World, WorldConfig};
 
 use super::cluster::{ms, rested, secs, until};
 use super::model::consensus::Log;
-use super::model::history::{Action, Operation, is_linearizable};
+use super::model::history::{ClientAction, Operation, is_linearizable};
 use super::{Question, exactly, row, table};
 use crate::report::table::{Bar, Row, Table};
 
@@ -73,10 +73,10 @@ fn gossip_register(seed: u64) -> Vec<Operation> {
     let acknowledged = matches!(world.reply_to(write), Some(Ok(Reply::Written { .. })));
     assert!(acknowledged, "an eventual write is acknowledged on any side");
     world.run_for(secs(1));
-    let read = |host: usize| Action::Read(u64::from(world.get(host, "x").is_some()));
+    let read = |host: usize| ClientAction::Read(u64::from(world.get(host, "x").is_some()));
     let operation = |called, action| Operation { called, returned: called + 1, action };
     vec![
-        operation(0, Action::Write(1)),
+        operation(0, ClientAction::Write(1)),
         operation(2, read(MINORITY[1])),
         operation(4, read(NODES - 1)),
     ]
@@ -99,7 +99,7 @@ fn consensus_register() -> (Vec<Operation>, f64) {
             continue;
         };
         let last = before.iter().rev().find(|&&v| v < 1000).copied().unwrap_or(0);
-        let action = write.map_or(Action::Read(last), Action::Write);
+        let action = write.map_or(ClientAction::Read(last), ClientAction::Write);
         let called = 2 * turn as u64;
         history.push(Operation { called, returned: called + 1, action });
     }
@@ -113,7 +113,7 @@ fn split(seed: u64) -> World {
 }
 
 fn stale(history: &[Operation]) -> f64 {
-    history.iter().filter(|o| o.action == Action::Read(0)).count() as f64
+    history.iter().filter(|o| o.action == ClientAction::Read(0)).count() as f64
 }
 
 fn linearizable(history: &[Operation]) -> f64 {

@@ -94,7 +94,7 @@ fn accused(seed: u64, liars: &[usize]) -> Accused {
             let mut accusers = Accusers::default();
             accusers.add(world.id(liar), Cause::Refused);
             let body = frame(|out| put_accusation(out, victim, incarnation, &accusers));
-            tell_all(&mut world, liar, &body);
+            send_to_all(&mut world, liar, &body);
         }
         world.run_for(EVERY);
     }
@@ -141,7 +141,7 @@ fn send_verdict(world: &mut World, named: &[usize]) {
     let sum = record_checksum(&HashKey::for_cluster(CLUSTER), incarnation, &facts.bytes);
     let precedence = Precedence::new(incarnation, Standing::Failed, sum);
     let body = frame(|out| put_record(out, precedence, &facts.bytes, &accusers));
-    tell_all(world, named[0], &body);
+    send_to_all(world, named[0], &body);
 }
 
 const CLUSTER: &str = "tidings";
@@ -164,7 +164,7 @@ fn sealed(key: &HashKey, sender: NodeId, body: &[u8]) -> Vec<u8> {
     out
 }
 
-fn tell_all(world: &mut World, liar: usize, body: &[u8]) {
+fn send_to_all(world: &mut World, liar: usize, body: &[u8]) {
     let bytes = sealed(&HashKey::for_cluster(CLUSTER), world.id(liar), body);
     for host in (0..NODES).filter(|&h| h != liar) {
         world.inject(host, liar, &bytes);

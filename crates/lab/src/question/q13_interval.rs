@@ -40,7 +40,7 @@ fn run(work: &Work<'_>) -> Table {
     ];
     let found =
         work.map("question 13", &cells, |&(n, tick, probe)| measure(work.seed, n, tick, probe));
-    let found: Vec<Found> = found.into_iter().flatten().collect();
+    let found: Vec<IntervalResult> = found.into_iter().flatten().collect();
     let [short, long, rare, small, large] = found[..] else {
         return table("The gossip interval", &[], Vec::new());
     };
@@ -92,12 +92,12 @@ fn run(work: &Work<'_>) -> Table {
 }
 
 #[derive(Clone, Copy)]
-struct Found {
+struct IntervalResult {
     seconds: f64,
     at_rest: f64,
 }
 
-fn measure(seed: u64, n: usize, tick: u64, probe: u64) -> Found {
+fn measure(seed: u64, n: usize, tick: u64, probe: u64) -> IntervalResult {
     let config = Config {
         tick: super::cluster::ms(tick),
         probe_period: super::cluster::ms(probe),
@@ -109,5 +109,5 @@ fn measure(seed: u64, n: usize, tick: u64, probe: u64) -> Found {
     let took: Vec<f64> =
         (0..UPDATES).map(|i| spread(&mut world, i, &format!("k{i}"), secs(60))[n - 1]).collect();
     world.run_for(secs(10));
-    Found { seconds: mean(&took), at_rest: load(&mut world, secs(20)).0 }
+    IntervalResult { seconds: mean(&took), at_rest: load(&mut world, secs(20)).0 }
 }

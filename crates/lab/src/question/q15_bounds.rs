@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hypercube_tells_all_and_loses_what_hangs_on_the_first_exchange() {
+    fn a_hypercube_reaches_all_and_loses_what_depends_on_the_first_exchange() {
         let rng = &mut Rng::from_u64(1);
         assert_eq!(missed(None, 0.0, rng), 0.0);
         assert_eq!(missed(Some(1), 0.0, rng), 511.0);

@@ -6,7 +6,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
-use super::model::hot_key::{Choice, spread};
+use super::model::hot_key::{PeerBias, spread};
 use super::{Question, row, table};
 use crate::report::table::{Bar, Table};
 
@@ -69,7 +69,7 @@ fn measure(tokens: usize, seed: u64) -> (f64, f64) {
     ring.sort_unstable();
     for _ in 0..RUNS {
         let affected = affected_owners(&ring, tokens, &mut rng);
-        let plain = Choice {
+        let plain = PeerBias {
             nodes: NODES,
             fanout: 3,
             favoured: &affected,
@@ -78,7 +78,7 @@ fn measure(tokens: usize, seed: u64) -> (f64, f64) {
         };
         affected_counts.push(affected.len() as f64);
         uniform.push(spread(&plain, &mut rng).favoured);
-        biased.push(spread(&Choice { bias: 0.7, ..plain }, &mut rng).favoured);
+        biased.push(spread(&PeerBias { bias: 0.7, ..plain }, &mut rng).favoured);
     }
     (mean(&affected_counts), mean(&biased) / mean(&uniform))
 }

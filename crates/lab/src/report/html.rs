@@ -12,11 +12,11 @@ pub struct Report {
     pub title: String,
     /// The most important result, for the top of the page.
     pub lead: String,
-    pub sections: Vec<Section>,
+    pub sections: Vec<PageSection>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Section {
+pub struct PageSection {
     pub heading: String,
     /// Each line is a paragraph.
     pub text: String,
@@ -77,7 +77,7 @@ impl Report {
     }
 }
 
-fn contents(out: &mut String, sections: &[Section]) {
+fn contents(out: &mut String, sections: &[PageSection]) {
     out.push_str("<nav aria-label=\"Contents\">\n");
     for (at, section) in sections.iter().enumerate() {
         let _ = writeln!(out, "<a href=\"#s{at}\">{}</a>", escape(&section.heading));
@@ -85,7 +85,7 @@ fn contents(out: &mut String, sections: &[Section]) {
     out.push_str("</nav>\n");
 }
 
-impl Section {
+impl PageSection {
     fn write(&self, out: &mut String, at: usize) {
         let _ = writeln!(out, "<section id=\"s{at}\">\n<h2>{}</h2>", escape(&self.heading));
         for paragraph in self.text.lines().filter(|l| !l.trim().is_empty()) {
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn a_report_is_whole_equal_and_quotes_everything() {
         let evil = "</style><script>alert('x')</script>\" onload=\"";
-        let section = Section {
+        let section = PageSection {
             heading: evil.to_owned(),
             text: format!("{evil}\nsecond"),
             table: Some((

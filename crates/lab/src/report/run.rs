@@ -7,11 +7,11 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::BytesSent;
 
 use super::chart::{Axis, Chart, Series, Style};
-use super::html::{Report, Section};
+use super::html::{PageSection, Report};
 use super::number::{brief, show};
 use crate::epidemic::eager::Cluster;
 use crate::scenario::Scenario;
-use crate::scenario::outcome::{Outcome, Quantiles, Sample, Spread};
+use crate::scenario::outcome::{Outcome, Quantiles, Sample, UpdateSpread};
 
 /// Updates shown in one chart.
 const CURVES_MAX: usize = 6;
@@ -58,7 +58,7 @@ fn verdict(outcome: &Outcome) -> &'static str {
     }
 }
 
-fn numbers(outcome: &Outcome) -> Section {
+fn numbers(outcome: &Outcome) -> PageSection {
     let s = &outcome.summary;
     let mut rows = vec![
         row(
@@ -92,7 +92,11 @@ fn numbers(outcome: &Outcome) -> Section {
         rows.push(vec![what, e.found.clone(), verdict.to_owned()]);
     }
     let header = ["", "result", "verdict"].map(str::to_owned).to_vec();
-    Section { heading: "Summary".to_owned(), table: Some((header, rows)), ..Section::default() }
+    PageSection {
+        heading: "Summary".to_owned(),
+        table: Some((header, rows)),
+        ..PageSection::default()
+    }
 }
 
 fn plural(count: usize, noun: &str) -> String {
@@ -120,8 +124,8 @@ fn optional(value: Option<f64>, unit: &str) -> String {
     value.map_or_else(|| "never".to_owned(), |v| format!("{} {unit}", brief(v)).trim().to_owned())
 }
 
-fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<Section> {
-    let updates: Vec<&Spread> = outcome.spreads.iter().filter(|s| s.kind != "join").collect();
+fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<PageSection> {
+    let updates: Vec<&UpdateSpread> = outcome.spreads.iter().filter(|s| s.kind != "join").collect();
     if updates.is_empty() {
         return None;
     }
@@ -160,7 +164,7 @@ fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<Section> {
         y: Axis::linear("share of nodes"),
         series: vec![Series::new("all updates", Style::Bars, points)],
     };
-    Some(Section {
+    Some(PageSection {
         heading: "How updates spread".to_owned(),
         text: format!(
             "The first chart shows {} of {}.\n{note}",
@@ -195,7 +199,7 @@ fn model(scenario: &Scenario, outcome: &Outcome) -> Option<Series> {
     Some(Series::new("model", Style::Dashed, points))
 }
 
-fn detections(outcome: &Outcome) -> Option<Section> {
+fn detections(outcome: &Outcome) -> Option<PageSection> {
     if outcome.departures.is_empty() {
         return None;
     }
@@ -230,7 +234,7 @@ fn detections(outcome: &Outcome) -> Option<Section> {
             Series::new("by all nodes", Style::Points, times(|d| d.all)),
         ],
     };
-    Some(Section {
+    Some(PageSection {
         heading: "Detection".to_owned(),
         text: String::new(),
         table: Some((header.map(str::to_owned).to_vec(), rows.collect())),
@@ -238,7 +242,7 @@ fn detections(outcome: &Outcome) -> Option<Section> {
     })
 }
 
-fn agreement(samples: &[Sample]) -> Section {
+fn agreement(samples: &[Sample]) -> PageSection {
     let over = |label: &str, of: &dyn Fn(&Sample) -> f64| {
         let points = samples.iter().map(|s| (s.at, of(s))).collect();
         Series::new(label, Style::Line, points)
@@ -256,7 +260,7 @@ fn agreement(samples: &[Sample]) -> Section {
         over("live members on the node that lists fewest", &|s| s.alive.0 as f64),
         over("live members on the node that lists most", &|s| s.alive.1 as f64),
     ];
-    Section {
+    PageSection {
         heading: "Nodes in sync".to_owned(),
         text: "Nodes in a group have the same members and the same data. One group means that all \
                nodes are in sync."
@@ -269,7 +273,7 @@ fn agreement(samples: &[Sample]) -> Section {
     }
 }
 
-fn bytes(outcome: &Outcome) -> Section {
+fn bytes(outcome: &Outcome) -> PageSection {
     let samples = &outcome.samples;
     let line = |label: &str, causes: &[&'static str]| {
         let points = samples.windows(2).map(|pair| {
@@ -294,7 +298,7 @@ fn bytes(outcome: &Outcome) -> Section {
         vec![(*cause).to_owned(), show(*per), format!("{share:.1} %")]
     });
     let header = ["cause", "bytes per node and second", "share"];
-    Section {
+    PageSection {
         heading: "Traffic".to_owned(),
         text: format!(
             "Payload of datagrams and streams; the cause is known for {:.2} % of the bytes. \
@@ -313,13 +317,13 @@ fn bytes(outcome: &Outcome) -> Section {
     }
 }
 
-fn actions(outcome: &Outcome) -> Option<Section> {
+fn actions(outcome: &Outcome) -> Option<PageSection> {
     let rows: Vec<Vec<String>> =
         outcome.actions.iter().take(ROWS_MAX).map(|a| vec![show(a.at), a.what.clone()]).collect();
     let header = ["at (s)", "action"].map(str::to_owned).to_vec();
-    (!rows.is_empty()).then(|| Section {
+    (!rows.is_empty()).then(|| PageSection {
         heading: "Actions".to_owned(),
         table: Some((header, rows)),
-        ..Section::default()
+        ..PageSection::default()
     })
 }

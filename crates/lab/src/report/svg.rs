@@ -363,12 +363,12 @@ fn draw_points(out: &mut String, chart: &Chart, plot: &Plot, one: &Drawn<'_>) {
     if one.series.style != Style::Points {
         path(out, &way(plot, &one.points), one);
     }
-    let tell = one.points.len() <= 400;
+    let has_tooltips = one.points.len() <= 400;
     for point in one.points.iter().flatten() {
         let (x, y) = (plot.across(point.x), plot.up(point.y));
         whisker(out, plot, x, point);
         if has_markers(one) {
-            let tooltip = if tell { tip(chart, one, point) } else { String::new() };
+            let tooltip = if has_tooltips { tip(chart, one, point) } else { String::new() };
             marker(out, one.look, x, y, &tooltip);
         }
     }

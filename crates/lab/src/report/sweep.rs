@@ -7,7 +7,7 @@ use serde_json::Value;
 use tidings_sim::statistics::Summary;
 
 use super::chart::{Axis, Chart, Series, Style};
-use super::html::{Report, Section};
+use super::html::{PageSection, Report};
 use super::number::{brief, show};
 use crate::scenario::sweep::Sweep;
 use crate::scenario::value;
@@ -42,7 +42,7 @@ pub fn html(sweep: &Sweep, rows: &[(usize, String)]) -> String {
     let mut sections = Vec::new();
     if (1..=2).contains(&sweep.axes.len()) {
         let charts = FIGURES.iter().filter_map(|figure| chart(sweep, &read, figure)).collect();
-        sections.push(Section {
+        sections.push(PageSection {
             heading: "Measurements by parameter".to_owned(),
             text: "Means over all seeds, with their standard error.".to_owned(),
             table: None,
@@ -106,7 +106,7 @@ fn chart(
     })
 }
 
-fn cells(sweep: &Sweep, rows: &[(usize, Value)]) -> Section {
+fn cells(sweep: &Sweep, rows: &[(usize, Value)]) -> PageSection {
     let mut header = vec!["cell".to_owned()];
     header.extend(sweep.axes.iter().map(|axis| axis.path.clone()));
     header.push("seed".to_owned());
@@ -126,9 +126,9 @@ fn cells(sweep: &Sweep, rows: &[(usize, Value)]) -> Section {
         cells.push(if passed { "PASS" } else { "FAIL" }.to_owned());
         cells
     });
-    Section {
+    PageSection {
         heading: "Cells".to_owned(),
         table: Some((header, table.collect())),
-        ..Section::default()
+        ..PageSection::default()
     }
 }

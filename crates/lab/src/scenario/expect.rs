@@ -13,11 +13,11 @@ use super::value::{self, DURATION};
 pub struct Expectation {
     pub line: usize,
     pub key: &'static str,
-    pub bound: Bound,
+    pub bound: Threshold,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Bound {
+pub enum Threshold {
     Within(Duration),
     AtMost(f64),
     Exactly(u64),
@@ -59,12 +59,12 @@ pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, Refusal> {
             | "detected_by_all_within"
             | "convergence_p99"
             | "convergence_max" => {
-                Bound::Within(section.required(key, DURATION, value::duration)?)
+                Threshold::Within(section.required(key, DURATION, value::duration)?)
             }
             "members_at_end" => {
-                Bound::Exactly(section.required(key, "0 or more", value::whole(0, u64::MAX))?)
+                Threshold::Exactly(section.required(key, "0 or more", value::whole(0, u64::MAX))?)
             }
-            _ => Bound::AtMost(section.required(key, "0 or more", value::not_negative)?),
+            _ => Threshold::AtMost(section.required(key, "0 or more", value::not_negative)?),
         };
         expectations.push(Expectation { line: entry.line, key, bound });
     }
@@ -99,7 +99,9 @@ impl Expectation {
             "inbound_max_over_mean" => (s.traffic.inbound_max_over_mean, "nothing was received"),
             _ => {
                 let (least, most) = s.alive_at_end;
-                let Bound::Exactly(n) = self.bound else { unreachable!("the only exact bound") };
+                let Threshold::Exactly(n) = self.bound else {
+                    unreachable!("the only exact bound")
+                };
                 let expected = format!("{} = {n}", self.key);
                 let found =
                     if least == most { least.to_string() } else { format!("{least} to {most}") };
@@ -108,12 +110,12 @@ impl Expectation {
             }
         };
         let (expected, found, pass) = match self.bound {
-            Bound::Within(within) => (
+            Threshold::Within(within) => (
                 format!("{} = \"{}\"", self.key, duration::show(within)),
                 value.map_or_else(|| what.to_owned(), |v| format!("{v:.3} s")),
                 value.is_some_and(|v| v <= within.as_secs_f64()),
             ),
-            Bound::AtMost(most) => (
+            Threshold::AtMost(most) => (
                 format!("{} = {most}", self.key),
                 value.map_or_else(
                     || what.to_owned(),
@@ -121,7 +123,7 @@ impl Expectation {
                 ),
                 value.is_some_and(|v| v <= most),
             ),
-            Bound::Exactly(_) => unreachable!("handled above"),
+            Threshold::Exactly(_) => unreachable!("handled above"),
         };
         Judged { line: self.line, expected, found, pass }
     }

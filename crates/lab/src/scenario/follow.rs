@@ -11,7 +11,7 @@ use tidings_sim::observe::RecordedEvent;
 use tidings_sim::trace::describe_event;
 use tidings_sim::world::World;
 
-use super::outcome::{Departure, FalseDeath, Line, Quantiles, Spread, Updates};
+use super::outcome::{Departure, FalseDeath, Line, Quantiles, UpdateSpread, Updates};
 
 /// The maximum number of updates that are followed at a time; others are only counted.
 const OPEN_MAX: usize = 500;
@@ -81,7 +81,7 @@ pub struct Ledger {
     join_seconds: Vec<f64>,
     delivery: Histogram,
     hops: Vec<u64>,
-    pub spreads: Vec<Spread>,
+    pub spreads: Vec<UpdateSpread>,
     pub departures: Vec<Departure>,
     pub undetected: usize,
     firsts: Vec<f64>,
@@ -398,7 +398,7 @@ impl Open {
         knows as f64 / (knows + self.missing).max(1) as f64
     }
 
-    fn spread(&self, world: &World) -> Spread {
+    fn spread(&self, world: &World) -> UpdateSpread {
         let mut delays: Vec<f64> = self.delays().collect();
         delays.sort_by(f64::total_cmp);
         let (reached, audience) = (delays.len() + 1, delays.len() + 1 + self.missing);
@@ -412,7 +412,7 @@ impl Open {
             }
             hops[hop] += 1;
         }
-        Spread {
+        UpdateSpread {
             kind: self.kind,
             what: self.what.clone(),
             by: world.name(self.by).to_owned(),

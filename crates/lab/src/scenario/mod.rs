@@ -195,7 +195,7 @@ impl Scenario {
     /// Checks that there is enough time after the last action for the expected results.
     fn check_calm(&self, top: &Section<'_>) -> Result<(), Refusal> {
         let within = self.expectations.iter().find_map(|e| match (e.key, e.bound) {
-            ("equal_within", expect::Bound::Within(within)) => Some((e.line, within)),
+            ("equal_within", expect::Threshold::Within(within)) => Some((e.line, within)),
             _ => None,
         });
         let Some((line, within)) = within else { return Ok(()) };

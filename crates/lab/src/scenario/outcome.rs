@@ -13,7 +13,7 @@ pub struct Outcome {
     pub file: String,
     pub actions: Vec<Done>,
     pub samples: Vec<Sample>,
-    pub spreads: Vec<Spread>,
+    pub spreads: Vec<UpdateSpread>,
     pub departures: Vec<Departure>,
     pub summary: Summary,
 }
@@ -24,7 +24,7 @@ pub struct Outcome {
 pub enum Line {
     Action(Done),
     Sample(Sample),
-    Reached(Spread),
+    Reached(UpdateSpread),
     Detected(Departure),
     FalseDeath(FalseDeath),
     Violation {
@@ -76,7 +76,7 @@ pub struct Sample {
 
 /// The spread of one update.
 #[derive(Clone, Debug, Serialize)]
-pub struct Spread {
+pub struct UpdateSpread {
     pub kind: &'static str,
     pub what: String,
     pub by: String,

@@ -19,13 +19,13 @@ pub struct Sweep {
     /// A hash of everything that determines the rows: the file, the agents' settings, and the
     /// version of this program.
     pub hash: String,
-    pub axes: Vec<Axis>,
+    pub axes: Vec<Dimension>,
     pub cells: Vec<Cell>,
 }
 
 /// A parameter and its values.
 #[derive(Clone, Debug)]
-pub struct Axis {
+pub struct Dimension {
     pub path: String,
     pub values: Vec<Item>,
 }
@@ -40,7 +40,7 @@ pub struct Cell {
 }
 
 /// The cells of a sweep, and their scenarios.
-pub struct Plan {
+pub struct SweepPlan {
     pub sweep: Sweep,
     scenarios: Vec<Scenario>,
 }
@@ -55,14 +55,14 @@ struct Header<'a> {
 
 const CELLS_MAX: usize = 100_000;
 
-impl Plan {
+impl SweepPlan {
     /// Reads all combinations, so that invalid values are refused before anything runs. `scenario`
     /// reads a document like [`Scenario::of`].
     pub fn read(
         document: &Document,
         text: &str,
         scenario: &dyn Fn(&Document) -> Result<Scenario, Refusal>,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<SweepPlan, Refusal> {
         let top = document.section(&TOP_KEYS)?;
         let base = top.optional("seed", "a whole number, 0 or more", value::whole(0, u64::MAX))?;
         let Some(section) = top.table("sweep", "sweep.", &SWEEP_KEYS)? else {
@@ -77,7 +77,7 @@ impl Plan {
             let what = format!("sweep: {count} cells: expected at most {CELLS_MAX}");
             return Err(document.refuse(section.line, what));
         }
-        let mut plan = Plan {
+        let mut plan = SweepPlan {
             sweep: Sweep {
                 file: document.file.clone(),
                 hash: String::new(),
@@ -226,7 +226,7 @@ fn seeds(section: &Section<'_>, base: u64) -> Result<Vec<u64>, Refusal> {
     Ok(section.optional("seeds", SEEDS, read)?.unwrap_or_else(|| vec![base]))
 }
 
-fn axes(section: &Section<'_>) -> Result<Vec<Axis>, Refusal> {
+fn axes(section: &Section<'_>) -> Result<Vec<Dimension>, Refusal> {
     const GRID: &str = "a table of key paths, as in \"network.loss\" = [0.0, 0.1]";
     let mut axes = Vec::new();
     match section.item("grid") {
@@ -246,7 +246,7 @@ fn read_axis(
     section: &Section<'_>,
     path: &str,
     entry: &Entry,
-    axes: &mut Vec<Axis>,
+    axes: &mut Vec<Dimension>,
 ) -> Result<(), Refusal> {
     const VALUES: &str = "a list of values, or { from = 10, to = 100, step = 10 }";
     let refuse = |what: String| Err(section.document.refuse(entry.line, what));
@@ -269,7 +269,7 @@ fn read_axis(
             "sweep.grid.{path}: expected a key of the scenario but seed and sweep"
         ));
     }
-    axes.push(Axis { path: path.to_owned(), values });
+    axes.push(Dimension { path: path.to_owned(), values });
     Ok(())
 }
 

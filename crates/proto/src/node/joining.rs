@@ -42,7 +42,7 @@ pub(super) const SEARCH: u64 = 0;
 pub(super) struct Joins {
     /// `None` once this node has found its cluster.
     pub search: Option<SeedSearch>,
-    attempts: Vec<Attempt>,
+    attempts: Vec<PendingJoin>,
     next_id: u64,
     /// How many members that were removed from the table may still be asked to announce themselves
     /// in this probe period.
@@ -57,7 +57,7 @@ pub(super) struct Joins {
 
 /// A join command that waits for its result.
 #[derive(Debug)]
-struct Attempt {
+struct PendingJoin {
     id: u64,
     command: Option<CommandId>,
     /// This node has already announced in this attempt that it replaces an older identity.
@@ -100,11 +100,11 @@ impl Joins {
         !self.remembered.1.is_empty()
     }
 
-    fn get(&mut self, id: u64) -> Option<&mut Attempt> {
+    fn get(&mut self, id: u64) -> Option<&mut PendingJoin> {
         self.attempts.iter_mut().find(|a| a.id == id)
     }
 
-    fn end(&mut self, id: u64) -> Option<Attempt> {
+    fn end(&mut self, id: u64) -> Option<PendingJoin> {
         let at = self.attempts.iter().position(|a| a.id == id)?;
         Some(self.attempts.swap_remove(at))
     }
@@ -171,7 +171,7 @@ impl Node {
         }
         self.swim.joins.next_id += 1;
         let id = self.swim.joins.next_id;
-        self.swim.joins.attempts.push(Attempt {
+        self.swim.joins.attempts.push(PendingJoin {
             id,
             command,
             replaced_old: false,
@@ -204,7 +204,7 @@ impl Node {
             return self.end_after_conflict();
         }
         self.run_search();
-        let late = |a: &&Attempt| a.deadline <= now;
+        let late = |a: &&PendingJoin| a.deadline <= now;
         while let Some(id) = self.swim.joins.attempts.iter().find(late).map(|a| a.id) {
             self.give_up(id);
         }

@@ -73,7 +73,7 @@ impl Quota {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Usage {
+struct KeyspaceSize {
     entries: usize,
     bytes: usize,
 }
@@ -95,7 +95,7 @@ pub struct Store {
     coverings: u64,
     live: usize,
     /// What each keyspace holds that has live entries.
-    live_in: BTreeMap<Arc<str>, Usage>,
+    live_in: BTreeMap<Arc<str>, KeyspaceSize>,
     /// Bytes of all live entries.
     bytes: usize,
     quota: Quota,

@@ -40,11 +40,11 @@ fn judge(holding: &Usage, started: usize, written: usize) -> Option<String> {
 /// Checks that running nodes keep probing.
 #[derive(Debug, Default)]
 pub struct ProbeLoop {
-    looks: BTreeMap<usize, Look>,
+    looks: BTreeMap<usize, ProbeCount>,
 }
 
 #[derive(Debug)]
-struct Look {
+struct ProbeCount {
     life: u64,
     sent: u64,
     since: Time,
@@ -59,11 +59,11 @@ impl ProbeLoop {
         for host in world.up() {
             let (view, sent) = (world.view(host), world.node(host).stats().probes_sent);
             let health = view.local_health();
-            let look = Look { life: world.life(host), sent, since: world.now(), health };
+            let look = ProbeCount { life: world.life(host), sent, since: world.now(), health };
             let last = self.looks.entry(host).or_insert(look);
             let idle = view.counts().0 < 2 || view.left() || world.is_paused(host);
             if last.life != world.life(host) || last.sent != sent || idle {
-                *last = Look { life: world.life(host), sent, since: world.now(), health };
+                *last = ProbeCount { life: world.life(host), sent, since: world.now(), health };
                 continue;
             }
             last.health = last.health.max(health);

@@ -50,9 +50,9 @@ pub fn changes_nothing(
 ) -> Result<(), String> {
     // Let the host run its due timers first, so that only the packet can change something.
     world.tick(host);
-    let before = Look::of(world, host);
+    let before = VisibleState::of(world, host);
     hand_over(world);
-    let after = Look::of(world, host);
+    let after = VisibleState::of(world, host);
     if before == after {
         return Ok(());
     }
@@ -60,7 +60,7 @@ pub fn changes_nothing(
 }
 
 #[derive(PartialEq)]
-struct Look {
+struct VisibleState {
     id: NodeId,
     fingerprints: (u128, u128),
     counts: (usize, usize, usize),
@@ -71,10 +71,10 @@ struct Look {
     sent: (u64, u64),
 }
 
-impl Look {
-    fn of(world: &World, host: usize) -> Look {
+impl VisibleState {
+    fn of(world: &World, host: usize) -> VisibleState {
         let (view, stats) = (world.view(host), world.node(host).stats());
-        Look {
+        VisibleState {
             id: world.id(host),
             fingerprints: view.fingerprints(),
             counts: view.counts(),

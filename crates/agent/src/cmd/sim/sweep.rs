@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use tidings_lab::report;
 use tidings_lab::scenario::document::{Document, Refusal};
-use tidings_lab::scenario::sweep::{Cell, Plan};
+use tidings_lab::scenario::sweep::{Cell, SweepPlan};
 
 use super::Effort;
 use super::run::{read_file, scenario_of};
@@ -36,7 +36,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let text = read_file(&flags.file)?;
     let read = || {
         let document = Document::parse(&flags.file.display().to_string(), &text)?;
-        Plan::read(&document, &text, &|document| scenario_of(&flags.file, document))
+        SweepPlan::read(&document, &text, &|document| scenario_of(&flags.file, document))
     };
     let plan = read().map_err(|refusal: Refusal| Failure::Misuse(refusal.to_string()))?;
     let out = flags.out.clone().unwrap_or_else(|| flags.file.with_extension("jsonl"));
@@ -71,7 +71,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 /// Results of an earlier run of the same scenario.
-fn earlier_rows(plan: &Plan, out: &Path) -> Result<Vec<(usize, String)>, Failure> {
+fn earlier_rows(plan: &SweepPlan, out: &Path) -> Result<Vec<(usize, String)>, Failure> {
     let text = match std::fs::read_to_string(out) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -83,7 +83,7 @@ fn earlier_rows(plan: &Plan, out: &Path) -> Result<Vec<(usize, String)>, Failure
 }
 
 /// Opens the results for appending, without a line that was cut off.
-fn reopen(plan: &Plan, out: &Path, rows: &mut [(usize, String)]) -> Result<File, Failure> {
+fn reopen(plan: &SweepPlan, out: &Path, rows: &mut [(usize, String)]) -> Result<File, Failure> {
     replace(out, &plan.sweep.sorted(rows))?;
     OpenOptions::new().append(true).open(out).map_err(|error| unwritable(out, &error))
 }
@@ -107,7 +107,7 @@ fn unwritable(out: &Path, error: &std::io::Error) -> Failure {
 }
 
 fn conclude(
-    plan: &Plan,
+    plan: &SweepPlan,
     out: &Path,
     rows: &[(usize, String)],
     earlier: usize,

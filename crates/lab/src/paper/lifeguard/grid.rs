@@ -11,7 +11,7 @@ pub(super) const CRASH_AT: u64 = LASTS / 2;
 
 /// One experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub struct Combination {
     /// Members that are blocked at the same time.
     pub anomalous: usize,
     /// Microseconds during which they are blocked, and run in between.
@@ -34,13 +34,13 @@ const FREE: [u64; 7] = [
 ];
 
 /// All combinations, or nine of them, with each C and D and nearly each I.
-pub fn cells(quick: bool, seed: u64) -> Vec<Cell> {
+pub fn cells(quick: bool, seed: u64) -> Vec<Combination> {
     let mut cells = Vec::new();
     for anomalous in ANOMALOUS {
         for blocked in BLOCKED {
             for free in FREE {
                 let seed = Rng::from_u64(seed ^ (cells.len() as u64) << 32).u64();
-                cells.push(Cell { anomalous, blocked, free, seed });
+                cells.push(Combination { anomalous, blocked, free, seed });
             }
         }
     }
@@ -52,7 +52,7 @@ pub fn cells(quick: bool, seed: u64) -> Vec<Cell> {
     cells
 }
 
-impl Cell {
+impl Combination {
     /// The first members are blocked, and the last one crashes; apart from that, all members are
     /// equal.
     pub(super) fn is_anomalous(&self, member: usize) -> bool {

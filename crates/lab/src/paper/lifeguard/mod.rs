@@ -16,7 +16,7 @@ use tidings_sim::statistics::{deviation, percentile};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use self::grid::{ANOMALOUS, Cell, Tally, cells};
+use self::grid::{ANOMALOUS, Combination, Tally, cells};
 use self::rules::CONFIGURATIONS;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Bar, Row, Table};
@@ -56,9 +56,9 @@ const fn published(table: Option<(f64, f64, f64)>, reproduced: (f64, f64, f64, f
 }
 
 /// The results of one configuration for each combination.
-struct Outcome {
+struct GridResults {
     label: String,
-    cells: Vec<(Cell, Tally)>,
+    cells: Vec<(Combination, Tally)>,
     all: Tally,
 }
 
@@ -69,14 +69,14 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         notes: notes(cells.len()),
         ..Table::default()
     };
-    let play = |label: &str, run: &(dyn Fn(&Cell) -> Tally + Sync)| {
+    let play = |label: &str, run: &(dyn Fn(&Combination) -> Tally + Sync)| {
         let tallies = work.map(label, &cells, run);
         let cells = cells.iter().copied().zip(tallies).filter_map(|(c, t)| Some((c, t?)));
-        Outcome::of(label, cells.collect())
+        GridResults::of(label, cells.collect())
     };
-    let models: Vec<Outcome> =
+    let models: Vec<GridResults> =
         CONFIGURATIONS.iter().map(|s| play(s.label, &|c| model::play(s, c))).collect();
-    let ours: Vec<(Outcome, Bars)> = configurations_of_ours(work.quick)
+    let ours: Vec<(GridResults, Bars)> = configurations_of_ours(work.quick)
         .into_iter()
         .map(|(label, config, bars)| (play(label, &|c| ours::play(&config, c)), bars))
         .collect();
@@ -92,7 +92,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     // The parts of Lifeguard alone are only in the table, so that each line has its own colour.
     let drawn =
         models.iter().filter(|o| !["LHA-Probe", "LHA-Suspicion", "Buddy"].contains(&&*o.label));
-    let all: Vec<&Outcome> = drawn.chain(ours.iter().map(|(o, _)| o)).collect();
+    let all: Vec<&GridResults> = drawn.chain(ours.iter().map(|(o, _)| o)).collect();
     table.charts = vec![by_anomalous(&all), by_latency(&all)];
     table
 }
@@ -125,11 +125,11 @@ fn notes(cells: usize) -> Vec<String> {
     ]
 }
 
-impl Outcome {
-    fn of(label: &str, cells: Vec<(Cell, Tally)>) -> Outcome {
+impl GridResults {
+    fn of(label: &str, cells: Vec<(Combination, Tally)>) -> GridResults {
         let mut all = Tally::default();
         cells.iter().for_each(|(_, tally)| all.add(tally));
-        Outcome { label: label.to_owned(), cells, all }
+        GridResults { label: label.to_owned(), cells, all }
     }
 
     fn median(&self) -> f64 {
@@ -149,7 +149,7 @@ fn percent(part: u64, whole: u64) -> f64 {
 
 // The models.
 
-fn model_rows(quick: bool, swim: &Outcome, others: &[Outcome], table: &mut Table) {
+fn model_rows(quick: bool, swim: &GridResults, others: &[GridResults], table: &mut Table) {
     let plain = |what: &str, ours, bar| Row {
         what: format!("model, SWIM: {what}"),
         paper: None,
@@ -215,7 +215,7 @@ fn configurations_of_ours(quick: bool) -> Vec<(&'static str, Config, Bars)> {
     all
 }
 
-fn our_rows(swim: &Outcome, outcome: &Outcome, bars: Bars, table: &mut Table) {
+fn our_rows(swim: &GridResults, outcome: &GridResults, bars: Bars, table: &mut Table) {
     let share = |part: fn(&Tally) -> u64| percent(part(&outcome.all), part(&swim.all));
     let mut put = |what: &str, paper, ours, se, bar| {
         table.rows.push(Row { what: format!("{}: {what}", outcome.label), paper, ours, se, bar });
@@ -229,7 +229,7 @@ fn our_rows(swim: &Outcome, outcome: &Outcome, bars: Bars, table: &mut Table) {
     put("bytes, % of SWIM", Some(97.97), share(|t| t.bytes), 0.0, Bar::None);
     // Two medians of this many crashes can differ this much by chance.
     let ratio = 100.0 * outcome.median() / swim.median();
-    let relative = |o: &Outcome| o.median_error() / o.median();
+    let relative = |o: &GridResults| o.median_error() / o.median();
     let se = ratio * relative(outcome).hypot(relative(swim));
     let bar = Bar::AtMost(bars.latency + 2.0 * se);
     put("median first detection, % of SWIM", Some(bars.latency), ratio, se, bar);
@@ -261,7 +261,7 @@ fn an_hour_of_loss(work: &Work<'_>) -> Row {
 /// Stands for zero on a logarithmic axis.
 const NOTHING: f64 = 0.5;
 
-fn by_anomalous(all: &[&Outcome]) -> Chart {
+fn by_anomalous(all: &[&GridResults]) -> Chart {
     let series = all.iter().map(|outcome| {
         let dead = |anomalous: usize| {
             let cells = outcome.cells.iter().filter(|(c, _)| c.anomalous == anomalous);
@@ -282,7 +282,7 @@ fn by_anomalous(all: &[&Outcome]) -> Chart {
     }
 }
 
-fn by_latency(all: &[&Outcome]) -> Chart {
+fn by_latency(all: &[&GridResults]) -> Chart {
     let series = all.iter().map(|outcome| {
         let quantile = |i: usize| i as f64 / 50.0;
         let points =

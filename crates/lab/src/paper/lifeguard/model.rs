@@ -7,12 +7,12 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use tidings_proto::base::rng::Rng;
 
-use super::grid::{CRASH_AT, Cell, LASTS, Tally};
+use super::grid::{CRASH_AT, Combination, LASTS, Tally};
 use super::rules::*;
 use super::updates::UpdateQueue;
 
 /// Runs one combination with one configuration.
-pub fn play(settings: &Settings, cell: &Cell) -> Tally {
+pub fn play(settings: &Settings, cell: &Combination) -> Tally {
     let mut model = Model::new(*settings, *cell, MEMBERS);
     for node in 0..cell.anomalous as u16 {
         model.at(0, Event::Block { node });
@@ -80,7 +80,7 @@ struct Help {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum ProbeStage {
     /// The ping could not be sent yet.
     PingHeld,
     Pinged,
@@ -93,14 +93,14 @@ enum Stage {
 struct Probe {
     number: u32,
     target: u16,
-    stage: Stage,
+    stage: ProbeStage,
     deadline: u64,
     helpers: u32,
     nacks: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Member {
+struct ModelMember {
     state: State,
     incarnation: u32,
     since: u64,
@@ -115,7 +115,7 @@ struct Member {
 struct Node {
     up: bool,
     blocked: bool,
-    members: Vec<Member>,
+    members: Vec<ModelMember>,
     order: Vec<u16>,
     next: usize,
     probe: Option<Probe>,
@@ -134,7 +134,7 @@ struct Node {
 
 pub(super) struct Model {
     settings: Settings,
-    cell: Cell,
+    cell: Combination,
     now: u64,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     scheduled: u64,
@@ -150,7 +150,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub(super) fn new(settings: Settings, cell: Cell, members: usize) -> Model {
+    pub(super) fn new(settings: Settings, cell: Combination, members: usize) -> Model {
         let mut rng = Rng::from_u64(cell.seed);
         let nodes = (0..members).map(|me| Node::new(me, members, &mut rng)).collect();
         let mut model = Model {
@@ -250,9 +250,9 @@ impl Model {
         let me = &mut self.nodes[usize::from(node)];
         let deadline = self.now + me.health.stretch(PROBE_INTERVAL);
         let mut probe =
-            Probe { number, target, stage: Stage::Pinged, deadline, helpers: 0, nacks: 0 };
+            Probe { number, target, stage: ProbeStage::Pinged, deadline, helpers: 0, nacks: 0 };
         if me.blocked {
-            probe.stage = Stage::PingHeld;
+            probe.stage = ProbeStage::PingHeld;
             me.ping_held = Some(packet);
             me.probe = Some(probe);
         } else {
@@ -279,13 +279,13 @@ impl Model {
         let Some(probe) = self.current(node, number) else { return };
         if blocked {
             // The running probe times out although the helpers cannot be asked.
-            probe.stage = Stage::HelpersHeld;
+            probe.stage = ProbeStage::HelpersHeld;
             let deadline = probe.deadline;
             return self.at(deadline, Event::End { node, probe: number });
         }
-        probe.stage = Stage::Helped;
+        probe.stage = ProbeStage::Helped;
         let (target, deadline) = (probe.target, probe.deadline);
-        let alive = |m: &Member, _| m.state == State::Alive;
+        let alive = |m: &ModelMember, _| m.state == State::Alive;
         self.draw_peers(node, INDIRECT_CHECKS, Some(target), alive);
         let helpers = std::mem::take(&mut self.peers);
         for &helper in &helpers {
@@ -459,9 +459,10 @@ impl Model {
         if !self.nodes[usize::from(node)].up || self.nodes[usize::from(node)].updates.is_empty() {
             return;
         }
-        let told =
-            |m: &Member, now: u64| m.state != State::Dead || now - m.since < GOSSIP_TO_THE_DEAD;
-        self.draw_peers(node, GOSSIP_NODES, None, told);
+        let eligible = |m: &ModelMember, now: u64| {
+            m.state != State::Dead || now - m.since < GOSSIP_TO_THE_DEAD
+        };
+        self.draw_peers(node, GOSSIP_NODES, None, eligible);
         let peers = self.peers.clone();
         self.gossip_to(node, peers);
     }
@@ -487,7 +488,7 @@ impl Model {
         node: u16,
         count: usize,
         but: Option<u16>,
-        fits: impl Fn(&Member, u64) -> bool,
+        fits: impl Fn(&ModelMember, u64) -> bool,
     ) {
         self.peers.clear();
         let me = &self.nodes[usize::from(node)];
@@ -513,16 +514,16 @@ impl Model {
         }
         let probe = self.nodes[usize::from(node)].probe;
         match probe.map(|p| (p.stage, p.number)) {
-            Some((Stage::PingHeld, number)) => {
+            Some((ProbeStage::PingHeld, number)) => {
                 if let Some(packet) = self.nodes[usize::from(node)].ping_held.take() {
                     self.transmit(packet);
                 }
                 if let Some(probe) = self.current(node, number) {
-                    probe.stage = Stage::Pinged;
+                    probe.stage = ProbeStage::Pinged;
                 }
                 self.await_ack(node);
             }
-            Some((Stage::HelpersHeld, number)) => self.ask_helpers(node, number),
+            Some((ProbeStage::HelpersHeld, number)) => self.ask_helpers(node, number),
             _ => {}
         }
         self.serve_later(node);
@@ -633,7 +634,7 @@ impl Node {
         Node {
             up: true,
             blocked: false,
-            members: vec![Member { incarnation: 1, ..Member::default() }; members],
+            members: vec![ModelMember { incarnation: 1, ..ModelMember::default() }; members],
             order,
             next: 0,
             probe: None,

@@ -7,7 +7,7 @@ use tidings_proto::{Config, Time};
 use tidings_sim::network::{Conditions, Latency};
 use tidings_sim::world::{World, WorldConfig};
 
-use super::grid::{CRASH_AT, Cell, LASTS, Tally};
+use super::grid::{CRASH_AT, Combination, LASTS, Tally};
 use super::rules::{HANDLING, LATENCY, MEMBERS};
 
 /// The LAN profile with suspicions as long as those of memberlist with this alpha.
@@ -16,7 +16,7 @@ pub fn matched(alpha: f64) -> Config {
 }
 
 /// Runs one combination with the core.
-pub fn play(config: &Config, cell: &Cell) -> Tally {
+pub fn play(config: &Config, cell: &Combination) -> Tally {
     let latency = Latency::Uniform(micros(LATENCY.0), micros(LATENCY.1));
     let conditions = Conditions { latency, ..Conditions::lan() };
     let world = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -42,7 +42,7 @@ pub fn play(config: &Config, cell: &Cell) -> Tally {
 
 /// Runs until this time. After half of the run, one member disappears with its address, so nothing
 /// answers.
-fn go_on(world: &mut World, until: u64, cell: &Cell, crashed: &mut bool, tally: &mut Tally) {
+fn go_on(world: &mut World, until: u64, cell: &Combination, crashed: &mut bool, tally: &mut Tally) {
     if !*crashed && until >= CRASH_AT {
         *crashed = true;
         world.run_until(moment(CRASH_AT));
@@ -53,7 +53,7 @@ fn go_on(world: &mut World, until: u64, cell: &Cell, crashed: &mut bool, tally: 
     world.run_until(moment(until));
 }
 
-fn count(world: &World, cell: &Cell, tally: &mut Tally) {
+fn count(world: &World, cell: &Combination, tally: &mut Tally) {
     let healthy = |subject| !cell.is_anomalous(subject) && subject != cell.victim();
     tally.false_dead += false_deaths(world, cell, healthy, |_| true);
     tally.false_dead_healthy +=
@@ -78,7 +78,7 @@ fn count(world: &World, cell: &Cell, tally: &mut Tally) {
 
 fn false_deaths(
     world: &World,
-    cell: &Cell,
+    cell: &Combination,
     subjects: impl Fn(usize) -> bool,
     observers: impl Fn(usize) -> bool,
 ) -> u64 {

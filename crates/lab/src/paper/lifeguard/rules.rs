@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn news_is_sent_four_times_per_power_of_ten() {
+    fn an_update_is_sent_four_times_per_power_of_ten() {
         assert_eq!([1, 9, 10, 99, 128, 999, 1000].map(transmit_limit), [4, 4, 8, 8, 12, 12, 16]);
     }
 

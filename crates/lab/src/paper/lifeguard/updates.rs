@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn news_is_told_so_often_and_no_more() {
+    fn an_update_is_retransmitted_up_to_the_limit() {
         let mut queue = UpdateQueue::new(4, 3);
         queue.push(suspect(1, 1));
         let mut packets = Vec::new();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_told_goes_first_and_what_is_superseded_not_at_all() {
+    fn the_least_sent_goes_first_and_what_is_superseded_not_at_all() {
         let mut queue = UpdateQueue::new(4, 3);
         queue.push(suspect(1, 1));
         queue.fill(1000, &mut Vec::new());

@@ -79,7 +79,7 @@ pub(crate) fn interleave(server: &mut dyn Server, writes_each: usize) -> usize {
 
 /// An event with all three kinds of time.
 #[derive(Clone, Debug)]
-struct Event {
+struct CausalEvent {
     vector: Vec<u64>,
     lamport: u64,
     /// The indices of all events before it: the truth.
@@ -115,14 +115,14 @@ pub(crate) fn pairs(processes: usize, events: usize, rng: &mut Rng) -> Pairs {
 }
 
 /// Each event happens at a random process. Half of them follow a message from another process.
-fn random_run(processes: usize, events: usize, rng: &mut Rng) -> Vec<Event> {
-    let mut run: Vec<Event> = Vec::new();
+fn random_run(processes: usize, events: usize, rng: &mut Rng) -> Vec<CausalEvent> {
+    let mut run: Vec<CausalEvent> = Vec::new();
     let mut last: BTreeMap<usize, usize> = BTreeMap::new();
     for index in 0..events {
         let me = rng.index(processes);
         let other = rng.index(processes);
         let heard = if rng.chance(0.5) { last.get(&other).copied() } else { None };
-        let mut event = Event { vector: vec![0; processes], lamport: 0, after: Vec::new() };
+        let mut event = CausalEvent { vector: vec![0; processes], lamport: 0, after: Vec::new() };
         for source in [last.get(&me).copied(), heard].into_iter().flatten() {
             let s = &run[source];
             event.vector.iter_mut().zip(&s.vector).for_each(|(mine, v)| *mine = (*mine).max(*v));

@@ -6,11 +6,11 @@
 pub(crate) struct Operation {
     pub(crate) called: u64,
     pub(crate) returned: u64,
-    pub(crate) action: Action,
+    pub(crate) action: ClientAction,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum ClientAction {
     Write(u64),
     /// The value that was read; 0 is the initial value.
     Read(u64),
@@ -24,8 +24,8 @@ pub(crate) fn is_linearizable(history: &[Operation]) -> bool {
         (0..left.len()).filter(|&i| left[i].called <= first_return).any(|i| {
             let mut rest = left.to_vec();
             match rest.remove(i).action {
-                Action::Write(new) => goes_on(&rest, new),
-                Action::Read(seen) => seen == value && goes_on(&rest, value),
+                ClientAction::Write(new) => goes_on(&rest, new),
+                ClientAction::Read(seen) => seen == value && goes_on(&rest, value),
             }
         })
     }
@@ -36,24 +36,28 @@ pub(crate) fn is_linearizable(history: &[Operation]) -> bool {
 mod tests {
     use super::*;
 
-    fn op(called: u64, returned: u64, action: Action) -> Operation {
+    fn op(called: u64, returned: u64, action: ClientAction) -> Operation {
         Operation { called, returned, action }
     }
 
     #[test]
     fn a_read_after_a_write_sees_it_and_one_beside_it_may() {
-        let write = op(1, 2, Action::Write(7));
-        assert!(is_linearizable(&[write, op(3, 4, Action::Read(7))]));
-        assert!(!is_linearizable(&[write, op(3, 4, Action::Read(0))]));
+        let write = op(1, 2, ClientAction::Write(7));
+        assert!(is_linearizable(&[write, op(3, 4, ClientAction::Read(7))]));
+        assert!(!is_linearizable(&[write, op(3, 4, ClientAction::Read(0))]));
         for seen in [0, 7] {
-            assert!(is_linearizable(&[op(1, 5, Action::Write(7)), op(2, 4, Action::Read(seen))]));
+            assert!(is_linearizable(&[
+                op(1, 5, ClientAction::Write(7)),
+                op(2, 4, ClientAction::Read(seen))
+            ]));
         }
     }
 
     #[test]
     fn a_value_that_was_seen_does_not_go_away() {
-        let write = op(1, 9, Action::Write(7));
-        let reads = |a, b| [write, op(2, 3, Action::Read(a)), op(4, 5, Action::Read(b))];
+        let write = op(1, 9, ClientAction::Write(7));
+        let reads =
+            |a, b| [write, op(2, 3, ClientAction::Read(a)), op(4, 5, ClientAction::Read(b))];
         assert!(is_linearizable(&reads(0, 7)));
         assert!(!is_linearizable(&reads(7, 0)));
     }

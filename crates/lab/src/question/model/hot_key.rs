@@ -4,7 +4,7 @@ use tidings_proto::base::rng::Rng;
 
 /// The choice of peers in a push round.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Choice<'a> {
+pub(crate) struct PeerBias<'a> {
     pub(crate) nodes: usize,
     pub(crate) fanout: usize,
     /// The nodes that need the update most.
@@ -17,7 +17,7 @@ pub(crate) struct Choice<'a> {
 
 /// Rounds until the last preferred node and until all nodes have the update, and the load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spread {
+pub(crate) struct KeySpread {
     pub(crate) favoured: f64,
     /// The mean round in which a preferred node received it.
     pub(crate) favoured_mean: f64,
@@ -29,7 +29,7 @@ pub(crate) struct Spread {
 const ROUNDS_MAX: u32 = 1000;
 
 /// Node 0 starts with the update. Every informed node pushes to `fanout` peers per round.
-pub(crate) fn spread(choice: &Choice<'_>, rng: &mut Rng) -> Spread {
+pub(crate) fn spread(choice: &PeerBias<'_>, rng: &mut Rng) -> KeySpread {
     let mut knows = vec![false; choice.nodes];
     knows[0] = true;
     let mut informed = vec![0];
@@ -57,7 +57,7 @@ pub(crate) fn spread(choice: &Choice<'_>, rng: &mut Rng) -> Spread {
         busiest = busiest.max(most);
     }
     assert_eq!(waiting, 0, "all are reached within {ROUNDS_MAX} rounds");
-    Spread {
+    KeySpread {
         favoured: f64::from(last_favoured),
         favoured_mean: f64::from(sum) / choice.favoured.len() as f64,
         all: f64::from(round),
@@ -65,7 +65,7 @@ pub(crate) fn spread(choice: &Choice<'_>, rng: &mut Rng) -> Spread {
     }
 }
 
-fn pick(choice: &Choice<'_>, biased: bool, me: usize, rng: &mut Rng) -> usize {
+fn pick(choice: &PeerBias<'_>, biased: bool, me: usize, rng: &mut Rng) -> usize {
     let others = choice.favoured.iter().filter(|&&f| f != me).count();
     if biased && others > 0 {
         loop {
@@ -124,9 +124,9 @@ mod tests {
         let favoured: Vec<usize> = (0..20).collect();
         let rng = &mut Rng::from_u64(1);
         let uniform =
-            Choice { nodes: 500, fanout: 3, favoured: &favoured, bias: 0.0, biased_rounds: 9 };
-        let biased = Choice { bias: 1.0, biased_rounds: 4, ..uniform };
-        let mean = |choice: &Choice<'_>, rng: &mut Rng| {
+            PeerBias { nodes: 500, fanout: 3, favoured: &favoured, bias: 0.0, biased_rounds: 9 };
+        let biased = PeerBias { bias: 1.0, biased_rounds: 4, ..uniform };
+        let mean = |choice: &PeerBias<'_>, rng: &mut Rng| {
             (0..50).map(|_| spread(choice, rng).favoured).sum::<f64>() / 50.0
         };
         assert!(mean(&biased, rng) < mean(&uniform, rng) - 1.0);
