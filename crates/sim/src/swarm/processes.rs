@@ -217,7 +217,9 @@ impl Run<'_> {
         // The second process can only learn that the name is taken from a member that it reaches.
         let finds =
             |&seed: &usize| self.world.is_up(seed) && self.world.net.is_reliable(double, seed);
-        let in_place = self.is_whole() && self.is_in_place(host, at) && seeds.iter().any(finds);
+        let in_place = self.is_whole()
+            && self.is_in_place(host, |other| other != at)
+            && seeds.iter().any(finds);
         self.world.start(double);
         let since = self.world.now();
         self.processes.doubles.push(Double { holder: host, double, since, in_place });
@@ -266,7 +268,9 @@ impl Run<'_> {
                 continue;
             }
             let name = self.world.name(holder);
-            if !self.is_in_place(holder, double) {
+            // A process that was refused another name knows no members.
+            let admitted = |other| other != double && self.world.view(other).synced();
+            if !self.is_in_place(holder, admitted) {
                 return Err(format!(
                     "rule 16: {name} was displaced by a later process with its name"
                 ));
@@ -283,11 +287,11 @@ impl Run<'_> {
     }
 
     /// Whether all members except `but` agree that this host has the name.
-    fn is_in_place(&self, host: usize, but: usize) -> bool {
+    fn is_in_place(&self, host: usize, counts: impl Fn(usize) -> bool) -> bool {
         let (name, addr) = (self.world.name(host), self.world.addr(host));
         self.world.is_up(host)
             && self.world.view(host).synced()
-            && self.world.members().filter(|&other| other != host && other != but).all(|other| {
+            && self.world.members().filter(|&other| other != host && counts(other)).all(|other| {
                 let found = self.world.view(other).member(name);
                 found.is_some_and(|member| member.addr == addr && member.status < Status::Failed)
             })
