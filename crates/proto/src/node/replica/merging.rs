@@ -121,7 +121,8 @@ impl ReplicaCx<'_> {
         kind: Kind,
         operation: Operation,
     ) {
-        let writes = vec![(key, Some(Vec::new()))];
+        // Clearing a value frees capacity, so the limits treat it as a delete.
+        let writes = vec![(key, (operation != Operation::Clear).then(Vec::new))];
         let may =
             self.may_update(&keyspace, kind).and_then(|()| self.may_accept(&keyspace, &writes));
         let merged = may.and_then(|()| {
