@@ -221,6 +221,24 @@ fn rejected_entries_are_not_fetched_repeatedly() {
     assert_eq!(stream_bytes(&mut world, 60), 0, "all that can be had is here");
 }
 
+/// A full member reads a kilobyte per second of what it cannot store, and nothing of it twice.
+#[test]
+fn large_rejected_values_are_read_slowly_and_only_once() {
+    let limits = Limits { entries: 20, ..Limits::default() };
+    let mut world = joined(15, unchecked(), 2, &Config { limits, ..Config::lan() });
+    world.split_off([1]);
+    world.run_for(secs(60));
+    for i in 0..20 {
+        world.set(0, format!("large{i}"), vec![b'v'; 70_000]);
+        world.set(1, format!("small{i}"), "v");
+    }
+    world.net.heal();
+    world.run_for(secs(60));
+    let reading = stream_bytes(&mut world, 1500);
+    assert!((1..=1000).contains(&reading), "{reading} bytes a second");
+    assert_eq!(stream_bytes(&mut world, 3600), 0);
+}
+
 /// Deletes free space at once, but tombstones are collected only when all nodes have all earlier
 /// writes.
 #[test]
