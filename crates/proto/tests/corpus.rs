@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use tidings_proto::base::rng::Rng;
 
-mod meter;
+use crate::meter;
+
 #[path = "../../../fuzz/src/lib.rs"]
 #[allow(unreachable_pub, dead_code)] // it is also a separate crate
 mod targets;

@@ -43,7 +43,7 @@ use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet::{self, HEADER_BYTES};
 use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
 
-mod meter;
+use crate::meter;
 
 const MIB: usize = 1024 * 1024;
 const CLUSTER: &str = "hostile";

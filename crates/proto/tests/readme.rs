@@ -1,5 +1,5 @@
 //! The comparison in the README is made from the measurements in `docs/results/serf.md`.
-//! `REWRITE=1 cargo test -p tidings-proto --test readme` writes it anew.
+//! `REWRITE=1 cargo test -p tidings-proto --test proto readme` writes it anew.
 
 use std::fs;
 use std::path::Path;

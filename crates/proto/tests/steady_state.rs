@@ -1,8 +1,5 @@
 //! Checks the cost of an idle cluster: no allocations for packets, and small packets.
-#![allow(unsafe_code)] // a counting allocator cannot be written without it
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,26 +11,7 @@ use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
 use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
 
-struct Counting;
-
-thread_local! {
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-// SAFETY: every call goes to the system allocator unchanged; only a counter is added.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.with(|n| n.set(n.get() + 1));
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
-        unsafe { System.dealloc(ptr, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
+use crate::meter;
 
 const NODES: usize = 200;
 /// Nodes in the tests with heartbeats, whose cost grows with the square of the number.
@@ -87,7 +65,7 @@ fn rest(nodes: &mut [Node], out: &mut Outbox, from: u64, periods: u64) -> (u64, 
             }
             let mut inputs: Vec<(usize, Option<(SocketAddr, Vec<u8>)>)> = vec![(i, None)];
             while let Some((to, datagram)) = inputs.pop() {
-                let before = ALLOCATIONS.with(Cell::get);
+                let before = meter::allocations();
                 match &datagram {
                     None => nodes[to].handle(now, Input::Tick, out),
                     Some((from, bytes)) => {
@@ -95,7 +73,7 @@ fn rest(nodes: &mut [Node], out: &mut Outbox, from: u64, periods: u64) -> (u64, 
                         nodes[to].handle(now, input, out);
                     }
                 }
-                allocations += ALLOCATIONS.with(Cell::get) - before;
+                allocations += meter::allocations() - before;
                 calls += 1;
                 for item in out.items.drain(..) {
                     let Output::Datagram { to: peer, bytes } = item else {

@@ -157,7 +157,7 @@ fn lower_layers_never_name_higher_ones() {
 #[test]
 fn every_file_of_tests_belongs_to_a_program() {
     let mut findings = Vec::new();
-    for crate_name in ["sim", "lab"] {
+    for crate_name in ["proto", "sim", "lab"] {
         let folder = format!("crates/{crate_name}/tests");
         let main = fs::read_to_string(root().join(&folder).join("main.rs")).expect("a main.rs");
         for source in sources(&folder) {

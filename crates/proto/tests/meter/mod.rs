@@ -8,6 +8,7 @@ use std::cell::Cell;
 struct Meter;
 
 thread_local! {
+    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
     static HELD: Cell<isize> = const { Cell::new(0) };
     static MOST: Cell<isize> = const { Cell::new(0) };
 }
@@ -22,6 +23,7 @@ fn count(change: isize) {
 // constant-initialised, need no destructor and allocate nothing.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         count(layout.size() as isize);
         unsafe { System.alloc(layout) }
     }
@@ -32,6 +34,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         count(size as isize - layout.size() as isize);
         unsafe { System.realloc(ptr, layout, size) }
     }
@@ -49,7 +52,11 @@ pub(crate) fn most_held(work: impl FnOnce()) -> usize {
 }
 
 /// Bytes that this thread holds now.
-#[allow(dead_code)] // not every test uses it
 pub(crate) fn held() -> isize {
     HELD.get()
+}
+
+/// How often this thread has allocated memory.
+pub(crate) fn allocations() -> u64 {
+    ALLOCATIONS.get()
 }

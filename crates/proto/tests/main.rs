@@ -1,0 +1,12 @@
+//! Tests of the whole core. They are one program, because each further one takes seconds to build.
+
+mod by_hand;
+mod corpus;
+mod hostile;
+mod laws;
+mod meter;
+mod own_address;
+mod readme;
+mod steady_state;
+mod steps;
+mod tidy;
