@@ -1,5 +1,5 @@
-# Two verbs for checks: `verify` never writes, `fix` does. CI runs `make test`, as you do.
-.PHONY: demo test test-clients verify fix bench bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+# `make verify` only checks, and `make fix` changes files. CI runs `make test`.
+.PHONY: demo test test-clients verify fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 
@@ -50,16 +50,20 @@ fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-bench: build                ## a real Serf cluster and ours on the same work (needs root, serf, nft)
+bench: build                ## compares real clusters of Serf and Tidings (needs root, serf, nft)
 	./bench/run
 
-bench-state:                ## replicated state beside chitchat and merkle-search-tree, one JSON line a row
+bench-readme: build         ## measures most rows of the README's comparison again, in about eight minutes
+	./bench/run readme --page docs/results/serf.md; status=$$?; \
+		REWRITE=1 $(CARGO) test --workspace --locked --test proto readme:: && exit $$status
+
+bench-state:                ## compares the replicated state with chitchat and merkle-search-tree
 	./bench/state/run --page docs/results/state.md
 
-reconcile: build            ## what repair costs among 10^6 keys, by how much differs and by method
+reconcile: build            ## measures each method of sync with 10^6 keys
 	./target/release/tidings sim reconcile --page --keys 1000000 > docs/results/reconcile.md
 
-bench-core:                 ## the hot path beside foca, one JSON line a row
+bench-core:                 ## compares the hot path with foca
 	./bench/core/run --page docs/results/core.md
 
 bench-discovery: build      ## lookups, registrations and parked requests with real agents
@@ -68,11 +72,11 @@ bench-discovery: build      ## lookups, registrations and parked requests with r
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md
 
-predict: build              ## how long a key takes to reach 50 real agents, beside the plan's figures
+predict: build              ## how long a key takes to reach 50 real agents, compared with `tidings plan`
 	./bench/predict.py > docs/results/prediction.md
 
 soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
 
-results: build              ## regenerates docs/results: all papers and questions, the same bytes from the same code
+results: build              ## regenerates docs/results for all papers and questions
 	./target/release/tidings sim results --out docs/results
