@@ -108,12 +108,12 @@ struct Neighbours {
 }
 
 impl Neighbours {
-    const EMPTY: Neighbours = Neighbours { first: END, last: END, len: 0 };
+    /// No elements yet. The first one will be `first`.
+    fn starting_at(first: u32) -> Neighbours {
+        Neighbours { first, last: END, len: 0 }
+    }
 
     fn extend(&mut self, at: u32) {
-        if self.len == 0 {
-            self.first = at;
-        }
         self.last = at;
         self.len += 1;
     }
@@ -259,7 +259,7 @@ impl UpdateQueue {
 
     /// Queued updates of one topic that were never sent.
     pub fn never_sent(&self, topic: Topic) -> usize {
-        self.classes[topic as usize].lists.get(FRESH as usize).map_or(0, |list| list.len)
+        self.classes[topic as usize].len_of(FRESH)
     }
 
     /// The class with the highest priority that has updates.
@@ -361,35 +361,41 @@ impl Slab {
         if self.len == 0 {
             return 0;
         }
-        let (mut count, mut misfits) = (0, 0);
-        for list in FRESH..self.lists.len() as u16 {
-            let mut taken = Neighbours::EMPTY;
+        let before = self.len_of(TAKEN);
+        let (mut misfits, mut end) = (0, room.first);
+        'lists: for list in FRESH..self.lists.len() as u16 {
             let mut at = self.first(list);
+            let mut taken = Neighbours::starting_at(at);
             while let (Some(update), Some(link)) = self.get_mut(at) {
                 let (start, next) = (out.len(), link.next);
                 let encoded = match update.ready.len {
                     0 => encode(update.key, update.trail, out),
                     _ => update.put(policy, out),
                 };
-                let end = if count == 0 { room.first } else { room.end };
                 if matches!(encoded, Encoded::Yes) && out.len() <= end {
                     link.list = TAKEN;
                     taken.extend(at);
-                    count += 1;
+                    end = room.end;
                 } else {
                     out.truncate(start);
-                    self.move_run(list, std::mem::replace(&mut taken, Neighbours::EMPTY), TAKEN);
+                    self.move_run(list, taken, TAKEN);
+                    taken = Neighbours::starting_at(next);
                     match encoded {
                         Encoded::Gone => self.remove(at),
                         Encoded::Yes if misfits + 1 < MISFITS_MAX => misfits += 1,
-                        Encoded::Yes => return count,
+                        Encoded::Yes => break 'lists,
                     }
                 }
                 at = next;
             }
             self.move_run(list, taken, TAKEN);
         }
-        count
+        self.len_of(TAKEN) - before
+    }
+
+    /// The length of a list. A class that has become empty may have freed its lists.
+    fn len_of(&self, list: u16) -> usize {
+        self.lists.get(usize::from(list)).map_or(0, |list| list.len)
     }
 
     /// The update and its link; `None` after the end of a list.
@@ -404,7 +410,7 @@ impl Slab {
             let before = u32::from(self.links[at as usize].sends);
             let sends = (before + copies).min(u32::from(u16::MAX));
             // Updates with the same number of sends move together.
-            let mut run = Neighbours::EMPTY;
+            let mut run = Neighbours::starting_at(at);
             while let Some(link) = self.links.get_mut(at as usize)
                 && u32::from(link.sends) == before
             {

@@ -150,6 +150,8 @@ impl GossipCx<'_> {
             &mut self.env.out.bytes,
             end,
             policy,
+            // Inlined, this would slow down the loop over the updates that are encoded already.
+            #[inline(never)]
             |topic, key, provenance, out| {
                 let kept = if topic == Topic::State { store.get(key as u32) } else { None };
                 let mode = kept.map(|kept| pulling.mode(&kept.entry.keyspace));
