@@ -20,6 +20,7 @@ pub(super) fn key(key: &str, value: Option<&str>, origin: u128, seq: u64, timest
 
 pub(super) fn member(change: MemberChange, id: u128, incarnation: u64) -> Event {
     let member = Member {
+        protocol: tidings_proto::membership::facts::PROTOCOL,
         id: NodeId::from_u128(id),
         name: format!("m{id}"),
         addr: SocketAddr::from(([10, 0, 0, 1], 7946)),
