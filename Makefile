@@ -1,7 +1,11 @@
 # `make verify` only checks, and `make fix` changes files. CI runs `make test`.
-.PHONY: demo test test-clients verify fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo test test-real test-simulated test-clients verify fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
+# Without MAKEFLAGS, cargo does not look for the job server of make.
+TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --workspace --locked
+# The only simulation with a limit in real time. It runs alone.
+TIMED = a_thousand_idle_nodes_run_fast
 
 # The example is not run: with it among the targets, cargo gives the dependencies the features that
 # the tests need, so that `make test` finds them built.
@@ -24,8 +28,21 @@ test-crates:                ## the archives for crates.io, and the tutorial from
 	$(CARGO) package --locked -p tidings-proto -p tidings
 	./release/tutorial
 
-test:                       ## everything that must hold, in about twelve minutes on two cores
-	$(CARGO) test --workspace --locked
+test:                       ## the same tests as `cargo test --workspace`, in less time
+	$(TEST) --no-run
+	$(TEST) --lib
+	$(TEST) --doc
+	$(TEST) --test sim $(TIMED)
+	@echo "The remaining tests take about four minutes on two cores, and print their results at the end."
+	@$(MAKE) --jobs=2 --output-sync --no-print-directory test-real test-simulated
+
+# Tests with real processes mostly wait, so simulations run at the same time. These have the lowest
+# priority and so delay no real process. Their own time is virtual.
+test-real:
+	$(TEST) --tests --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
+
+test-simulated:
+	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED)
 
 test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --workspace --bin tidings --example membership # as `make test` has built it

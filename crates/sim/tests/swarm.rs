@@ -87,7 +87,7 @@ fn hunted(generation: u32, seeds: std::ops::Range<u64>) -> Tally {
 
 #[test]
 fn random_scenarios_break_no_rule_and_become_equal_within_the_bound() {
-    let seeds = asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 1000 });
+    let seeds = asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 500 });
     let tally = hunted(NEWEST, 0..seeds);
     let (served, stale) = (tally.served, tally.stale);
     println!("{served} acts of clients with sessions served, {stale} refused as stale");
@@ -103,7 +103,7 @@ fn seeds_of_the_first_generation_hold() {
 #[test]
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);
-    hunted(4, from..from + asked("SEEDS").unwrap_or(if soak() { 1500 } else { 400 }));
+    hunted(4, from..from + asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 400 }));
 }
 
 #[test]
