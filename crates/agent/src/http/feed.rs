@@ -181,8 +181,6 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use tidings::Event;
     use tidings::watch::Alarm;
 
