@@ -9,7 +9,7 @@ use crate::limits::Limits;
 /// How this node comes to suspect a member. All nodes of a cluster should use the same detector. A
 /// member that sends no heartbeats is judged by probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Detector {
     /// A probe that receives no answer. The cost does not depend on the size of the cluster.
     Swim,
@@ -21,7 +21,7 @@ pub enum Detector {
 
 /// The distribution of intervals between heartbeats that phi assumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum PhiForm {
     /// A fixed period with normal jitter and some lost heartbeats. Stays accurate under loss.
     LossAware,
@@ -60,7 +60,7 @@ impl FromStr for Detector {
 
 /// How a sync finds the differences between the states of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Reconciliation {
     /// The method that needs the fewest bytes for the estimated number of differences.
     Auto,
@@ -97,7 +97,7 @@ impl FromStr for Reconciliation {
 
 /// How a node chooses the live members to which it sends in a round of gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum PeerChoice {
     /// At random.
     Uniform,
@@ -171,7 +171,7 @@ impl FromStr for Zones {
 /// When a node stops sending an update (Demers et al. 1987, section 1.4). It sends it at most as
 /// often as `transmit_factor` allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Damping {
     /// After a number of sends, whether or not the receivers knew the update (blind counter).
     Sends,
@@ -208,7 +208,7 @@ impl FromStr for Damping {
 
 /// How user events reach all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Broadcast {
     /// By gossip to random members. Each member receives several copies.
     Gossip,
@@ -237,7 +237,7 @@ impl FromStr for Broadcast {
 /// Which side of a network split may continue to own resources that need a single owner. Membership
 /// does not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum SplitPolicy {
     /// Every side.
     None,
@@ -279,7 +279,7 @@ impl FromStr for SplitPolicy {
 /// Settings of one node. Start from [`Config::lan`], [`Config::wan`] or [`Config::local`], and
 /// change only what you need. [`Config::check`] reports settings that are out of bounds.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Config {
     /// Name of the cluster. Nodes of other clusters are refused.
     pub cluster: String,
@@ -804,7 +804,7 @@ fn number(setting: &'static str, value: f64, min: f64, max: f64) -> Checked {
 
 /// A setting that is out of bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct ConfigError {
     /// The name of the setting.
     pub setting: &'static str,

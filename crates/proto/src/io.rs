@@ -210,7 +210,7 @@ pub enum Awaited {
 /// The number of members that a receipt needs, including this node. The text form is `all`,
 /// `certified`, `quorum`, a share with a decimal point such as `0.9`, or a count.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Receipt {
     /// All live members that this node knows.
     All,
@@ -282,7 +282,7 @@ pub enum Reply {
 
 /// Which members meet the condition of a receipt, and which do not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Receipted {
     /// The writes; `None` if the condition was agreement.
     pub writes: Option<Run>,
@@ -302,7 +302,7 @@ pub struct Receipted {
 
 /// A member that meets the condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Holder {
     /// The identity of the member.
     pub id: NodeId,
@@ -323,7 +323,7 @@ pub struct Holder {
 
 /// A live member that has not confirmed the condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Missing {
     /// The identity of the member.
     pub id: NodeId,
@@ -335,7 +335,7 @@ pub struct Missing {
 
 /// Why a member does not count for a receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum MissingReason {
     /// It has not answered yet.
     NoAnswer,
@@ -364,7 +364,7 @@ impl MissingReason {
 
 /// How a member received a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Path {
     /// The write was made there.
     Own,
@@ -401,7 +401,7 @@ impl Path {
 /// members as alive when it answered. A node that restarts without its disk has a new identity, so
 /// the certificate says nothing about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Certificate {
     /// The writes that all members have applied.
     pub writes: Vec<Run>,
@@ -416,7 +416,7 @@ pub struct Certificate {
 /// A change that a user may want to see at once. Events come in order, and the core never merges
 /// them.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Event {
     /// A member has changed.
     Member {
@@ -464,7 +464,7 @@ pub enum Event {
 
 /// Whether this side of a network split may own resources that need a single owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Ownership {
     /// No member is missing, or this side continues. It may take over what the lost members owned.
     Yes,
@@ -487,7 +487,7 @@ impl Ownership {
 
 /// Several losses reported as one. An [`Event::Member`] has already reported each of them.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Partition {
     /// The lost members, sorted by identity, with their last known records.
     pub gone: Vec<Arc<Member>>,
@@ -497,7 +497,7 @@ pub struct Partition {
 
 /// A write that lost to a concurrent one. Only the node where the two writes first met reports it.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Conflict {
     /// The name of the keyspace.
     pub keyspace: Arc<str>,
@@ -517,7 +517,7 @@ pub struct Conflict {
 
 /// What has happened to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum MemberChange {
     /// It has joined, or has returned.
     Join,
@@ -559,7 +559,7 @@ impl fmt::Display for MemberChange {
 /// The status of a member as users see it. If [`Member::confirmed`] is false, `Failed` is only the
 /// opinion of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Status {
     /// It answers probes.
     Alive,
@@ -594,7 +594,7 @@ impl fmt::Display for Status {
 
 /// A member as users see it: an immutable snapshot of its record.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Member {
     /// The identity of the member.
     pub id: NodeId,
@@ -625,7 +625,7 @@ impl Member {
 
 /// A user event. Each node delivers it exactly once, and in order for each sender.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct UserEvent {
     /// The identity of the sender.
     pub origin: NodeId,

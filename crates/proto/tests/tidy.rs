@@ -51,7 +51,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
 
 /// The crates of this repository on which each crate may depend, tests included.
 const DIRECTION: [(&str, &[&str]); 7] = [
-    ("proto", &["tidings-proto"]), // its tests use its feature `exhaustive`
+    ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("tidings", &["tidings-proto", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),

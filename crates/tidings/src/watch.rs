@@ -14,7 +14,7 @@ use crate::members::Members;
 
 /// An item that a [`Watch`] returns.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Change {
     /// The number of the event on this node. A snapshot has the number of the last event that it
     /// includes.
@@ -27,7 +27,7 @@ pub struct Change {
 
 /// The content of a [`Change`].
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum What {
     /// All members by name, this node included. The first change is always a snapshot.
     Snapshot(Members),

@@ -20,7 +20,7 @@ pub enum Component {
 
 /// The smallest or largest contribution, and the node that made it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Extreme {
     /// The contribution.
     pub value: f64,

@@ -3,7 +3,7 @@
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum ValueType {
     /// `true` or `false`.
     Bool,
@@ -64,7 +64,7 @@ impl ValueType {
 
 /// The members that receive a staged value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Share {
     /// The share of the members in the zone, or of all members, in hundredths of a percent: 1 to
     /// 10,000. A hash of the member's name decides, so a larger share only adds members.
@@ -91,7 +91,7 @@ impl Share {
 
 /// A change that a user makes to a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum FlagChange {
     /// Gives the flag a type and a value for all members at once. Ends a stage.
     Set {
@@ -124,7 +124,7 @@ pub enum FlagChange {
 
 /// Why a change to a flag was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum FlagRefused {
     /// The flag does not exist; set it first.
     Unknown,

@@ -4,7 +4,7 @@ use super::context::Context;
 
 /// The kind of a mergeable value (a CRDT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Kind {
     /// Keeps every concurrent write as a sibling (dotted version vectors, Preguiça et al. 2012).
     Register,
@@ -58,7 +58,7 @@ impl Kind {
 
 /// An operation that a user applies to a value.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Operation {
     /// Replaces the siblings that `read` covers; `None` replaces all known ones.
     Assign {
@@ -101,7 +101,7 @@ pub enum Operation {
 
 /// Why an operation was refused. The value has not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum OperationError {
     /// The key holds another kind of value.
     Kind {

@@ -24,7 +24,7 @@ pub fn is_reserved(keyspace: &str) -> bool {
 
 /// The values that keys of a keyspace may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Values {
     /// Any value. The first write of a key decides its kind.
     #[default]
@@ -67,7 +67,7 @@ impl Values {
 
 /// The consistency that readers of a keyspace have without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Consistency {
     /// All replicas become equal once writes stop.
     #[default]
@@ -88,7 +88,7 @@ impl Consistency {
 
 /// How updates of a keyspace spread (Demers et al. 1987, section 1.4).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Mode {
     /// Nodes send new updates to peers unasked. This is fast, and each node receives several
     /// copies.
@@ -142,7 +142,7 @@ impl Mode {
 /// let policy = Policy::default().consistency(Consistency::Linearizable);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Policy {
     /// The values that keys may hold.
     pub values: Values,

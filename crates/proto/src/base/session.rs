@@ -126,7 +126,7 @@ const SHOWN: usize = 64;
 
 /// The text is not a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct InvalidSession {
     /// The beginning of the text.
     pub text: String,

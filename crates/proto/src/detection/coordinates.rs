@@ -62,7 +62,7 @@ pub struct Coordinate {
 
 /// The estimated round trip between two members.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct RoundTrip {
     /// The time there and back.
     pub estimate: Duration,

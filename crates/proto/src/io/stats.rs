@@ -4,7 +4,7 @@ macro_rules! counters {
     ($($name:ident: $description:literal,)*) => {
         /// The counters of a node since its start.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
-        #[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+        #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
         pub struct Stats { $(#[doc = $description] pub $name: u64,)* }
 
         impl Stats {

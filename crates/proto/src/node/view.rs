@@ -39,7 +39,7 @@ pub struct View<'a> {
 
 /// A key with its value and metadata.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct EntryView {
     /// The key.
     pub key: Arc<[u8]>,

@@ -16,7 +16,7 @@ use crate::watch::locked;
 
 /// A node that offers services.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Host {
     /// The identity of the member.
     pub id: NodeId,
@@ -41,7 +41,7 @@ impl Host {
 
 /// One node's offer of a service.
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Instance {
     /// The node that offers it.
     pub host: Arc<Host>,

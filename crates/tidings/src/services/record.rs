@@ -11,7 +11,7 @@ use crate::errors::Error;
 
 /// A service that a node offers. Each node can offer many, and several instances of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Service {
     /// Unique on its node. By default, the name of the service.
     pub id: String,
@@ -36,7 +36,7 @@ pub struct Service {
 
 /// The share of requests that an instance should get, compared with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Weights {
     /// The weight while all checks pass.
     pub passing: u16,
@@ -52,7 +52,7 @@ impl Default for Weights {
 
 /// The result of a health check, as all nodes see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Check {
     /// Unique on its node.
     pub id: String,
@@ -68,7 +68,7 @@ pub struct Check {
 
 /// From good to bad, so the worst is the greatest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(not(feature = "exhaustive"), non_exhaustive)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Health {
     /// The service works.
     Passing,
