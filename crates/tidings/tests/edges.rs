@@ -117,7 +117,7 @@ async fn a_slow_reader_is_told_and_gets_a_fresh_snapshot() {
         match change.what {
             What::Event(_) => kept += 1,
             What::Lagged { missed } => break missed,
-            What::Snapshot(_) => panic!("the gap is named first"),
+            _ => panic!("the gap is named first"),
         }
     };
     assert_eq!((kept, kept + missed), (8, last - first.seq), "nothing lost silently");
