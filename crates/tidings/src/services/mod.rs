@@ -151,7 +151,7 @@ impl Services {
         done.map_err(|_| Error::Stopped)?.error.clone().map_or(Ok(()), Err)
     }
 
-    /// Waits until this node tells others about the service with this id as it is now, or about the
+    /// Waits until this node has published the service with this id as it is now, or the
     /// checks of the node if there is no id.
     ///
     /// This can succeed although [`Services::stored`] fails or waits: a node that cannot write still
