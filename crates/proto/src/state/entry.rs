@@ -71,7 +71,9 @@ impl Entry {
     pub fn includes(&self, other: &Entry) -> bool {
         match (&self.merged, &other.merged) {
             (Some(mine), Some(theirs)) => {
-                mine.includes(theirs) && (self.timestamp, self.dot) >= (other.timestamp, other.dot)
+                let within = mine.kind() > theirs.kind()
+                    || mine.kind() == theirs.kind() && mine.context().includes(theirs.context());
+                within && (self.timestamp, self.dot) >= (other.timestamp, other.dot)
             }
             _ => self.dot == other.dot,
         }

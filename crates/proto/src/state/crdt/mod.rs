@@ -55,18 +55,6 @@ impl Merged {
         self.context.join(&other.context);
     }
 
-    /// Whether merging `other` would change nothing.
-    pub(crate) fn includes(&self, other: &Merged) -> bool {
-        if self.kind != other.kind {
-            return self.kind > other.kind;
-        }
-        if self.context != other.context {
-            return self.context.includes(&other.context);
-        }
-        // A resync removes deleted parts without a write, so equal contexts are not enough.
-        self == other || *self == self.without(&other.context, Some(other))
-    }
-
     /// Applies an operation as the write `event`, which has to be later than all of its writer's
     /// writes in this value. Returns the change as a delta for other nodes.
     #[doc(hidden)]
