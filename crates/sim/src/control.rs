@@ -17,7 +17,7 @@ impl World {
         assert!(self.hosts[host].running(), "{} does not run", self.hosts[host].name);
         self.commands += 1;
         let id = CommandId(self.commands);
-        if matches!(command, Command::Write { .. }) {
+        if matches!(command, Command::Write { .. } | Command::Update { .. }) {
             self.seen.pending.insert(id, (host, command.clone()));
         }
         let joined = match &command {

@@ -32,7 +32,8 @@ impl World {
     fn end(&mut self, host: usize, kept: Option<&[(Vec<u8>, Vec<u8>)]>) {
         let h = &mut self.hosts[host];
         let cluster = &h.config.cluster;
-        self.watch.crashed(host, kept.map(|pairs| stored(cluster, pairs)).as_ref());
+        let disk = kept.map(|pairs| stored(cluster, pairs));
+        self.watch.crashed(host, self.now, disk.as_ref(), &self.seen);
         if let Some(node) = h.node.take() {
             h.spent += BytesSent::of(node.stats());
         }

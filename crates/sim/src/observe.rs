@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidings_proto::base::clocks::{Dot, Hlc};
+use tidings_proto::base::operation::Kind;
 use tidings_proto::io::{Command, CommandError, CommandId, Event, MemberChange, Reply};
 use tidings_proto::{NodeId, Time};
 
@@ -93,6 +94,10 @@ pub struct Observed {
     pub times_failed: BTreeMap<(usize, NodeId), u32>,
     /// The acknowledged writes, against which rules 2 and 4 are checked.
     pub written: BTreeMap<Dot, Written>,
+    /// The acknowledged changes of values that merge, by keyspace and key.
+    pub(crate) updated: BTreeMap<(String, Vec<u8>), Vec<(Dot, Kind)>>,
+    /// The keys at which any node has shown such a value as empty.
+    pub(crate) cleared: BTreeSet<(String, Vec<u8>)>,
     /// The newest delete of each key that any node has shown. It may be garbage-collected since.
     deletes: BTreeMap<(String, Vec<u8>), (Hlc, NodeId)>,
     /// Writes that a node reported as discarded.
@@ -168,10 +173,11 @@ impl Observed {
                     self.reach(&Topic::User { name: event.name.clone() }, host, at);
                 }
             }
-            Event::Key { keyspace, key, value, dot, timestamp, .. } => {
+            Event::Key { keyspace, key, value, dot, timestamp, kind } => {
                 self.counts.keys += 1;
                 if value.is_none() {
                     let place = (keyspace.to_string(), key.to_vec());
+                    self.cleared.extend(kind.map(|_| place.clone()));
                     let newest = self.deletes.entry(place).or_default();
                     *newest = (*timestamp, dot.origin).max(*newest);
                 }
@@ -196,12 +202,18 @@ impl Observed {
         at: Time,
         result: Result<Reply, CommandError>,
     ) {
-        if let Some((host, Command::Write { keyspace, writes })) = self.pending.remove(&command)
+        if let Some((host, command)) = self.pending.remove(&command)
             && let Ok(Reply::Written { dots, timestamp }) = &result
         {
-            for (dot, (key, value)) in dots.iter().zip(writes) {
-                let (keyspace, timestamp) = (keyspace.clone(), *timestamp);
-                self.written.insert(*dot, Written { host, keyspace, key, value, timestamp, at });
+            let timestamp = *timestamp;
+            if let Command::Write { keyspace, writes } = command {
+                for (dot, (key, value)) in dots.iter().zip(writes) {
+                    let keyspace = keyspace.clone();
+                    self.written
+                        .insert(*dot, Written { host, keyspace, key, value, timestamp, at });
+                }
+            } else if let Command::Update { keyspace, key, kind, .. } = command {
+                self.updated.entry((keyspace, key)).or_default().push((dots[0], kind));
             }
         }
         let twice = self.replies.insert(command, (at, result));

@@ -37,6 +37,7 @@ mod review;
 mod schedules;
 mod scripts;
 mod sessions;
+mod sets;
 mod settings;
 mod soak;
 mod state;

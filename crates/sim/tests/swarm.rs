@@ -70,7 +70,8 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[19137], "a node left its sync to busy peers, and lost its turn each time"),
     (4, &[21414, 21493], "rule 16 expected a process that was refused to know the members"),
     (4, &[21051], "a member that had never written could not delete a counter at the limit"),
-    (4, &[17140], "a value that a resync had wrongly cleared on one node was cleared on all"),
+    (4, &[17140], "the disk kept only one of two concurrent changes of a value that merges"),
+    (4, &[21637], "a value from which a resync had removed a part was ignored as a duplicate"),
     (4, &[10317], "a large queue became empty while a packet was filled"),
 ];
 

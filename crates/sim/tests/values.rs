@@ -369,3 +369,64 @@ fn a_programs_own_merge_gives_all_nodes_one_value_whoever_reads() {
     println!("at most {most} siblings");
     assert!(most >= 3, "no three writes were concurrent");
 }
+
+/// The write of one node arrives while that of the other one waits for the disk.
+#[test]
+fn concurrent_counts_survive_a_power_failure_of_all_nodes() {
+    for slow_goes_first in [true, false] {
+        let config = Config { durable: true, ..Config::local() };
+        let mut world = joined(1, WorldConfig::default(), 2, &config);
+        world.run_for(Duration::from_secs(2));
+        world.disk_mut(0).latency = Duration::from_millis(200);
+        for host in if slow_goes_first { [0, 1] } else { [1, 0] } {
+            update(&mut world, host, "hits", Kind::Counter, Operation::Add(1));
+            world.run_for(Duration::from_millis(1));
+        }
+        world.run_for(Duration::from_millis(100));
+        world.split_off([0]);
+        world.run_for(Duration::from_secs(1));
+        assert_eq!(number(&world, 0, "hits"), Some(2));
+        (0..2).for_each(|host| world.crash(host));
+        (0..2).for_each(|host| world.restart(host));
+        assert_eq!(number(&world, 0, "hits"), Some(2));
+    }
+}
+
+#[test]
+fn a_key_has_its_kind_while_the_first_write_waits_for_the_disk() {
+    let config = Config { durable: true, ..Config::local() };
+    let mut world = joined(1, WorldConfig::default(), 2, &config);
+    world.run_for(Duration::from_secs(2));
+    update(&mut world, 0, "hits", Kind::Counter, Operation::Add(1));
+    let put = world.set(0, "hits", "plain");
+    world.delete(0, "hits");
+    world.run_for(Duration::from_secs(1));
+    assert!(matches!(world.reply_to(put), Some(Err(CommandError::Kind { .. }))));
+    assert_eq!(world.get(1, "hits"), None);
+}
+
+#[test]
+fn an_old_copy_does_not_replace_a_value_of_another_kind_that_followed_its_delete() {
+    for (seed, plain) in (0..20).zip([true, false].into_iter().cycle()) {
+        let config = Config { gc_interval: Duration::from_secs(2), ..Config::local() };
+        let mut world = joined(seed, WorldConfig::default(), 4, &config);
+        update(&mut world, 0, "k", Kind::Max, Operation::Offer(7));
+        world.set(0, "other", "v");
+        world.run_for(Duration::from_secs(2));
+        world.split_off([2, 3]);
+        world.delete(0, "k");
+        world.delete(2, "other"); // so that both sides collect garbage
+        world.run_for(SETTLED);
+        assert!(world.entry(0, "k").is_none(), "the tombstone is collected");
+        if plain {
+            world.set(0, "k", "new");
+        } else {
+            update(&mut world, 0, "k", Kind::Counter, Operation::Add(1));
+        }
+        world.run_for(Duration::from_secs(2));
+        let new = world.get(0, "k").expect("it was written");
+        world.net.heal();
+        settle(&mut world, SETTLED);
+        assert_eq!(world.get(3, "k"), Some(new), "seed {seed}");
+    }
+}

@@ -7,6 +7,7 @@ use super::fields::Fields;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::hash::{HashKey, domain};
 use crate::base::id::NodeId;
+use crate::base::operation::Kind;
 use crate::base::time::{Now, Time};
 use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, MERGED_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX,
@@ -71,12 +72,15 @@ impl Entry {
     pub fn includes(&self, other: &Entry) -> bool {
         match (&self.merged, &other.merged) {
             (Some(mine), Some(theirs)) => {
-                let within = mine.kind() > theirs.kind()
-                    || mine.kind() == theirs.kind() && mine.context().includes(theirs.context());
-                within && (self.timestamp, self.dot) >= (other.timestamp, other.dot)
+                mine.includes(theirs) && (self.timestamp, self.dot) >= (other.timestamp, other.dot)
             }
             _ => self.dot == other.dot,
         }
+    }
+
+    /// The kind of a value that merges. A higher kind wins against a lower one and against `None`.
+    pub fn kind(&self) -> Option<Kind> {
+        self.merged.as_ref().map(|merged| merged.kind())
     }
 
     /// Whether readers see a value.

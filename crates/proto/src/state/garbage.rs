@@ -1,15 +1,16 @@
 //! Garbage collection: removes deletes and departed writers once all members know of them.
 //!
-//! The last function of this file handles the return of a member: it removes the entries that the
+//! [`Store::follow`] handles the return of a member: it removes the entries that the
 //! others deleted while the member was away.
 
 use std::collections::BTreeMap;
 
+use super::crdt::Merged;
 use super::entry::Entry;
 use super::store::{EntrySlot, Store};
 use super::write_set::WriteSet;
 use crate::base::clocks::{Dot, Hlc, INTERVALS_MAX, Run};
-use crate::base::context::{Context, ShortDot};
+use crate::base::context::ShortDot;
 use crate::base::id::NodeId;
 use crate::wire::codec::{Decoded, Reader, put_u64};
 use crate::wire::frame::{kind, put_frame};
@@ -108,6 +109,9 @@ impl Consent {
 
 /// The slots for which a peer has an entry. The entry is included if it differs from the local one.
 pub type PeerEntries = BTreeMap<EntrySlot, Option<Entry>>;
+
+/// Whether some node has applied a write.
+type HasApplied<'a> = &'a dyn Fn(Dot) -> bool;
 
 /// Deletes that all members have agreed to drop, and the slot at which the search for them
 /// continues.
@@ -305,70 +309,73 @@ impl Store {
     /// Follows the deletes of a peer after all of its entries were received. An entry that the peer
     /// has `seen` but no longer has was deleted there: it is removed and returned, or replaced by
     /// the peer's version, whose slot is returned. Entries that the peer has not seen stay.
-    pub fn follow(&mut self, held: PeerEntries, seen: &WriteSet) -> (Vec<Entry>, Vec<EntrySlot>) {
+    pub fn follow(
+        &mut self,
+        mut held: PeerEntries,
+        seen: &WriteSet,
+    ) -> (Vec<Entry>, Vec<EntrySlot>) {
+        let seen = |dot: Dot| seen.covers(dot.into());
         let (mut deleted, mut changed) = (Vec::new(), Vec::new());
         for slot in 0..self.entries.len() as EntrySlot {
-            let Some(entry) = self.get(slot).map(|kept| &kept.entry) else { continue };
-            let theirs = held.get(&slot);
-            if matches!(theirs, Some(None)) {
-                continue;
-            }
-            let theirs = theirs.cloned().flatten();
-            if let Some(merged) = &entry.merged {
-                let seen = self.seen_of(merged.context(), seen);
-                match theirs.as_ref().map(|theirs| &theirs.merged) {
-                    None if seen.includes(merged.context()) => deleted.push(self.remove(slot)),
-                    None | Some(Some(_)) => {
-                        changed.extend(self.clear_seen(slot, theirs.as_ref(), &seen));
-                    }
-                    Some(None) => {}
-                }
-            } else if seen.covers(entry.dot.into()) {
-                match theirs {
-                    None => deleted.push(self.remove(slot)),
-                    Some(theirs) => {
-                        self.replace(slot, theirs);
-                        changed.push(slot);
-                    }
-                }
+            let Some(ours) = self.get(slot).map(|kept| &kept.entry) else { continue };
+            let theirs = match held.remove(&slot) {
+                // A higher kind would have won here, unless this node had deleted it.
+                Some(Some(theirs)) if theirs.kind() <= ours.kind() => Some(theirs),
+                Some(_) => continue,
+                None => None,
+            };
+            let same_kind = theirs.as_ref().is_some_and(|theirs| theirs.kind() == ours.kind());
+            let was_deleted = match &ours.merged {
+                Some(merged) => !same_kind && self.has_all(merged, &seen),
+                None => seen(ours.dot),
+            };
+            let rest = self.without_deleted(ours, theirs.as_ref(), &seen);
+            if let Some(entry) = if was_deleted { theirs } else { rest } {
+                self.replace(slot, entry);
+                changed.push(slot);
+            } else if was_deleted {
+                deleted.push(self.remove(slot));
             }
         }
         (deleted, changed)
     }
 
-    /// Removes the parts of a mergeable value that the peer has seen but no longer has.
-    fn clear_seen(
-        &mut self,
-        slot: EntrySlot,
-        theirs: Option<&Entry>,
-        seen: &Context,
-    ) -> Option<EntrySlot> {
-        let mut entry = self.kept(slot).entry.clone();
-        let merged = entry.merged.as_ref().expect("it merges");
-        let theirs = theirs.and_then(|theirs| theirs.merged.as_deref());
-        let cleared = merged.without(seen, theirs);
-        if cleared == **merged {
-            return None;
-        }
-        entry.set_merged(cleared);
-        self.replace(slot, entry);
-        Some(slot)
+    /// A received entry without the parts that this node has deleted and garbage-collected; `None`
+    /// if it has no such parts.
+    pub fn without_collected(&self, entry: &Entry) -> Option<Entry> {
+        let ours = entry.kind().and_then(|_| self.find(&entry.keyspace, &entry.key));
+        self.without_deleted(entry, ours.map(|kept| &kept.entry), &|dot| self.vector.covers(dot))
     }
 
-    /// The writes of a value that `seen` covers. Each stands for all earlier writes of its writer
-    /// to the value.
-    fn seen_of(&self, context: &Context, seen: &WriteSet) -> Context {
-        let mut covered = Context::default();
-        for ShortDot { writer, seq } in context.dots() {
-            let Some((origin, _)) = self.vector.find_short(writer) else { continue };
-            let upto = match seen.covers(Dot { origin, seq }.into()) {
-                true => seq,
-                false => seen.upto(origin).min(seq),
-            };
-            if upto > 0 {
-                covered.add(ShortDot { writer, seq: upto });
-            }
-        }
-        covered
+    /// The same for any node, given its entry of the key and the writes that it has applied. If its
+    /// entry knows nothing of an applied write, that write went with a tombstone.
+    fn without_deleted(
+        &self,
+        entry: &Entry,
+        held: Option<&Entry>,
+        applied: HasApplied,
+    ) -> Option<Entry> {
+        let (merged, held) = (entry.merged.as_ref()?, held.and_then(|held| held.merged.as_ref()));
+        let rest = merged.without(|write| {
+            let known = held.is_some_and(|held| {
+                held.kind() > merged.kind()
+                    || held.kind() == merged.kind() && held.context().covers(write)
+            });
+            // The last write of a writer includes its earlier ones.
+            let last = ShortDot { seq: merged.context().upto(write.writer), ..write };
+            !known && (self.has(write, applied) || self.has(last, applied))
+        })?;
+        let mut entry = entry.clone();
+        entry.set_merged(rest);
+        Some(entry)
+    }
+
+    /// Whether a node has applied all writes to this value.
+    pub(super) fn has_all(&self, merged: &Merged, applied: HasApplied) -> bool {
+        merged.context().dots().all(|write| self.has(write, applied))
+    }
+
+    fn has(&self, ShortDot { writer, seq }: ShortDot, applied: HasApplied) -> bool {
+        self.vector.find_short(writer).is_some_and(|(origin, _)| applied(Dot { origin, seq }))
     }
 }

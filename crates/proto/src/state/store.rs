@@ -11,7 +11,6 @@ use super::disk;
 use super::entry::{Entry, Range, Superseded};
 use super::garbage::Agreed;
 use crate::base::clocks::{Dot, VersionVector};
-use crate::base::context::ShortDot;
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
 use crate::base::policy::SERVICES;
@@ -207,20 +206,13 @@ impl Store {
     }
 
     pub(super) fn is_stale(&self, entry: &Entry) -> bool {
-        match &entry.merged {
-            // The key was cleared and garbage-collected.
-            Some(merged) if self.slot(&entry.keyspace, &entry.key).is_none() => {
-                let known = |write: ShortDot| {
-                    let found = self.vector.find_short(write.writer);
-                    found.is_some_and(|(_, upto)| upto >= write.seq)
-                };
-                !merged.is_empty() && merged.context().dots().all(known)
-            }
+        let Some(merged) = &entry.merged else { return self.vector.covers(entry.dot) };
+        match self.find(&entry.keyspace, &entry.key) {
             // The value can contain writes of others besides the one that names it.
-            Some(_) => self
-                .find(&entry.keyspace, &entry.key)
-                .is_some_and(|kept| kept.entry.includes(entry)),
-            None => self.vector.covers(entry.dot),
+            Some(kept) if kept.entry.kind() >= entry.kind() => kept.entry.includes(entry),
+            None if merged.is_empty() => false,
+            // If all of its writes were applied, the value was cleared and garbage-collected.
+            _ => self.has_all(merged, &|dot| self.vector.covers(dot)),
         }
     }
 
@@ -850,8 +842,7 @@ impl Store {
 /// If two values have different kinds, one of them is discarded. Returns it as a conflict if its
 /// writer had not seen the other.
 fn lost_by_kind(standing: &Entry, entry: &Entry) -> Option<Conflict> {
-    let kind = |e: &Entry| e.merged.as_ref().map(|merged| merged.kind());
-    let (kept, lost) = match kind(standing).cmp(&kind(entry)) {
+    let (kept, lost) = match standing.kind().cmp(&entry.kind()) {
         Ordering::Equal => return None,
         Ordering::Greater => (standing, entry),
         Ordering::Less => (entry, standing),

@@ -150,7 +150,9 @@ impl Watch {
     }
 
     /// `disk` is the state that survived the crash, if the host has a disk.
-    pub(crate) fn crashed(&mut self, host: usize, disk: Option<&Store>) {
+    pub(crate) fn crashed(&mut self, host: usize, at: Time, disk: Option<&Store>, seen: &Observed) {
+        let checked = disk.filter(|_| self.enabled);
+        self.note(at, host, checked.and_then(|disk| vector::missing_on_disk(disk, seen)));
         self.acknowledged.crashed(host, disk);
     }
 

@@ -1,12 +1,15 @@
 //! Rule 4: version vectors never cover a write that was not applied. For each acknowledged write
 //! that a node's vector covers, the key must hold that write or a newer one. If the key was deleted
-//! since, it may also be empty or hold a concurrent write.
+//! since, it may also be empty or hold a concurrent write. A value that merges must include the
+//! write, also on the disk that a crash leaves behind.
 
 use std::collections::BTreeMap;
 
 use tidings_proto::NodeId;
 use tidings_proto::node::EntryView;
+use tidings_proto::state::store::Store;
 
+use crate::observe::Observed;
 use crate::world::World;
 
 /// Checks all running nodes against the acknowledged writes.
@@ -37,6 +40,25 @@ pub fn vectors_hold(world: &World) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks the values that merge in the state that survived a crash. Values that were cleared are
+/// skipped, because they may have been garbage-collected.
+pub(super) fn missing_on_disk(disk: &Store, seen: &Observed) -> Option<String> {
+    let mut keys = seen.updated.iter().filter(|(place, _)| !seen.cleared.contains(place));
+    keys.find_map(|((keyspace, key), updates)| {
+        let value = disk.find(keyspace, key).and_then(|kept| kept.entry.merged.as_ref());
+        let (dot, _) = updates.iter().find(|&&(dot, kind)| {
+            let included = value.is_some_and(|value| {
+                value.kind() > kind || value.context().upto(dot.origin.short()) >= dot.seq
+            });
+            disk.vector().covers(dot) && !included
+        })?;
+        let key = String::from_utf8_lossy(key);
+        Some(format!(
+            "rule 4: the disk covers {dot:?} of key {key}, but its value lacks that write"
+        ))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,5 +81,18 @@ mod tests {
         world.seen.written.insert(dot, other);
         let found = vectors_hold(&world).unwrap_err();
         assert!(found.starts_with("rule 4: n0 covers"), "{found}");
+    }
+
+    #[test]
+    fn a_disk_that_covers_a_missing_count_is_found() {
+        let config = Config { durable: true, ..Config::local() };
+        let mut world = joined(1, WorldConfig::default(), 2, &config);
+        world.set(0, "k", "v");
+        world.run_for(Duration::from_secs(2));
+        let dot = *world.seen.written.keys().next().expect("one write");
+        let count = (dot, tidings_proto::base::operation::Kind::Counter);
+        world.seen.updated.insert(("kv".to_owned(), b"hits".to_vec()), vec![count]);
+        world.crash(1);
+        assert!(world.check_running().unwrap_err().contains("rule 4: the disk covers"));
     }
 }

@@ -152,7 +152,9 @@ impl ReplicaCx<'_> {
         let mut groups = BTreeSet::new();
         self.env.stats.sync_entries_received += given.len() as u64;
         for entry in given {
-            if entry.timestamp.is_too_far_ahead(now.wall_ms) {
+            // The peer sends entries before it can know that it has missed a garbage collection.
+            let outdated = self.replica.store.without_collected(&entry).is_some();
+            if outdated || entry.timestamp.is_too_far_ahead(now.wall_ms) {
                 self.env.stats.entries_ignored += 1;
                 continue;
             }

@@ -1,5 +1,7 @@
 //! Writes changes to the disk. If the disk fails, the node refuses writes but stays a member.
 
+use std::borrow::Cow;
+
 use crate::base::time::Time;
 use crate::flow::DISK_RETRY;
 use crate::io::{Alarm, CommandError, Event};
@@ -26,11 +28,19 @@ pub(crate) struct Rewriting {
 }
 
 impl Replica {
-    /// Whether a newer local write of this key is on its way to the disk and must not be
-    /// overwritten there.
-    fn overtaken(&self, entry: &Entry) -> bool {
+    /// What to write to the disk for an entry that has changed. Local writes of its key reach the
+    /// disk before the store, and must not be overwritten there.
+    fn with_pending_writes<'a>(&'a self, entry: &'a Entry) -> Option<Cow<'a, Entry>> {
         let same = |e: &&Entry| e.key == entry.key && e.keyspace == entry.keyspace;
-        self.writes.waiting().filter(same).any(|own| own.beats(entry))
+        let mut on_disk = Cow::Borrowed(entry);
+        for own in self.writes.waiting().filter(same) {
+            if own.merged.is_some() && entry.merged.is_some() {
+                on_disk.to_mut().join(own);
+            } else if own.beats(entry) {
+                return None;
+            }
+        }
+        Some(on_disk)
     }
 }
 
@@ -188,8 +198,9 @@ impl ReplicaCx<'_> {
             }
         }
         let on_disk = entries.iter().filter_map(|&slot| Some(&self.replica.store.get(slot)?.entry));
-        let changed = on_disk.filter(|entry| !self.replica.overtaken(entry));
-        changes.extend(changed.map(|entry| disk::entry_change(entry, &self.env.key, self.env.now)));
+        let changed = on_disk.filter_map(|entry| self.replica.with_pending_writes(entry));
+        changes
+            .extend(changed.map(|entry| disk::entry_change(&entry, &self.env.key, self.env.now)));
         for origin in origins {
             // Own writes are already on disk, with the version vector that covers them.
             if origin == self.env.id && !self.replica.writes.pending.is_empty() {

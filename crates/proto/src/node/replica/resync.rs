@@ -197,6 +197,10 @@ impl ReplicaCx<'_> {
     fn apply_resynced(&mut self, mut entry: Entry, resync: &mut Resync) {
         // The peer sends the complete group, or what superseded it.
         entry.group = (entry.dot.seq, 1);
+        if !resync.knows_us {
+            // The peer has missed our garbage collections too.
+            entry = self.replica.store.without_collected(&entry).unwrap_or(entry);
+        }
         let (theirs, before) = (entry.clone(), self.refused_entries());
         let taken = self.apply_entry(entry, Source::Sync, false);
         if !taken {
@@ -233,7 +237,7 @@ impl ReplicaCx<'_> {
                 keyspace: entry.keyspace.clone(),
                 key: entry.key.clone(),
                 value: None,
-                kind: entry.merged.as_ref().map(|merged| merged.kind()),
+                kind: entry.kind(),
                 dot: entry.dot,
                 timestamp: entry.timestamp,
             });

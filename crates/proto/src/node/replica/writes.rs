@@ -129,9 +129,12 @@ impl Replica {
         Some(causes)
     }
 
-    /// The value of a key if it merges concurrent changes. It can be empty.
+    /// The value of a key if it merges concurrent changes. It can be empty, or still be on its way
+    /// to the disk.
     fn merged_value(&self, keyspace: &str, key: &[u8]) -> Option<&Merged> {
-        self.store.find(keyspace, key)?.entry.merged.as_deref()
+        let stored = self.store.find(keyspace, key).map(|kept| &kept.entry);
+        let same = |e: &&Entry| e.merged.is_some() && *e.keyspace == *keyspace && *e.key == *key;
+        stored.into_iter().chain(self.writes.waiting()).find(same)?.merged.as_deref()
     }
 
     fn overwrite_known(&self, entry: &mut Entry) {
@@ -476,6 +479,11 @@ impl ReplicaCx<'_> {
         let by_gossip = matches!(via, Source::Gossip(_));
         if by_gossip && self.is_unknown_writer(entry.dot.origin) {
             // The writer was dropped, or is not known yet. Only a sync can tell which.
+            self.env.stats.entries_ignored += 1;
+            return false;
+        }
+        if by_gossip && self.replica.store.without_collected(&entry).is_some() {
+            // The sender has missed a garbage collection. It removes the deleted parts when it resyncs.
             self.env.stats.entries_ignored += 1;
             return false;
         }

@@ -76,16 +76,26 @@ impl Merged {
         Ok(Delta::of_write(self.kind, event, previous, place, &before, after))
     }
 
-    /// This value without the writes that a peer has `seen` and that are not in `theirs`, because
-    /// the peer removed them.
-    #[doc(hidden)]
-    pub fn without(&self, seen: &Context, theirs: Option<&Merged>) -> Merged {
-        let theirs = theirs.filter(|theirs| theirs.kind == self.kind);
-        let nothing = Survivors::nothing(self.kind);
-        let held = theirs.map_or(&nothing, |theirs| &theirs.survivors);
-        let mut left = self.clone();
-        left.survivors.join(&self.context, held, seen);
-        left
+    /// Whether merging `other` would change nothing.
+    pub(crate) fn includes(&self, other: &Merged) -> bool {
+        if self.kind != other.kind || !self.context.includes(&other.context) {
+            return self.kind > other.kind;
+        }
+        // A resync removes deleted parts without a write, so the contexts are not enough.
+        self == other || {
+            let mut joined = self.clone();
+            joined.join(other);
+            joined == *self
+        }
+    }
+
+    /// This value without the parts that the `removed` writes added; `None` if it has none of them.
+    pub(crate) fn without(&self, removed: impl Fn(ShortDot) -> bool) -> Option<Merged> {
+        let mut found = false;
+        self.survivors.each_event(&mut |event| found |= removed(event));
+        let mut rest = found.then(|| self.clone())?;
+        rest.survivors.remove_seen(&removed);
+        Some(rest)
     }
 
     /// Applies a delta if all earlier writes that it needs are here.

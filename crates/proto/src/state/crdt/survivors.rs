@@ -22,6 +22,12 @@ impl Seen for Context {
     }
 }
 
+impl<F: Fn(ShortDot) -> bool> Seen for F {
+    fn has_seen(&self, event: ShortDot) -> bool {
+        self(event)
+    }
+}
+
 /// The contents of a value, by the events that put them there.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Survivors {
