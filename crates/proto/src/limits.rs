@@ -213,6 +213,6 @@ pub const SYNC_REQUESTS_MAX: u32 = 10_000;
 pub const SCRUB_STEP_MAX: usize = 4_096;
 /// Corrupt entries that wait to be fetched again. The next cycle finds further ones again.
 pub const ROTTEN_MAX: usize = 256;
-/// Peers remembered for sending coded symbols that did not decode. A further one replaces the one
+/// Peers remembered because a sync with them made no progress. A further one replaces the one
 /// with the lowest identity.
-pub const FALLBACKS_MAX: usize = 256;
+pub const BACKOFFS_MAX: usize = 256;

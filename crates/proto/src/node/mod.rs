@@ -325,7 +325,7 @@ impl Node {
         // These timers are rarely due. The other calls also follow changes of the state.
         let due = self.replica.next_deadline().min(self.swim.next_comparison) <= now;
         if due {
-            self.replica().run_sessions();
+            self.replica().run_sync_timers();
         }
         self.run_receipts();
         let mut replica = self.replica();

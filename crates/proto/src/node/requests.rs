@@ -225,8 +225,8 @@ impl Node {
             RequestKind::Push => self.swim().on_push_response(body),
             RequestKind::Vectors => self.replica().vectors_answered(peer, asked.addr, body),
             RequestKind::Handover => self.on_handover_response(Some(body)),
-            RequestKind::Resync(learnt) => {
-                self.replica().on_resync_page(peer, asked.addr, learnt, body)
+            RequestKind::Resync(resync) => {
+                self.replica().on_resync_page(peer, asked.addr, resync, body)
             }
             RequestKind::Delta(pages) => {
                 self.replica().delta_answered(peer, asked.addr, pages, body)
@@ -305,7 +305,6 @@ impl Node {
                 self.on_join_failed(attempt, asked.addr, Node::join_error(error));
             }
             RequestKind::Newcomers { .. } => self.swim.joins.arrival = None,
-            RequestKind::Resync(_) => self.replica.gc.on_resync_ended(),
             RequestKind::Handover => {
                 self.on_handover_response(None).expect("nothing to read");
             }
@@ -316,6 +315,7 @@ impl Node {
             | RequestKind::Compare { .. }
             | RequestKind::Exchange(_)
             | RequestKind::Fetch { .. }
+            | RequestKind::Resync(_)
             | RequestKind::Repair { .. } => {}
         }
     }

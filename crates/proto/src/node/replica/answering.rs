@@ -15,7 +15,7 @@ use crate::base::id::NodeId;
 use crate::config::Reconciliation;
 use crate::limits::{CODED_ELEMENTS_MAX, PAGE_BYTES};
 use crate::node::Phase;
-use crate::node::replica::reconciling::{EntryOutcome, TREE_PAUSE, TREE_STEP};
+use crate::node::replica::reconciling::EntryOutcome;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::entry::Entry;
 use crate::wire::codec::{DecodeError, Reader};
@@ -128,12 +128,9 @@ impl ReplicaCx<'_> {
     /// Answers with a page of the hash tree, or an empty one while the tree is being built.
     fn put_tree(&mut self, request: &Page, sender: NodeId, response: &mut Vec<u8>) {
         self.served(sender);
+        let ready = self.build_tree();
         let tree = self.replica.live.tree();
-        let ready = tree.settle(TREE_STEP);
         let page = if ready { merkle::answer(tree, request, PAGE_BYTES) } else { Page::default() };
-        if !ready {
-            self.wait_for_trees(TREE_PAUSE, None);
-        }
         put_frame(response, kind::TREE, |out| page.put(out));
     }
 

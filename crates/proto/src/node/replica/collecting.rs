@@ -69,10 +69,9 @@ pub(crate) struct GarbageCollection {
     /// How far the slowest clock lagged in the last pass, in milliseconds beyond the tolerated
     /// difference.
     slowest: u64,
-    pub learning: bool,
     /// The earliest time of the next resync. It prevents endless resyncs when a limit rejects some
     /// entries.
-    pub learn_after: Time,
+    pub next_resync: Time,
     /// Departed writers that no entry refers to, and since when.
     departed: BTreeMap<NodeId, Time>,
     /// Departed writers that the next pass will drop. Housekeeping updates this list.
@@ -170,8 +169,7 @@ impl GarbageCollection {
             noted: VecDeque::new(),
             held_up: None,
             slowest: 0,
-            learning: false,
-            learn_after: Time::ZERO,
+            next_resync: Time::ZERO,
             departed: BTreeMap::new(),
             gone: Vec::new(),
             lacking: None,
@@ -201,10 +199,6 @@ impl GarbageCollection {
 
     pub(crate) fn noted(&self) -> usize {
         self.noted.len()
-    }
-
-    pub(crate) fn on_resync_ended(&mut self) {
-        self.learning = false;
     }
 }
 

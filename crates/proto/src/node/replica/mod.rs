@@ -6,7 +6,8 @@
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `pulling`, `interest`, `tree` | keyspaces that are pulled; hot keys; events broadcast along a tree |
-//! | `sync`, `reconciling`, `answering` | decides when to sync; finds the differences; answers the syncs of peers |
+//! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
+//! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
 //! | `collecting`, `resync` | garbage collection; resync of members that missed one |
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `refusals` | handles entries that a limit rejects |
@@ -25,6 +26,7 @@ pub(crate) mod refusals;
 pub(crate) mod resync;
 pub(crate) mod scrub;
 pub(crate) mod sync;
+pub(crate) mod sync_state;
 pub(crate) mod tree;
 pub(crate) mod writes;
 
@@ -51,7 +53,7 @@ use crate::node::replica::flags::Flags;
 use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
 use crate::node::replica::scrub::Scrub;
-use crate::node::replica::sync::StateSync;
+use crate::node::replica::sync::Syncs;
 use crate::node::replica::tree::Branches;
 use crate::node::replica::writes::Writes;
 use crate::node::swim::{Swim, SwimCx};
@@ -72,7 +74,7 @@ pub(crate) struct Replica {
     pub conflicts: VecDeque<Arc<Conflict>>,
     pub readers: Readers,
     pub pulling: Pulling,
-    pub sync: StateSync,
+    pub sync: Syncs,
     pub scrub: Scrub,
     pub state_mismatch: Mismatch,
     /// Peers that have sent all of their state, each with whether it is in sync itself. The router
@@ -107,7 +109,7 @@ impl Replica {
             conflicts: VecDeque::new(),
             readers: Readers::default(),
             pulling: Pulling::new(),
-            sync: StateSync::default(),
+            sync: Syncs::default(),
             scrub: Scrub::default(),
             state_mismatch: Mismatch::default(),
             taken: Vec::new(),

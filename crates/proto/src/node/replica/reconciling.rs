@@ -16,13 +16,13 @@ use crate::anti_entropy::live::Shard;
 use crate::anti_entropy::merkle::{HashRange, Page, TreeWalk};
 use crate::anti_entropy::mismatch::FingerprintState;
 use crate::base::id::NodeId;
-use crate::base::time::Time;
 use crate::config::Reconciliation;
 use crate::detection::message::{Fingerprints, StateSummary};
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::{Alarm, Event};
-use crate::limits::{FALLBACKS_MAX, PAGE_BYTES, SYNC_REQUESTS_MAX};
+use crate::limits::{PAGE_BYTES, SYNC_REQUESTS_MAX};
 use crate::node::packets::Source;
+use crate::node::replica::sync_state::SyncState;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose as Delta};
 use crate::state::entry::Entry;
@@ -37,8 +37,8 @@ const GIVE_AT_ONCE_BYTES: usize = 64 * 1024;
 const FEW: f64 = 30.0;
 /// Ranges of a hash tree that are hashed in one step, at about 400 ns each. The node does other work between
 /// two steps.
-pub(crate) const TREE_STEP: usize = 8192;
-pub(crate) const TREE_PAUSE: Duration = Duration::from_millis(1);
+const TREE_STEP: usize = 8192;
+const TREE_PAUSE: Duration = Duration::from_millis(1);
 /// The delay before a peer whose hash tree is not ready is asked again.
 const PEER_TREE_PAUSE: Duration = Duration::from_millis(50);
 /// A sync requests sums at most this often. Then it uses symbols or vectors, which always finish.
@@ -61,16 +61,6 @@ pub(crate) struct Comparison {
     /// Received entries that the vector covers but the store lacks: a fault if the vectors are equal.
     lost: Vec<Entry>,
     search: Traversal,
-}
-
-/// A comparison of two hash trees that waits for one of them.
-pub(crate) type Walking = (NodeId, SocketAddr, Box<Comparison>);
-
-/// The hash tree of this node or of a peer is being built.
-#[derive(Debug)]
-pub(crate) struct Trees {
-    pub at: Time,
-    then: Option<Walking>,
 }
 
 /// How the differences are found.
@@ -98,20 +88,19 @@ impl Replica {
 impl ReplicaCx<'_> {
     /// The peer that this node compares live entries with, if there is one.
     pub(crate) fn comparing(&self) -> Option<NodeId> {
-        let trees = self.replica.sync.trees.as_ref();
-        let waiting = trees.and_then(|trees| trees.then.as_ref()).map(|&(peer, ..)| peer);
+        if let SyncState::AwaitingTree { peer, .. } = self.replica.sync.state {
+            return Some(peer);
+        }
         let compares = |asked: &&PendingRequest| {
             matches!(asked.ask, RequestKind::Compare { .. } | RequestKind::Exchange(_))
         };
-        waiting.or_else(|| self.env.asked.values().find(compares)?.peer)
+        self.env.asked.values().find(compares)?.peer
     }
 
     /// Whether a comparison with this peer would be in the way of another one. Entries travel in both
     /// directions, so one is enough.
     pub(crate) fn is_comparing(&self, peer: NodeId) -> bool {
-        let served = self.replica.sync.served;
-        served.is_some_and(|(by, until)| by == peer && until > self.env.now.mono)
-            || self.comparing().is_some()
+        self.replica.sync.state.is_serving(peer, self.env.now.mono) || self.comparing().is_some()
     }
 
     // The spread time is only computed if something differs.
@@ -153,8 +142,8 @@ impl ReplicaCx<'_> {
     /// The summary of live entries that an ack carries.
     pub(crate) fn summary(&mut self, peer: NodeId) -> StateSummary {
         self.settle_live();
-        if self.method_with(peer) == Method::Merkle && !self.replica.live.tree().settle(TREE_STEP) {
-            self.wait_for_trees(TREE_PAUSE, None);
+        if self.method_with(peer) == Method::Merkle {
+            self.build_tree();
         }
         let sketch = self.replica.live.estimator().all().folded().words();
         StateSummary { entries: self.sums().entries, sketch }
@@ -166,10 +155,10 @@ impl ReplicaCx<'_> {
     }
 
     fn method_with(&self, peer: NodeId) -> Method {
-        let fallback = self.replica.sync.fallbacks.get(&peer);
-        let fallback = fallback.filter(|&&(_, until)| until > self.env.now.mono);
+        let fallback = self.replica.sync.backoffs.get(&peer).and_then(|backoff| backoff.fallback);
+        let fallback = fallback.filter(|&(_, until)| until > self.env.now.mono);
         match (fallback, self.env.config.reconciliation) {
-            (Some(&(method, _)), _) => method,
+            (Some((method, _)), _) => method,
             (None, Reconciliation::Digest) => Method::Digest,
             (None, Reconciliation::Merkle) => Method::Merkle,
             (None, Reconciliation::Auto | Reconciliation::Sketch) => Method::Sketch,
@@ -178,7 +167,7 @@ impl ReplicaCx<'_> {
 
     pub(crate) fn served(&mut self, peer: NodeId) {
         let until = self.env.now.mono + self.state_spread().max(self.env.config.probe_period);
-        self.replica.sync.served = Some((peer, until));
+        self.replica.sync.state.enter(SyncState::Serving { peer, until });
     }
 
     /// Starts a sync with a peer whose state differs. `set` is what the peer has shown of its live entries.
@@ -372,11 +361,16 @@ impl ReplicaCx<'_> {
         self.ask_compared(start, RequestKind::Exchange(comparison), peer, addr);
     }
 
-    fn ask_tree(&mut self, peer: NodeId, addr: SocketAddr, mut comparison: Box<Comparison>) {
+    pub(crate) fn ask_tree(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        mut comparison: Box<Comparison>,
+    ) {
         let Traversal::Tree(walk) = &mut comparison.search else { return };
         let tree = self.replica.live.tree();
         if !tree.settle(TREE_STEP) {
-            return self.wait_for_trees(TREE_PAUSE, Some((peer, addr, comparison)));
+            return self.wait_for_tree(TREE_PAUSE, peer, addr, comparison);
         }
         let page = walk.request(tree, PAGE_BYTES);
         comparison.difference.requests += 1;
@@ -385,24 +379,25 @@ impl ReplicaCx<'_> {
         self.ask_compared(start, RequestKind::Exchange(comparison), peer, addr);
     }
 
-    /// Schedules the next step of building a hash tree. `then` continues afterwards.
-    pub(crate) fn wait_for_trees(&mut self, pause: Duration, then: Option<Walking>) {
-        let waits = self.replica.sync.trees.take().and_then(|trees| trees.then);
-        self.replica.sync.trees =
-            Some(Trees { at: self.env.now.mono + pause, then: then.or(waits) });
+    /// Continues a comparison of hash trees after a pause.
+    fn wait_for_tree(
+        &mut self,
+        pause: Duration,
+        peer: NodeId,
+        addr: SocketAddr,
+        comparison: Box<Comparison>,
+    ) {
+        let until = self.env.now.mono + pause;
+        self.replica.sync.state.enter(SyncState::AwaitingTree { peer, addr, comparison, until });
     }
 
-    pub(crate) fn run_trees(&mut self) {
-        let Some(trees) = self.replica.sync.trees.take_if(|trees| trees.at <= self.env.now.mono)
-        else {
-            return;
-        };
+    /// Builds a part of the hash tree for a peer, and schedules the next part. Returns whether the
+    /// tree is complete.
+    pub(crate) fn build_tree(&mut self) -> bool {
         self.settle_live();
-        if let Some((peer, addr, comparison)) = trees.then {
-            self.ask_tree(peer, addr, comparison);
-        } else if !self.replica.live.tree().settle(TREE_STEP) {
-            self.wait_for_trees(TREE_PAUSE, None);
-        }
+        let complete = self.replica.live.tree().settle(TREE_STEP);
+        self.replica.sync.next_tree_step = (!complete).then(|| self.env.now.mono + TREE_PAUSE);
+        complete
     }
 
     fn ask_compared(&mut self, start: usize, ask: RequestKind, peer: NodeId, addr: SocketAddr) {
@@ -424,7 +419,7 @@ impl ReplicaCx<'_> {
             return self.fall_back(peer, addr, Method::Digest);
         }
         if waits {
-            return self.wait_for_trees(PEER_TREE_PAUSE, Some((peer, addr, comparison)));
+            return self.wait_for_tree(PEER_TREE_PAUSE, peer, addr, comparison);
         }
         if !walk.is_done() {
             return self.ask_tree(peer, addr, comparison);
@@ -589,11 +584,7 @@ impl ReplicaCx<'_> {
 
     /// The next syncs with this peer use `method`, until both agree or the time is over.
     fn use_next(&mut self, peer: NodeId, method: Method, lasts: Duration) {
-        let fallbacks = &mut self.replica.sync.fallbacks;
-        if fallbacks.len() >= FALLBACKS_MAX && !fallbacks.contains_key(&peer) {
-            fallbacks.pop_first();
-        }
-        fallbacks.insert(peer, (method, self.env.now.mono + lasts));
+        self.replica.sync.back_off(peer).fallback = Some((method, self.env.now.mono + lasts));
     }
 
     /// The peer sent invalid symbols, hashes or names. Ends this comparison and uses the next method with this

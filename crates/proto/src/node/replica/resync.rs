@@ -64,11 +64,11 @@ impl ReplicaCx<'_> {
         body: &[u8],
         response: &mut Vec<u8>,
     ) -> Result<bool, DecodeError> {
-        let (mut asks, mut learns, mut theirs) = (false, false, 0);
+        let (mut asks, mut is_resync, mut theirs) = (false, false, 0);
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             asks |= is_about_state(kind);
-            learns |= kind == kind::LEARN;
+            is_resync |= kind == kind::LEARN;
             if matches!(kind, kind::EPOCH | kind::LEARN) {
                 theirs = Reader::new(body).u64("epoch")?;
             }
@@ -78,7 +78,7 @@ impl ReplicaCx<'_> {
         }
         let in_sync = self.is_in_sync(theirs);
         self.replica.gc.epochs.put(theirs, response);
-        if learns {
+        if is_resync {
             return Ok(true);
         }
         if !in_sync {
@@ -96,11 +96,11 @@ impl ReplicaCx<'_> {
         addr: SocketAddr,
         body: &'a [u8],
     ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let learning = matches!(ask, RequestKind::Resync(_));
+        let is_resync = matches!(ask, RequestKind::Resync(_));
         let mut r = Reader::new(body);
         if r.is_empty() || r.u8("frame kind")? != kind::EPOCHS {
             // Both are in the same epoch now, so no resync is needed.
-            return Ok(Some(body).filter(|_| !learning));
+            return Ok(Some(body).filter(|_| !is_resync));
         }
         let (theirs, knows_us) = Epochs::read_from_peer(r.bytes(usize::MAX, "epochs")?)?;
         let theirs = theirs.believed(self.replica.clock.wall_ms());
@@ -136,13 +136,14 @@ impl ReplicaCx<'_> {
     /// node.
     pub(crate) fn resync(&mut self, peer: NodeId, addr: SocketAddr) {
         let now = self.env.now.mono;
-        if self.replica.gc.learning || now < self.replica.gc.learn_after {
+        let running =
+            self.env.asked.values().any(|asked| matches!(asked.ask, RequestKind::Resync(_)));
+        if running || now < self.replica.gc.next_resync {
             return;
         }
         let spread = self.state_spread();
-        self.replica.gc.learn_after = now + self.replica.sync.pace.wait(spread);
+        self.replica.gc.next_resync = now + self.replica.sync.pace.wait(spread);
         self.env.stats.resyncs += 1;
-        self.replica.gc.learning = true;
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
         self.ask_for_resync(peer, addr, Resync::default());
@@ -156,9 +157,7 @@ impl ReplicaCx<'_> {
         let head = self.replica.gc.epochs.head();
         put_frame(&mut self.env.out.bytes, kind::LEARN, |out| put_u64(out, head));
         let asked = PendingRequest { ask: RequestKind::Resync(resync), peer: Some(peer), addr };
-        if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_none() {
-            self.replica.gc.learning = false;
-        }
+        self.gossip().ask(start, asked, SYNC_TIMEOUT);
     }
 
     pub(crate) fn on_resync_page(
@@ -168,7 +167,6 @@ impl ReplicaCx<'_> {
         mut resync: Resync,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        self.replica.gc.learning = false;
         let page = self.take_entry_page(body, Source::Sync, |replica, entry| match entry {
             Some(entry) => replica.apply_resynced(entry, &mut resync),
             None => resync.holes = true,
@@ -177,10 +175,7 @@ impl ReplicaCx<'_> {
         resync.at = (end.boot, end.cursor);
         resync.applied = page.beyond;
         match end.closed {
-            None => {
-                self.replica.gc.learning = true;
-                self.ask_for_resync(peer, addr, resync);
-            }
+            None => self.ask_for_resync(peer, addr, resync),
             Some((vectors, fingerprint)) if !resync.holes => {
                 let refused = !resync.refused.is_empty();
                 self.apply_peer_state(resync, vectors, peer, end.in_sync);

@@ -16,12 +16,13 @@ use crate::flow::SYNC_TIMEOUT;
 use crate::flow::aimd::SyncPace;
 use crate::flow::budget::Traffic;
 use crate::io::{Alarm, Event};
-use crate::limits::CURSORS_MAX;
+use crate::limits::BACKOFFS_MAX;
 use crate::node::Phase;
 use crate::node::packets::Source;
 use crate::node::replica::ReplicaCx;
-use crate::node::replica::reconciling::{Trees, set_of};
+use crate::node::replica::reconciling::set_of;
 use crate::node::replica::refusals::{Refusals, SYNC_EVERY};
+use crate::node::replica::sync_state::{Gap, SyncState};
 use crate::node::requests::{
     FETCHES_MAX, PAGES_MAX, PendingRequest, RequestKind, SyncProgress, SyncPurpose,
 };
@@ -35,26 +36,28 @@ const PAUSE_SPREADS: u32 = 16;
 
 /// How far syncing the replicated state has come.
 #[derive(Debug, Default)]
-pub(crate) struct StateSync {
+pub(crate) struct Syncs {
+    pub state: SyncState,
     pub pace: SyncPace,
-    /// A peer's version vector that this node did not cover. It is checked again after gossip had
-    /// time to deliver the difference.
-    gap: Option<Gap>,
     /// When the newest update was written here or arrived by gossip.
     pub updated: Time,
     /// How far this node has read the apply order of each peer: (the peer's boot number, position).
     pub cursors: BTreeMap<NodeId, (u64, u64)>,
     pub refusals: Refusals,
-    /// A hash tree is being built. Its comparison continues afterwards.
-    pub trees: Option<Trees>,
-    /// The peer that is syncing with this node. Until this time, this node starts no sync with it.
-    pub served: Option<(NodeId, Time)>,
-    /// Peers with which the last sync failed, and the method to use until this time or until both
-    /// agree.
-    pub fallbacks: BTreeMap<NodeId, (Method, Time)>,
-    /// Peers that had nothing new although the states differ: they lack something, perhaps because they
-    /// are full. Until this time, this node starts no sync with them.
-    pauses: BTreeMap<NodeId, Time>,
+    /// When to continue building the hash tree, if a peer needs it.
+    pub next_tree_step: Option<Time>,
+    /// Peers with which a sync made no progress, until both agree again.
+    pub backoffs: BTreeMap<NodeId, PeerBackoff>,
+}
+
+/// How this node treats a peer after a sync without progress.
+#[derive(Debug, Default)]
+pub(crate) struct PeerBackoff {
+    /// The peer was busy or sent invalid data. Syncs use this method until this time.
+    pub fallback: Option<(Method, Time)>,
+    /// The peer had nothing new, so it is the one that lacks something, perhaps because it is full.
+    /// Until this time, this node starts no sync with it.
+    paused_until: Time,
 }
 
 /// What a peer showed of its state.
@@ -74,30 +77,24 @@ pub(crate) struct EntryPage {
     pub unknown: u64,
 }
 
-#[derive(Debug)]
-struct Gap {
-    peer: NodeId,
-    addr: SocketAddr,
-    vectors: Vectors,
-    check_at: Time,
-    /// The peer has compared the live entries already.
-    compared: bool,
-}
-
-impl StateSync {
+impl Syncs {
     pub(crate) fn next_deadline(&self) -> Time {
-        let gap = self.gap.as_ref().map_or(Time::NEVER, |g| g.check_at);
-        let trees = self.trees.as_ref().map_or(Time::NEVER, |trees| trees.at);
-        gap.min(trees)
+        self.state.deadline().min(self.next_tree_step.unwrap_or(Time::NEVER))
+    }
+
+    pub(crate) fn back_off(&mut self, peer: NodeId) -> &mut PeerBackoff {
+        if self.backoffs.len() >= BACKOFFS_MAX && !self.backoffs.contains_key(&peer) {
+            self.backoffs.pop_first();
+        }
+        self.backoffs.entry(peer).or_default()
     }
 
     /// The peer has the same state as this node, so earlier failures with it no longer matter.
     fn on_equal(&mut self, peer: NodeId) {
         self.pace.settled();
-        // This runs for nearly every ping, and both are nearly always empty.
-        if !self.fallbacks.is_empty() || !self.pauses.is_empty() {
-            self.fallbacks.remove(&peer);
-            self.pauses.remove(&peer);
+        // This runs for nearly every ping, and the map is nearly always empty.
+        if !self.backoffs.is_empty() {
+            self.backoffs.remove(&peer);
         }
     }
 }
@@ -142,10 +139,11 @@ impl ReplicaCx<'_> {
             FingerprintState::Late => {}
             FingerprintState::Differs => {
                 self.env.stats.state_mismatches += 1;
-                let may = self.replica.sync.pace.next <= now && self.replica.sync.gap.is_none();
+                let sync = &self.replica.sync;
+                let may = sync.pace.next <= now && !sync.state.is_waiting();
                 // With a summary, the peer leaves the sync to this node, so that it can learn what it lacks.
                 let paused = summary.is_none()
-                    && self.replica.sync.pauses.get(&peer).is_some_and(|&until| now < until);
+                    && sync.backoffs.get(&peer).is_some_and(|backoff| now < backoff.paused_until);
                 let may = may && !paused && !self.was_examined(theirs.state);
                 if may && self.gossip().crosses(peer) {
                     let pinged = matches!(shown, Shown::Ping(_));
@@ -171,16 +169,13 @@ impl ReplicaCx<'_> {
         }
     }
 
-    pub(crate) fn run_sessions(&mut self) {
+    pub(crate) fn run_sync_timers(&mut self) {
         let now = self.env.now.mono;
-        self.run_trees();
-        if self.replica.sync.gap.as_ref().is_some_and(|g| g.check_at <= now) {
-            let gap = self.replica.sync.gap.take().expect("checked above");
-            if !self.covers(&gap.vectors) && gap.compared {
-                self.open_delta(gap.peer, gap.addr, SyncPurpose::Repair);
-            } else if !self.covers(&gap.vectors) {
-                self.open_repair(gap.peer, gap.addr, None);
-            }
+        if self.replica.sync.next_tree_step.take_if(|at| *at <= now).is_some() {
+            self.build_tree();
+        }
+        if self.replica.sync.state.deadline() <= now {
+            self.continue_sync();
         }
         if self.swim.next_comparison <= now {
             self.swim.next_comparison = Time::NEVER;
@@ -189,6 +184,22 @@ impl ReplicaCx<'_> {
                 let slot = live[self.gossip.choice.rng.index(live.len())];
                 let period = self.env.config.probe_period;
                 self.swim().probe(slot, Purpose::Recontact, period);
+            }
+        }
+    }
+
+    /// Ends the wait of the present state.
+    fn continue_sync(&mut self) {
+        match std::mem::take(&mut self.replica.sync.state) {
+            SyncState::Idle | SyncState::Serving { .. } => {}
+            SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {}
+            SyncState::AwaitingGossip { gap, .. } if gap.compared => {
+                self.open_delta(gap.peer, gap.addr, SyncPurpose::Repair);
+            }
+            SyncState::AwaitingGossip { gap, .. } => self.open_repair(gap.peer, gap.addr, None),
+            SyncState::AwaitingTree { peer, addr, comparison, .. } => {
+                self.settle_live();
+                self.ask_tree(peer, addr, comparison);
             }
         }
     }
@@ -290,9 +301,9 @@ impl ReplicaCx<'_> {
             if kind == kind::VECTOR {
                 let vectors = Vectors::decode(body)?;
                 if !self.covers(&vectors) {
-                    let check_at = self.env.now.mono + self.state_spread();
-                    self.replica.sync.gap =
-                        Some(Gap { peer, addr, vectors, check_at, compared: false });
+                    let until = self.env.now.mono + self.state_spread();
+                    let gap = Gap { peer, addr, vectors, compared: false };
+                    self.replica.sync.state.enter(SyncState::AwaitingGossip { gap, until });
                 }
                 return Ok(());
             }
@@ -303,18 +314,19 @@ impl ReplicaCx<'_> {
     /// A peer that reads state from this node shows its vector. What this node lacks of that, and still lacks
     /// after gossip had time to deliver it, it requests in turn.
     pub(crate) fn note_gap(&mut self, peer: NodeId, vectors: Vectors) {
-        let idle = self.env.config.anti_entropy && self.replica.sync.gap.is_none();
+        let idle = self.env.config.anti_entropy && !self.replica.sync.state.is_waiting();
         let idle = idle && !self.has_refusals();
         let slot = self.swim.table.find(peer).filter(|&slot| idle && self.swim.table.is_live(slot));
         let Some(slot) = slot.filter(|_| !self.covers(&vectors)) else { return };
         let (now, next) = (self.env.now.mono, self.replica.sync.pace.next);
-        let check_at = match self.is_gossip_due() {
+        let until = match self.is_gossip_due() {
             true if self.replica.sync.pace.is_slowed() => next.max(now + self.state_spread()),
             true => now + self.state_spread(),
             false => next.max(now),
         };
         let addr = self.swim.table.addr(slot);
-        self.replica.sync.gap = Some(Gap { peer, addr, vectors, check_at, compared: true });
+        let gap = Gap { peer, addr, vectors, compared: true };
+        self.replica.sync.state.enter(SyncState::AwaitingGossip { gap, until });
     }
 
     /// Whether gossip may still deliver what peers have and this node lacks. It does not deliver
@@ -369,11 +381,7 @@ impl ReplicaCx<'_> {
 
     fn pause_with(&mut self, peer: NodeId) {
         let until = self.env.now.mono + self.state_spread() * PAUSE_SPREADS;
-        let pauses = &mut self.replica.sync.pauses;
-        if pauses.len() >= CURSORS_MAX && !pauses.contains_key(&peer) {
-            pauses.pop_first();
-        }
-        pauses.insert(peer, until);
+        self.replica.sync.back_off(peer).paused_until = until;
     }
 
     /// Applies a page of entries and events. `apply` gets each entry, and `None` for one with a wrong
@@ -484,9 +492,7 @@ impl ReplicaCx<'_> {
         vectors.entries.iter().all(|&(id, n)| self.replica.store.vector().upto(id) >= n)
             && vectors.events.iter().all(|&(id, n)| self.replica.events.head(id) >= n)
     }
-}
 
-impl ReplicaCx<'_> {
     /// A page was applied: requests the next one, or ends the sync. `wasted`: the page had nothing new, and
     /// neither will the next ones.
     pub(crate) fn page_ended(
