@@ -8,7 +8,7 @@
 //!
 //! Modules are layers, and a lower layer never names a higher one:
 //! `base -> wire -> membership -> peers -> detection -> dissemination -> state -> anti_entropy ->
-//! aggregation, convergence -> node`.
+//! aggregation, convergence -> node -> tuner`.
 //! `config`, `limits`, `flow` and the plain types of `io` stand beside `base`; every layer may use
 //! them.
 
@@ -26,6 +26,7 @@ pub mod membership;
 pub mod node;
 pub mod peers;
 pub mod state;
+mod tuner;
 pub mod wire;
 
 pub use base::id::NodeId;
@@ -33,3 +34,4 @@ pub use base::time::{Now, Time};
 pub use base::token::Token;
 pub use config::Config;
 pub use node::{Identity, Node, Snapshot, View};
+pub use tuner::Tuner;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::io::{RequestError, Stats};
-use tidings_proto::{Config, Node, NodeId, Time};
+use tidings_proto::{Config, Node, NodeId, Time, Tuner};
 
 use crate::clock::Clock;
 use crate::disk::{Disk, Outcome};
@@ -173,6 +173,7 @@ pub(crate) struct Host {
     /// Where processes of this host join after a restart.
     pub(crate) join: Vec<SocketAddr>,
     pub(crate) node: Option<Node>,
+    pub(crate) tuner: Tuner,
     /// The number of processes so far. Events that were scheduled for an earlier process are
     /// ignored.
     pub(crate) life: u64,

@@ -15,7 +15,7 @@ use tidings_proto::io::{
 };
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
-use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time};
+use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
 use crate::check::{Joining, Reach, Watch};
 use crate::clock::Clock;
@@ -243,6 +243,7 @@ impl World {
             fresh: true,
             join: Vec::new(),
             node: None,
+            tuner: Tuner::default(),
             life: 0,
             clock,
             disk: Disk::new(self.config.disk_latency),
@@ -289,6 +290,7 @@ impl World {
         let node = Node::new(config, identity, seed, snapshot, facts, h.clock.now(now))
             .expect("a world starts valid identities only");
         h.node = Some(node);
+        h.tuner = Tuner::default();
         h.life += 1;
         h.wake_at = Time::NEVER;
         h.steady_since = now;
@@ -466,7 +468,9 @@ impl World {
         self.trace.input(self.now, host, &h.name, &input);
         let mut out = std::mem::take(&mut self.outbox);
         out.clear();
-        node.handle(h.clock.now(self.now), input, &mut out);
+        let now = h.clock.now(self.now);
+        node.handle(now, input, &mut out);
+        h.tuner.run(node, now.mono);
         self.trace.outputs(self.now, host, &h.name, &out);
         self.carry_out(host, &mut out);
         self.outbox = out;

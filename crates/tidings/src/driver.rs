@@ -19,7 +19,7 @@ use tidings_proto::io::{
     RequestId, Stats,
 };
 use tidings_proto::membership::facts::FactStore;
-use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Time, View};
+use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Time, Tuner, View};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -107,6 +107,7 @@ pub(crate) struct Parts {
 pub(crate) struct Driver {
     host: Host,
     core: tidings_proto::Node,
+    tuner: Tuner,
     clock: Clock,
     outbox: Outbox,
     identity: Identity,
@@ -183,6 +184,7 @@ impl Driver {
         let mut driver = Driver {
             host,
             core,
+            tuner: Tuner::default(),
             clock,
             outbox: Outbox::default(),
             identity: parts.identity,
@@ -557,6 +559,7 @@ impl Driver {
     fn feed(&mut self, input: Input<'_>) {
         let now = self.clock.now();
         self.core.handle(now, input, &mut self.outbox);
+        self.tuner.run(&mut self.core, now.mono);
         let mut outbox = std::mem::take(&mut self.outbox);
         self.mirror.update(&self.core.view(), &outbox.items, self.identity.id);
         self.security.next_outbox();

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::forecast::RoundForecast;
 use super::{spread_time, suspicion_min};
-use crate::base::time::Time;
 use crate::config::Config;
 
 /// The rounds of gossip while there are updates to send.
@@ -212,11 +211,9 @@ pub struct Governor {
     measured: bool,
     /// Whether the budget is too small for the goal.
     tight: bool,
-    changed: u64,
-    pub next: Time,
 }
 
-/// The traffic since the last step.
+/// The traffic of a node in some span of time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counted {
     pub changes: u64,
@@ -228,13 +225,26 @@ pub struct Counted {
     pub waits: u64,
 }
 
+impl Counted {
+    /// The traffic between an earlier reading of the counters and this one.
+    pub fn since(&self, earlier: &Counted) -> Counted {
+        Counted {
+            changes: self.changes - earlier.changes,
+            copies: self.copies - earlier.copies,
+            copy_bytes: self.copy_bytes - earlier.copy_bytes,
+            other_bytes: self.other_bytes - earlier.other_bytes,
+            waits: self.waits - earlier.waits,
+        }
+    }
+}
+
 impl Governor {
     /// Interval at which the pace is checked.
     pub const STEP: Duration = Duration::from_secs(1);
     /// The pace is stable this long after the load has become stable.
     pub const SETTLES: Duration = Duration::from_secs(30);
 
-    pub fn new(config: &Config, next: Time) -> Governor {
+    pub fn new(config: &Config) -> Governor {
         let pace = GossipPace { interval: config.tick, fanout: config.fanout as u32, sends: 1 };
         Governor {
             pace,
@@ -243,8 +253,6 @@ impl Governor {
             outlook: Outlook { expected: None, bytes: 0.0, meets: true },
             measured: false,
             tight: false,
-            changed: 0,
-            next,
         }
     }
 
@@ -258,11 +266,6 @@ impl Governor {
 
     pub fn outlook(&self) -> Outlook {
         self.outlook
-    }
-
-    /// The number of changes of the pace.
-    pub fn changed(&self) -> u64 {
-        self.changed
     }
 
     /// Adapts the pace once. `config` has the user's settings.
@@ -283,9 +286,7 @@ impl Governor {
         self.tight = updates > aim.left(load) * if self.tight { ROOMY } else { 1.0 };
         let fits = cheapest.filter(|_| !self.tight);
         let wanted = fits.unwrap_or_else(|| within_budget(aim, &self.table, load, held));
-        let next = approach(self.pace, wanted);
-        self.changed += u64::from(next != self.pace);
-        self.pace = next;
+        self.pace = approach(self.pace, wanted);
         self.outlook = self.look_ahead(aim);
     }
 
@@ -379,7 +380,7 @@ mod tests {
         for nodes in [2, 3, 10, 100, 1000, 10_000, 100_000] {
             for changes in [0.0, 1.0, 10.0] {
                 let config = config(2000, 60_000);
-                let mut governor = Governor::new(&config, Time::ZERO);
+                let mut governor = Governor::new(&config);
                 run(&mut governor, &config, nodes, changes, 60);
                 let outlook = governor.outlook();
                 assert!(outlook.meets, "{nodes} nodes, {changes}/s: {governor:?}");
@@ -395,7 +396,7 @@ mod tests {
     fn a_change_of_the_load_moves_the_pace_once_without_overshoot() {
         for budget in [0, 3000, 10_000, 60_000] {
             let config = config(1000, budget);
-            let mut governor = Governor::new(&config, Time::ZERO);
+            let mut governor = Governor::new(&config);
             for changes in [1.0, 40.0, 400.0, 4.0, 0.0, 30.0] {
                 let paces = run(&mut governor, &config, 300, changes, 90);
                 let (moving, still) = paces.split_at(Governor::SETTLES.as_secs() as usize);
@@ -419,7 +420,7 @@ mod tests {
     #[test]
     fn nodes_with_different_measurements_do_not_chase_each_other() {
         let config = config(1000, 20_000);
-        let [mut one, mut other] = [0; 2].map(|_| Governor::new(&config, Time::ZERO));
+        let [mut one, mut other] = [0; 2].map(|_| Governor::new(&config));
         for changes in [5.0, 60.0] {
             let a = run(&mut one, &config, 270, changes * 0.9, 80);
             let b = run(&mut other, &config, 330, changes * 1.1, 80);
@@ -434,7 +435,7 @@ mod tests {
     fn if_time_and_budget_conflict_the_budget_wins_and_the_outlook_reports_it() {
         let patient = Duration::from_secs(60);
         let config = Config { pause_tolerated: patient, ..config(1000, 2000) };
-        let mut governor = Governor::new(&config, Time::ZERO);
+        let mut governor = Governor::new(&config);
         run(&mut governor, &config, 300, 100.0, 60);
         assert_eq!((governor.outlook().expected, governor.outlook().meets), (None, false));
         let headers =
@@ -442,7 +443,7 @@ mod tests {
         assert!(headers <= 2000.0 * HEADERS_MOST * DEAD_BAND, "{:?}", governor.pace());
         // The time is too short, but the budget is sufficient.
         let hasty = Config { spread_target: Duration::from_millis(50), ..config };
-        let mut governor = Governor::new(&hasty, Time::ZERO);
+        let mut governor = Governor::new(&hasty);
         for _ in 0..60 {
             let counted = second(&governor, 1);
             governor.step(&hasty, 300, Duration::from_millis(80), counted, Governor::STEP);
@@ -462,7 +463,7 @@ mod tests {
                     rng.below(3) as usize * 30_000,
                 )
             };
-            let mut governor = Governor::new(&config, Time::ZERO);
+            let mut governor = Governor::new(&config);
             for _ in 0..20 {
                 let counted = Counted {
                     changes: rng.u64() >> rng.below(64),

@@ -346,7 +346,6 @@ impl Node {
         if due {
             replica.retry_disk();
         }
-        self.gossip().run_pace();
         if self.housekeeping <= now {
             self.housekeeping = now + housekeeping_interval(&self.env.config);
             self.replica.events.expire(now);
@@ -377,7 +376,6 @@ impl Node {
                     .min(self.replica.readers.next_deadline())
                     .min(self.replica.gc.next_deadline())
                     .min(self.gossip.rounds.next_deadline())
-                    .min(self.gossip.pace.next_deadline())
                     .min(self.receipts.next_deadline())
                     .min(self.aggregates.next_deadline())
                     .min(leaving)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::swim::detector::HeartbeatState;
 use super::swim::members::check_tags;
-use super::{Node, housekeeping_interval};
+use super::{Node, PaceStatus, housekeeping_interval};
 use crate::base::time::Time;
 use crate::config::{Config, ConfigError, Detector, TakesEffect};
 use crate::io::{CommandError, Reply};
@@ -43,8 +43,12 @@ impl Node {
         let older = std::mem::replace(&mut self.gossip.pace.requested, Box::new(newer));
         self.update_components(&older);
         self.shorten_timers(&older);
-        self.gossip().restart_pace(&older);
+        self.gossip().on_new_settings(&older);
         Ok(Reply::Done)
+    }
+
+    pub(crate) fn set_pace(&mut self, status: PaceStatus) {
+        self.gossip().set_pace(status);
     }
 
     /// Updates the components that keep their own copy of a setting.

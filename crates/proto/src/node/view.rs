@@ -21,6 +21,7 @@ use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::events::RECENT_MAX;
 use crate::flow::forecast::RoundForecast;
+use crate::flow::pace::Counted;
 use crate::io::{CommandError, Conflict, Member, Ownership, Status, UserEvent};
 use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
@@ -449,9 +450,23 @@ impl<'a> View<'a> {
         &self.node.gossip.pace.requested
     }
 
-    /// The current pace of gossip, if it adapts to a target.
+    /// The current pace of gossip, if a [`Tuner`](crate::Tuner) has set it.
     pub fn pace_status(&self) -> Option<PaceStatus> {
-        self.node.gossip.pace.pace_status()
+        self.node.gossip.pace.tuned
+    }
+
+    /// The traffic since the node started.
+    pub(crate) fn traffic(&self) -> Counted {
+        let stats = self.node.stats();
+        Counted {
+            other_bytes: stats.bytes_sent() - stats.bytes_gossip,
+            ..self.node.gossip.pace.counted
+        }
+    }
+
+    /// The number of live members, including this one, and the mean round trip to them.
+    pub(crate) fn size_and_round_trip(&self) -> (usize, Duration) {
+        (self.node.swim.table.live().len() + 1, self.node.swim.mean_rtt)
     }
 
     pub fn local_health(&self) -> u32 {

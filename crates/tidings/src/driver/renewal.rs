@@ -79,7 +79,7 @@ impl Driver {
             self.clock.now(),
         );
         match core {
-            Ok(core) => self.core = core,
+            Ok(core) => (self.core, self.tuner) = (core, tidings_proto::Tuner::default()),
             Err(e) => return self.end(Some(format!("no start under a new identity: {e}"))),
         }
         self.id.send_replace(recovered.id);

@@ -278,7 +278,7 @@ impl GossipCx<'_> {
     /// Adds an update to a queue of limited size. If it is full, the update that was sent most
     /// often is dropped and counted; a sync delivers it where it is missing.
     fn enqueue(&mut self, topic: Topic, key: u64, provenance: Provenance, ready: Ready) {
-        self.gossip.pace.note_change();
+        self.gossip.pace.counted.changes += 1;
         if self.gossip.queue.push_ready(topic, key, provenance, self.env.config.queue_max, ready) {
             let shed = match topic {
                 Topic::Accusation => &mut self.env.stats.shed_accusations,
@@ -426,7 +426,7 @@ impl Gossip {
 
     /// How long the byte budget needs to send this many updates, at most ten seconds.
     pub(crate) fn budget_time(&self, updates: usize) -> Duration {
-        let bytes = updates as f64 * self.pace.governor.load().change_bytes;
+        let bytes = updates as f64 * self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
         self.pace.budget.time_for(bytes).min(Duration::from_secs(10))
     }
 
