@@ -72,6 +72,7 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[21051], "a member that had never written could not delete a counter at the limit"),
     (4, &[17140], "the disk kept only one of two concurrent changes of a value that merges"),
     (4, &[21637], "a value from which a resync had removed a part was ignored as a duplicate"),
+    (4, &[22838], "a node without peers piggybacked its backlog on pings to failed members"),
     (4, &[10317], "a large queue became empty while a packet was filled"),
 ];
 

@@ -145,7 +145,7 @@ impl GossipCx<'_> {
         };
         let (store, pulling, mut by_mode) = (&self.replica.store, &self.replica.pulling, [0; 3]);
         let before = self.env.out.bytes.len();
-        let policy = RetransmitPolicy { now, max_age, last: self.gossip.lowest_topic() };
+        let policy = RetransmitPolicy { now, max_age, last: self.lowest_topic() };
         let counts = self.gossip.queue.fill(
             &mut self.env.out.bytes,
             end,
@@ -179,6 +179,18 @@ impl GossipCx<'_> {
         self.env.stats.entry_updates_sent += state;
         self.env.stats.event_updates_sent += events;
         accusations + members + state + events > 0
+    }
+
+    /// The lowest-priority topic to send now. Without live peers, packets only go to addresses that
+    /// are probably dead, so entries and events stay in the queue.
+    fn lowest_topic(&self) -> Topic {
+        match self.gossip.pace.budget.last_allowed() {
+            None => Topic::Accusation,
+            Some(Traffic::Members | Traffic::Syncs) => Topic::Member,
+            Some(_) if self.swim.table.live().is_empty() => Topic::Member,
+            Some(Traffic::State) => Topic::State,
+            Some(Traffic::Events) => Topic::Event,
+        }
     }
 
     /// Whether to piggyback updates on a packet to this member, and to repair differences with it.
@@ -414,16 +426,6 @@ impl GossipCx<'_> {
 }
 
 impl Gossip {
-    /// The lowest-priority topic that the byte budget allows now.
-    pub(crate) fn lowest_topic(&self) -> Topic {
-        match self.pace.budget.last_allowed() {
-            None => Topic::Accusation,
-            Some(Traffic::Members | Traffic::Syncs) => Topic::Member,
-            Some(Traffic::State) => Topic::State,
-            Some(Traffic::Events) => Topic::Event,
-        }
-    }
-
     /// How long the byte budget needs to send this many updates, at most ten seconds.
     pub(crate) fn budget_time(&self, updates: usize) -> Duration {
         let bytes = updates as f64 * self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
