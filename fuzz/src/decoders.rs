@@ -16,7 +16,7 @@ use tidings_proto::base::time::{Now, Time};
 use tidings_proto::convergence::message::{Answer, ReceiptRequest};
 use tidings_proto::detection::coordinates::Coordinate;
 use tidings_proto::detection::message::{
-    Ack, Beats, Charge, Ping, PingReq, Rebuttal, decode_answer, put_accusation, put_answer,
+    Accusation, Ack, Beats, Ping, PingReq, Refutation, decode_answer, put_accusation, put_answer,
 };
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::trail::Provenance;
@@ -27,7 +27,7 @@ use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::disk::{self, Recovered};
 use tidings_proto::state::entry::{Advert, Entry};
 use tidings_proto::state::epochs::Epochs;
-use tidings_proto::state::garbage::{CUT_MAX, CollectRequest, Consent};
+use tidings_proto::state::garbage::{CUT_MAX, CollectRequest, CollectResponse};
 use tidings_proto::state::store::Store;
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec::Reader;
@@ -105,22 +105,22 @@ pub fn member(data: &[u8]) {
         let read = Record::decode(&again).expect("an accepted record");
         assert_eq!((read.id, read.precedence()), (r.id, r.precedence()));
         assert_eq!((read.facts, &read.accusers), (r.facts, &r.accusers));
-        assert_eq!(read.checksum_holds(&key()), r.checksum_holds(&key()));
+        assert_eq!(read.has_valid_checksum(&key()), r.has_valid_checksum(&key()));
     }
 }
 
 pub fn accusation(data: &[u8]) {
-    if let Ok(rebuttal) = Rebuttal::decode(data) {
-        assert_eq!(Rebuttal::decode(&body(|out| rebuttal.put(out))), Ok(rebuttal));
+    if let Ok(rebuttal) = Refutation::decode(data) {
+        assert_eq!(Refutation::decode(&body(|out| rebuttal.put(out))), Ok(rebuttal));
     }
-    let Ok(charge) = Charge::decode(data) else { return };
+    let Ok(charge) = Accusation::decode(data) else { return };
     let mut accusers = Accusers::default();
     for &(accuser, cause) in &charge.accusers {
         accusers.add(NodeId::first_with_short(accuser), cause);
     }
     let subject = NodeId::first_with_short(charge.subject);
     let again = body(|out| put_accusation(out, subject, charge.incarnation, &accusers));
-    let read = Charge::decode(&again).expect("an accepted charge");
+    let read = Accusation::decode(&again).expect("an accepted charge");
     assert!(accusers.len() < charge.accusers.len() || read == charge);
 }
 
@@ -266,8 +266,8 @@ pub fn forgetting(data: &[u8]) {
     if let Ok(question) = CollectRequest::decode(data) {
         assert_eq!(CollectRequest::decode(&body(|out| question.put(out))), Ok(question));
     }
-    if let Ok(consent) = Consent::decode(data) {
-        assert_eq!(Consent::decode(&body(|out| consent.put(out))), Ok(consent));
+    if let Ok(consent) = CollectResponse::decode(data) {
+        assert_eq!(CollectResponse::decode(&body(|out| consent.put(out))), Ok(consent));
     }
     if let Ok(cut) = WriteSet::read(&mut Reader::new(data), CUT_MAX) {
         let mut bytes = Vec::new();

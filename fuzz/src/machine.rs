@@ -22,7 +22,7 @@ use tidings_proto::base::session::Session;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::convergence::message::{Answer, ReceiptAnswer, ReceiptRequest};
 use tidings_proto::detection::message::{
-    Ack, Beat, Fingerprints, Ping, PingReq, Rebuttal, StateSummary, put_accusation, put_answer,
+    Ack, Beat, Fingerprints, Ping, PingReq, Refutation, StateSummary, put_accusation, put_answer,
     put_verdict,
 };
 use tidings_proto::dissemination::events::StoredEvent;
@@ -44,7 +44,7 @@ use tidings_proto::state::delta::EntryDelta;
 use tidings_proto::state::entry::{Advert, Entry, Superseded};
 use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::fields::{Fields, Lifetime};
-use tidings_proto::state::garbage::{CollectRequest, Consent, FORGET};
+use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest, CollectResponse};
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec::{SEQ_MAX, put_id};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
@@ -498,11 +498,11 @@ fn forgetting(choices: &mut Choices<'_>, out: &mut Vec<u8>) {
     let gone = choices.byte().into();
     let cut = WriteSet::from_iter((0..3).map(|_| run_of_writes(choices)));
     if choices.below(2) == 0 {
-        let round = [0, 1, FORGET][choices.below(3)];
+        let round = [0, 1, COMMIT_ROUND][choices.below(3)];
         CollectRequest { pass, round, head, cut, upto: Hlc(0), gone }.put(out);
     } else {
         let (round, yes) = (choices.below(2) as u8, choices.below(4) > 0);
-        Consent { pass, round, yes, head, clock: Hlc(0), gone, writes: cut }.put(out);
+        CollectResponse { pass, round, yes, head, clock: Hlc(0), gone, writes: cut }.put(out);
     }
 }
 
@@ -587,7 +587,7 @@ fn frame(choices: &mut Choices<'_>, out: &mut Vec<u8>) {
             let (subject, incarnation) = (id(choices.below(CAST)), choices.seq());
             match choices.below(3) {
                 0 => put_verdict(out, subject, incarnation, &accusers(choices), 2),
-                1 => Rebuttal { subject: subject.short(), incarnation, sum: 7 }.put(out),
+                1 => Refutation { subject: subject.short(), incarnation, sum: 7 }.put(out),
                 _ => put_accusation(out, subject, incarnation, &accusers(choices)),
             }
         }

@@ -23,9 +23,9 @@ use tidings_proto::base::context::ShortDot;
 use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::base::time::{Now, Time};
-use tidings_proto::convergence::message::{Answer, ReceiptAnswer, ReceiptRequest, Way};
+use tidings_proto::convergence::message::{Answer, Delivery, ReceiptAnswer, ReceiptRequest};
 use tidings_proto::detection::message::{
-    Ack, Beat, Fingerprints, Ping, PingReq, Rebuttal, StateSummary, put_accusation, put_answer,
+    Ack, Beat, Fingerprints, Ping, PingReq, Refutation, StateSummary, put_accusation, put_answer,
 };
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::interest::Interest;
@@ -42,7 +42,7 @@ use tidings_proto::state::disk::{self, DiskChange, Reserved};
 use tidings_proto::state::entry::{Advert, Entry, Superseded};
 use tidings_proto::state::epochs::Epochs;
 use tidings_proto::state::fields::{Fields, Lifetime};
-use tidings_proto::state::garbage::{CollectRequest, Consent, FORGET};
+use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest, CollectResponse};
 use tidings_proto::state::write_set::WriteSet;
 use tidings_proto::wire::codec::SEQ_MAX;
 use tidings_proto::wire::frame::{kind, put_frame};
@@ -76,8 +76,10 @@ pub fn frames() -> Samples {
         (kind::ACCUSATION, accusations()),
         (kind::VERDICT, accusations()),
         (
-            kind::REBUTTAL,
-            vec![body(|out| Rebuttal { subject: id(1).short(), incarnation: 2, sum: 7 }.put(out))],
+            kind::REFUTATION,
+            vec![body(|out| {
+                Refutation { subject: id(1).short(), incarnation: 2, sum: 7 }.put(out)
+            })],
         ),
         (kind::COORDINATE, places()),
         (kind::INTEREST, interests()),
@@ -365,7 +367,8 @@ pub fn comparisons() -> Samples {
 pub fn receipts() -> Samples {
     let run = Run { origin: id(1), from: 3, to: 9 };
     let wait = Duration::from_secs(2);
-    let way = Way { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(40)) };
+    let way =
+        Delivery { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(40)) };
     let answer_to = |applied, way| ReceiptAnswer { run, applied, way };
     let answers = vec![answer_to(true, Some(way)), answer_to(false, None)];
     let answer = Answer { durable: true, number: 5, members: 1 << 40, state: 9, answers };
@@ -383,8 +386,8 @@ pub fn forgettings() -> Samples {
         [run(1, 1, 4), run(2, 1, 1 << 40), run(2, 2 << 40, 3 << 40)].into_iter().collect();
     let (pass, head, gone, clock) = (1 << 50, 3, 2, Hlc(1 << 40));
     let question =
-        CollectRequest { pass, round: FORGET, head, cut: cut.clone(), upto: clock, gone };
-    let consent = Consent { pass, round: 1, yes: true, head, clock, gone, writes: cut };
+        CollectRequest { pass, round: COMMIT_ROUND, head, cut: cut.clone(), upto: clock, gone };
+    let consent = CollectResponse { pass, round: 1, yes: true, head, clock, gone, writes: cut };
     let mut epochs = Epochs::default();
     (1..9).for_each(|pass| epochs.pass(pass << 40));
     vec![

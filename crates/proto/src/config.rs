@@ -663,7 +663,7 @@ impl Config {
         count("peer_writes", self.peer_writes as usize, 1, 1 << 30)?;
         count("state_bytes_max", self.state_bytes_max, 1 << 16, STATE_BYTES_MAX)?;
         count("keyspace_bytes_max", self.keyspace_bytes_max, 1 << 16, STATE_BYTES_MAX)?;
-        self.check_aim()?;
+        self.check_target()?;
         within("aggregate_interval", self.aggregate_interval, ms(10), secs(60))?;
         count("seed_every", self.seed_every as usize, 1, 10_000)?;
         count("recontacts", self.recontacts, 0, 64)?;
@@ -679,7 +679,7 @@ impl Config {
         within("clock_bound", self.clock_bound, ms(1), secs(86_400))
     }
 
-    fn check_aim(&self) -> Checked {
+    fn check_target(&self) -> Checked {
         if !self.spread_target.is_zero() {
             within("spread_target", self.spread_target, ms(50), secs(600)).map_err(|error| {
                 ConfigError { expected: format!("0s (off), or {}", error.expected), ..error }

@@ -145,7 +145,7 @@ pub const UNKNOWN_SENDERS_MAX: u32 = 64;
 pub const FLAPPERS_MAX: usize = 1024;
 /// Records of members under one name, including replaced identities. Further ones are refused and
 /// counted.
-pub const NAMESAKES_MAX: usize = 64;
+pub const SAME_NAME_MAX: usize = 64;
 /// Elements listed for a range of the hash tree that cannot be divided further. Only a flood of
 /// colliding hashes reaches it; the rest is left out. Other sync methods are not affected.
 pub const WALK_LEAF_MAX: usize = 4096;
@@ -212,7 +212,7 @@ pub const SYNC_REQUESTS_MAX: u32 = 10_000;
 /// configured.
 pub const SCRUB_STEP_MAX: usize = 4_096;
 /// Corrupt entries that wait to be fetched again. The next cycle finds further ones again.
-pub const ROTTEN_MAX: usize = 256;
+pub const CORRUPTED_MAX: usize = 256;
 /// Peers remembered because a sync with them made no progress. A further one replaces the one
 /// with the lowest identity.
 pub const BACKOFFS_MAX: usize = 256;

@@ -22,15 +22,17 @@ use tidings_proto::base::flag::{FlagChange, Share, ValueType};
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::{Detector, PhiForm};
-use tidings_proto::convergence::message::{Answer, RUNS_PER_ASK, ReceiptAnswer, ReceiptRequest};
+use tidings_proto::convergence::message::{
+    Answer, RUNS_PER_REQUEST, ReceiptAnswer, ReceiptRequest,
+};
 use tidings_proto::detection::message::{Ack, Beat, Fingerprints, Ping, PingReq, put_accusation};
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::io::{
     Command, CommandId, Input, Outbox, Output, RequestError, RequestId, Stats,
 };
 use tidings_proto::limits::{
-    EVENT_ORIGINS_MAX, EVENTS_KEPT_MAX, KEYSPACES_MAX, MEMBERS_MAX, NAMESAKES_MAX,
-    PENDING_ANSWERS_MAX, PROBES_MAX, STREAM_BYTES_MAX, SUSPICIONS_MAX, VECTOR_ORIGINS_MAX,
+    EVENT_ORIGINS_MAX, EVENTS_KEPT_MAX, KEYSPACES_MAX, MEMBERS_MAX, PENDING_ANSWERS_MAX,
+    PROBES_MAX, SAME_NAME_MAX, STREAM_BYTES_MAX, SUSPICIONS_MAX, VECTOR_ORIGINS_MAX,
 };
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
@@ -471,7 +473,7 @@ fn huge_counts_allocate_nothing() {
         kind::DELTA_END,
         kind::ACCUSATION,
         kind::VERDICT,
-        kind::REBUTTAL,
+        kind::REFUTATION,
         kind::MEMBER,
         kind::ENTRY,
         kind::EVENT,
@@ -756,8 +758,8 @@ fn a_flood_of_asks_and_answers_ends_at_the_limit_and_stops_no_probe() {
     let mut rig = Rig::new();
     let state = rig.state();
     let runs = |n: usize| -> Vec<Run> {
-        let first = (n * RUNS_PER_ASK) as u64;
-        (1..=RUNS_PER_ASK as u64)
+        let first = (n * RUNS_PER_REQUEST) as u64;
+        (1..=RUNS_PER_REQUEST as u64)
             .map(|i| Run { origin: id(70), from: first + i, to: first + i })
             .collect()
     };
@@ -1026,7 +1028,7 @@ fn a_flood_of_namesakes_ends_at_the_limit() {
         assert!(rig.out.items.len() < 200, "{} outputs for one record", rig.out.items.len());
     }
     let same = rig.node.view().members().filter(|m| m.name == "same").count();
-    assert!(same <= NAMESAKES_MAX, "{same} under one name");
+    assert!(same <= SAME_NAME_MAX, "{same} under one name");
     assert!(rig.stats().record_limit > 9_000);
 }
 
@@ -1057,7 +1059,7 @@ fn a_member_whose_slot_is_given_away_at_once_counts_as_failed() {
     rig.request(&from_peer(|out| {
         put_frame(out, kind::MEMBER_PUSH, |_| {});
         put(out, 10, Some(id(9)), "b".into(), Standing::Alive);
-        (11..11 + 3 * NAMESAKES_MAX).for_each(|n| put(out, n, None, "b".into(), Standing::Retired));
+        (11..11 + 3 * SAME_NAME_MAX).for_each(|n| put(out, n, None, "b".into(), Standing::Retired));
     }));
     assert!(rig.node.view().members().all(|m| m.id != id(9)), "the slot was reused");
     rig.run_for(PERIOD);

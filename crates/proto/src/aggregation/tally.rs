@@ -167,7 +167,7 @@ impl Tally {
     }
 
     /// Whether the node has to exchange values: there is a contribution, and the epoch is not over.
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_in_progress(&self) -> bool {
         self.low.is_some() && !self.closed
     }
 

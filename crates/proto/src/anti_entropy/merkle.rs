@@ -778,7 +778,7 @@ mod tests {
     fn only_a_moved_range_is_hashed_again() {
         let mut rng = Rng::from_u64(5);
         let elements = random(&mut rng, 100_000);
-        let (mut owner, mut heir) = (tree_of(&elements), tree_of(&[]));
+        let (mut owner, mut successor) = (tree_of(&elements), tree_of(&[]));
         let (root, built) = (owner.root(), owner.hashed());
         let span = HashRange::part(77, 8).unwrap();
         let node = owner.node(span);
@@ -786,9 +786,9 @@ mod tests {
         assert_eq!((moved.len(), moved.node(span)), (node.count as usize, node));
         assert_eq!((owner.node(span), owner.range(span).count()), (TreeNode::default(), 0));
         owner.root();
-        heir.absorb(moved, span);
-        assert_eq!(heir.node(span), node);
-        owner.absorb(heir.take(span), span);
+        successor.absorb(moved, span);
+        assert_eq!(successor.node(span), node);
+        owner.absorb(successor.take(span), span);
         assert_eq!(owner.root(), root);
         let spent = owner.hashed() - built;
         assert!(spent <= 2 * built / 256 + 10, "{spent} of {built} hashed");

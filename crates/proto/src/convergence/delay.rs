@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::message::Way;
+use super::message::Delivery;
 use crate::base::clocks::Dot;
 use crate::io::Path;
 
@@ -77,7 +77,7 @@ pub struct TopicDelays {
 }
 
 impl TopicDelays {
-    pub fn add(&mut self, way: Way) {
+    pub fn add(&mut self, way: Delivery) {
         match way.path {
             Path::Own => {}
             Path::Sync => {
@@ -101,13 +101,13 @@ pub struct Delays {
     pub members: Box<TopicDelays>,
     pub events: Box<TopicDelays>,
     keyspaces: BTreeMap<Arc<str>, Box<TopicDelays>>,
-    ways: BTreeMap<Dot, Way>,
+    ways: BTreeMap<Dot, Delivery>,
     order: VecDeque<Dot>,
 }
 
 impl Delays {
     /// Records that a write of a key was applied and won.
-    pub fn entry(&mut self, keyspace: &Arc<str>, dot: Dot, way: Way) {
+    pub fn entry(&mut self, keyspace: &Arc<str>, dot: Dot, way: Delivery) {
         let known = self.keyspaces.len() < TOPICS_MAX || self.keyspaces.contains_key(keyspace);
         let name = if known { Arc::clone(keyspace) } else { "".into() };
         self.keyspaces.entry(name).or_default().add(way);
@@ -122,7 +122,7 @@ impl Delays {
     }
 
     /// How a write reached this node, if that is remembered.
-    pub fn way(&self, dot: Dot) -> Option<Way> {
+    pub fn way(&self, dot: Dot) -> Option<Delivery> {
         self.ways.get(&dot).copied()
     }
 
@@ -165,7 +165,8 @@ mod tests {
     #[test]
     fn topics_and_ways_are_bounded() {
         let mut delays = Delays::default();
-        let way = Way { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(7)) };
+        let way =
+            Delivery { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(7)) };
         for n in 0..2000 {
             let dot = Dot { origin: NodeId::from_u128(n), seq: 1 };
             delays.entry(&format!("k{}", n % 500).into(), dot, way);

@@ -1,4 +1,4 @@
-//! The wire format of the question whether a member has applied some writes, and of its answer.
+//! The wire format of the request whether a member has applied some writes, and of its answer.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crate::io::Path;
 use crate::wire::codec::{DecodeError, Decoded, Reader, below_max, put_id, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
-/// Runs of writes in one question. With this many, the longest answer fits a datagram.
-pub const RUNS_PER_ASK: usize = 24;
-/// The longest time for which a member keeps a question.
+/// Runs of writes in one request. With this many, the longest answer fits a datagram.
+pub const RUNS_PER_REQUEST: usize = 24;
+/// The longest time for which a member keeps a request.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Asks a member whether it has applied these writes. The member confirms each of them as soon as
@@ -18,7 +18,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptRequest {
     pub now: bool,
-    /// The number of the question. Only an immediate answer repeats it.
+    /// The number of the request. Only an immediate answer repeats it.
     pub number: u64,
     pub wait: Duration,
     pub runs: Vec<Run>,
@@ -44,7 +44,7 @@ impl ReceiptRequest {
         let flags = r.u8("ask flags")?;
         let number = r.varint("ask number")?;
         let wait = Duration::from_millis(r.varint("ask wait")?).min(WAIT_MAX);
-        let count = r.count(RUNS_PER_ASK, 18, "asked writes")?;
+        let count = r.count(RUNS_PER_REQUEST, 18, "asked writes")?;
         let mut runs = Vec::with_capacity(count);
         for _ in 0..count {
             runs.push(read_run(&mut r)?);
@@ -59,12 +59,12 @@ pub struct ReceiptAnswer {
     pub run: Run,
     pub applied: bool,
     /// How the write arrived and after what time, if the member remembers.
-    pub way: Option<Way>,
+    pub way: Option<Delivery>,
 }
 
 /// How one write reached one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct Delivery {
     pub path: Path,
     /// The number of nodes that forwarded it, including the last one. Only for gossip, and only if
     /// all of them reported it.
@@ -77,7 +77,7 @@ pub struct Way {
 pub struct Answer {
     /// Whether the confirmed writes are on its disk.
     pub durable: bool,
-    /// The question that this answers immediately; 0 for a later answer.
+    /// The request that this answers immediately; 0 for a later answer.
     pub number: u64,
     /// Fingerprints of members and state at the time of the answer.
     pub members: u64,
@@ -87,9 +87,9 @@ pub struct Answer {
 
 const DURABLE: u8 = 1;
 const APPLIED: u8 = 1;
-const KNOWS_WAY: u8 = 2;
-const KNOWS_HOPS: u8 = 0x40;
-const KNOWS_DELAY: u8 = 0x80;
+const HAS_PATH: u8 = 2;
+const HAS_HOPS: u8 = 0x40;
+const HAS_DELAY: u8 = 0x80;
 
 impl Answer {
     pub fn put(&self, out: &mut Vec<u8>) {
@@ -110,7 +110,7 @@ impl Answer {
         let flags = r.u8("answer flags")?;
         let number = r.varint("answer number")?;
         let (members, state) = (r.u64("member fingerprint")?, r.u64("state fingerprint")?);
-        let count = r.count(RUNS_PER_ASK, 19, "answered writes")?;
+        let count = r.count(RUNS_PER_REQUEST, 19, "answered writes")?;
         let mut answers = Vec::with_capacity(count);
         for _ in 0..count {
             answers.push(ReceiptAnswer::read(&mut r)?);
@@ -123,7 +123,7 @@ impl ReceiptAnswer {
     fn put(&self, out: &mut Vec<u8>) {
         put_run(out, self.run);
         let applied = if self.applied { APPLIED } else { 0 };
-        out.push(applied | if self.way.is_some() { KNOWS_WAY } else { 0 });
+        out.push(applied | if self.way.is_some() { HAS_PATH } else { 0 });
         if let Some(way) = self.way {
             way.put(out);
         }
@@ -132,15 +132,15 @@ impl ReceiptAnswer {
     fn read(r: &mut Reader<'_>) -> Decoded<ReceiptAnswer> {
         let run = read_run(r)?;
         let flags = r.u8("answer flags")?;
-        let way = if flags & KNOWS_WAY != 0 { Some(Way::read(r)?) } else { None };
+        let way = if flags & HAS_PATH != 0 { Some(Delivery::read(r)?) } else { None };
         Ok(ReceiptAnswer { run, applied: flags & APPLIED != 0, way })
     }
 }
 
-impl Way {
+impl Delivery {
     fn put(self, out: &mut Vec<u8>) {
-        let hops = if self.hops.is_some() { KNOWS_HOPS } else { 0 };
-        let delay = if self.delay.is_some() { KNOWS_DELAY } else { 0 };
+        let hops = if self.hops.is_some() { HAS_HOPS } else { 0 };
+        let delay = if self.delay.is_some() { HAS_DELAY } else { 0 };
         out.push(self.path.code() | hops | delay);
         out.extend(self.hops);
         if let Some(delay) = self.delay {
@@ -148,12 +148,12 @@ impl Way {
         }
     }
 
-    fn read(r: &mut Reader<'_>) -> Decoded<Way> {
+    fn read(r: &mut Reader<'_>) -> Decoded<Delivery> {
         let code = r.u8("path")?;
-        let path = Path::from_code(code & !(KNOWS_HOPS | KNOWS_DELAY));
-        let hops = if code & KNOWS_HOPS != 0 { Some(r.u8("hops")?) } else { None };
-        let delay = if code & KNOWS_DELAY != 0 { Some(read_age(r)?) } else { None };
-        Ok(Way { path: path.ok_or(DecodeError::Invalid("path"))?, hops, delay })
+        let path = Path::from_code(code & !(HAS_HOPS | HAS_DELAY));
+        let hops = if code & HAS_HOPS != 0 { Some(r.u8("hops")?) } else { None };
+        let delay = if code & HAS_DELAY != 0 { Some(read_age(r)?) } else { None };
+        Ok(Delivery { path: path.ok_or(DecodeError::Invalid("path"))?, hops, delay })
     }
 }
 
@@ -194,7 +194,7 @@ mod tests {
             let ask = ReceiptRequest { now: flag, number, wait: Duration::from_millis(n * 7), runs: (0..n).map(run).collect() };
             prop_assert_eq!(ReceiptRequest::decode(&body(|out| ask.put(out))).unwrap(), ask);
             let delay = Duration::from_micros(n * 100);
-            let way = Way { path: Path::Gossip, hops: flag.then_some(hops), delay: (n > 3).then_some(delay) };
+            let way = Delivery { path: Path::Gossip, hops: flag.then_some(hops), delay: (n > 3).then_some(delay) };
             let answers = (0..n).map(|i| ReceiptAnswer { run: run(i), applied: i % 2 == 0, way: (i % 3 == 0).then_some(way) });
             let answer = Answer { durable: flag, number, members, state, answers: answers.collect() };
             prop_assert_eq!(Answer::decode(&body(|out| answer.put(out))).unwrap(), answer);
@@ -203,9 +203,9 @@ mod tests {
         #[test]
         fn the_longest_fit_a_datagram(origin: u128, from in 1u64..SEQ_MAX / 2, many in 0u64..SEQ_MAX / 2) {
             let run = Run { origin: NodeId::from_u128(origin), from, to: from + many };
-            let way = Way { path: Path::Gossip, hops: Some(9), delay: Some(WAIT_MAX) };
+            let way = Delivery { path: Path::Gossip, hops: Some(9), delay: Some(WAIT_MAX) };
             let longest = ReceiptAnswer { run, applied: true, way: Some(way) };
-            let answer = Answer { durable: true, number: 1, members: 1, state: 1, answers: vec![longest; RUNS_PER_ASK] };
+            let answer = Answer { durable: true, number: 1, members: 1, state: 1, answers: vec![longest; RUNS_PER_REQUEST] };
             prop_assert!(body(|out| answer.put(out)).len() < 1150);
         }
 

@@ -3,10 +3,10 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `message` | wire format of questions to members and their answers |
-//! | `survey` | one question to all members: whom to ask, which answers count, which are missing |
+//! | `message` | wire format of requests to members and their answers |
+//! | `survey` | one request to all members: whom to ask, which answers count, which are missing |
 //! | `receipt` | how many members a receipt needs, how long it waits, how fast it asks |
-//! | `pending` | questions that this node will answer when it has applied a write |
+//! | `pending` | requests that this node will answer when it has applied a write |
 //! | `delay` | statistics of how updates reached this node |
 //! | `held` | how many members have which state |
 //! | `quiet` | how likely all members have everything after a quiet period |

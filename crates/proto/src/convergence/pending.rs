@@ -32,7 +32,7 @@ pub struct PendingAnswers {
     pending: BTreeMap<(NodeId, Run), PendingAnswer>,
     /// When to check next which of them can be sent.
     pub look_at: Time,
-    /// Earliest time of the next search for expired ones, so that a flood of questions does not
+    /// Earliest time of the next search for expired ones, so that a flood of requests does not
     /// cost a search each.
     prune_at: Time,
 }
@@ -44,7 +44,7 @@ impl Default for PendingAnswers {
 }
 
 impl PendingAnswers {
-    /// Remembers a question if there are fewer than `most`. Otherwise returns false, and the other
+    /// Remembers a request if there are fewer than `most`. Otherwise returns false, and the other
     /// node will ask again.
     pub fn add(
         &mut self,

@@ -71,7 +71,7 @@ pub const LIKELY: f64 = 0.99;
 pub const LOSS_ASSUMED: f64 = 0.1;
 
 /// Longer periods are not considered.
-const ROUNDS_LOOKED_AT: u32 = 1_000;
+const ROUNDS_CONSIDERED: u32 = 1_000;
 
 /// Evaluates a period without new updates of length `lasted`, with rounds of length `tick`.
 /// `comparing` is `None` if there is only gossip.
@@ -92,7 +92,7 @@ pub fn quiet(
             comparing.map_or(1.0, |comparing| comparing.all_lost(rounds.loss, compared));
         (probability(rounds, quiet) - missed * unrepaired).max(0.0)
     };
-    let rounds_needed = (0..ROUNDS_LOOKED_AT).find(|&quiet| probability_after(quiet) >= LIKELY);
+    let rounds_needed = (0..ROUNDS_CONSIDERED).find(|&quiet| probability_after(quiet) >= LIKELY);
     let likely = rounds_needed.is_some_and(|needed| passed >= needed);
     Quiet { lasted, rounds: passed, rounds_needed, probability: probability_after(passed), likely }
 }

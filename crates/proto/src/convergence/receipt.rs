@@ -10,8 +10,8 @@ use crate::io::Receipt;
 
 /// Members asked at once, and the interval to the next ones. A cluster of 1,000 is asked within 80
 /// ms.
-pub const ASKS_PER_INTERVAL: usize = 128;
-pub const ASK_INTERVAL: Duration = Duration::from_millis(10);
+pub const REQUESTS_PER_INTERVAL: usize = 128;
+pub const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 /// Factor for the forecast of the time in which 99.9 % of answers arrive. It leaves time for a
 /// repair by a sync.
 const MARGIN: u32 = 3;

@@ -1,11 +1,11 @@
-//! A question to all members: which one to ask next, which have confirmed, and which are missing.
+//! A request to all members: which one to ask next, which have confirmed, and which are missing.
 //!
 //! Answers belong to an identity. A node that has restarted with a new identity has not answered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::message::{Answer, RUNS_PER_ASK, Way};
+use super::message::{Answer, Delivery, RUNS_PER_REQUEST};
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -14,7 +14,7 @@ use crate::io::MissingReason;
 /// The condition that a member has to meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Goal {
-    /// It has applied these writes, at most [`RUNS_PER_ASK`] runs.
+    /// It has applied these writes, at most [`RUNS_PER_REQUEST`] runs.
     pub runs: Vec<Run>,
     /// They are on its disk. Members with a disk only confirm writes that a crash cannot undo.
     pub durable: bool,
@@ -40,7 +40,7 @@ pub struct MemberProgress {
     pub members: u64,
     pub state: u64,
     /// How it received the last of the writes.
-    pub way: Option<Way>,
+    pub way: Option<Delivery>,
 }
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct Queried {
     answer: Option<MemberProgress>,
 }
 
-/// A question to all members.
+/// A request to all members.
 #[derive(Debug)]
 pub struct Survey {
     goal: Goal,
@@ -62,7 +62,7 @@ pub struct Survey {
 
 impl Survey {
     pub fn new(goal: Goal) -> Survey {
-        debug_assert!(goal.runs.len() <= RUNS_PER_ASK);
+        debug_assert!(goal.runs.len() <= RUNS_PER_REQUEST);
         Survey { goal, members: BTreeMap::new(), satisfied: 0, own: Own::default() }
     }
 
@@ -128,7 +128,7 @@ impl Survey {
     }
 
     /// Whether to ask `member` now: it was never asked, or it does not meet the goal `again` after
-    /// the last question.
+    /// the last request.
     pub fn is_due(&self, member: NodeId, now: Time, again: Duration, own: Own) -> bool {
         match self.members.get(&member) {
             None => true,

@@ -19,8 +19,8 @@ const ENCODED: usize = 6 + 2 * DIMENSIONS;
 const SEND_EVERY: u32 = 16;
 const SENT_AT_FIRST: u32 = 120;
 /// How strongly the error and the position follow a sample, and the initial error.
-const ERROR_FOLLOWS: f64 = 0.25;
-const PLACE_FOLLOWS: f64 = 0.4;
+const ERROR_GAIN: f64 = 0.25;
+const POSITION_GAIN: f64 = 0.4;
 const ERROR_MAX: f64 = 1.5;
 /// The lowest error that is accepted, whatever a member claims.
 const ERROR_MIN: f64 = 0.01;
@@ -43,7 +43,7 @@ const STEP_SLACK: f64 = 30.0;
 /// A coordinate with a lower error counts as confident.
 const CONFIDENT: f64 = 0.3;
 /// The largest component, in milliseconds, that the coarsest unit can express.
-const PLACE_MAX: f64 = 1_000.0;
+const POSITION_MAX: f64 = 1_000.0;
 const UNKNOWN: [u8; ENCODED] = [u8::MAX; ENCODED];
 
 /// A position in the space. The distance of two coordinates is the distance of their vectors plus
@@ -228,9 +228,9 @@ fn step(own: &Coordinate, other: &Coordinate, rtt: f64, rng: &mut Rng) -> Coordi
     let distance = own.distance(other);
     let trust = own.error / (own.error + other.error);
     let wrong = ((distance - rtt).abs() / rtt).min(ERROR_MAX);
-    let error = own.error + ERROR_FOLLOWS * trust * (wrong - own.error);
+    let error = own.error + ERROR_GAIN * trust * (wrong - own.error);
     let most = rtt + STEP_SLACK;
-    let force = PLACE_FOLLOWS * trust * (rtt - distance).clamp(-most, most);
+    let force = POSITION_GAIN * trust * (rtt - distance).clamp(-most, most);
 
     let mut away: [f64; DIMENSIONS] = std::array::from_fn(|i| own.vector[i] - other.vector[i]);
     let flat = length(&away);
@@ -251,11 +251,11 @@ fn step(own: &Coordinate, other: &Coordinate, rtt: f64, rng: &mut Rng) -> Coordi
     let pull = ((out / GRAVITY) * (out / GRAVITY)).min(out) / out;
     let vector = std::array::from_fn(|i| {
         let place = own.vector[i] + away[i] * force;
-        (place - own.vector[i] * pull).clamp(-PLACE_MAX, PLACE_MAX)
+        (place - own.vector[i] * pull).clamp(-POSITION_MAX, POSITION_MAX)
     });
     Coordinate {
         vector,
-        height: height.clamp(HEIGHT_MIN, PLACE_MAX),
+        height: height.clamp(HEIGHT_MIN, POSITION_MAX),
         adjustment: own.adjustment,
         error: error.clamp(ERROR_MIN, ERROR_MAX),
     }
@@ -329,9 +329,9 @@ mod tests {
         let mut here = Coordinates::new(&[1; 32]);
         let rtt = Duration::from_millis(10);
         let (far, near) = (encoded(&at(1_000.0, 1_000.0, 0.0)), encoded(&at(10.0, 0.0, 0.1)));
-        let most = PLACE_FOLLOWS * (10.0 + STEP_SLACK);
-        let high = encoded(&Coordinate { height: PLACE_MAX, ..at(1.0, 0.0, 0.0) });
-        let odd = encoded(&Coordinate { adjustment: -PLACE_MAX, ..at(1.0, 0.0, 0.0) });
+        let most = POSITION_GAIN * (10.0 + STEP_SLACK);
+        let high = encoded(&Coordinate { height: POSITION_MAX, ..at(1.0, 0.0, 0.0) });
+        let odd = encoded(&Coordinate { adjustment: -POSITION_MAX, ..at(1.0, 0.0, 0.0) });
         for lie in [&far, &high, &odd] {
             let before = here.own;
             here.on_coordinate(1, lie, 2).expect("a coordinate");

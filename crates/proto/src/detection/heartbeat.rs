@@ -44,7 +44,7 @@ pub struct Heartbeats {
     min_deviation: f64,
     pause: f64,
     /// How often each increase is forwarded.
-    sends_per_rise: u8,
+    sends_per_increment: u8,
     places: Vec<PeerCounter>,
     /// First element of the list of counters that still have to be forwarded, the latest increase
     /// first. The list is linked through `places`.
@@ -92,7 +92,7 @@ impl Heartbeats {
             window: config.phi_window,
             min_deviation: config.phi_min_deviation.as_secs_f64(),
             pause: config.phi_pause.as_secs_f64(),
-            sends_per_rise: config.heartbeat_fanout as u8,
+            sends_per_increment: config.heartbeat_fanout as u8,
             places: Vec::new(),
             first: NO_SLOT,
             listening_since: Time::ZERO,
@@ -270,7 +270,7 @@ impl Heartbeats {
             cursor.0 = place.after;
             place.beat().put(out);
             place.sent += 1;
-            if place.sent >= self.sends_per_rise {
+            if place.sent >= self.sends_per_increment {
                 self.unlink(slot);
             }
         }

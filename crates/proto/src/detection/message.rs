@@ -179,22 +179,22 @@ pub fn decode_answer(body: &[u8]) -> Decoded<u16> {
 /// A receiver that knows the member needs nothing else. One that does not will find a different
 /// fingerprint and sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Charge {
+pub struct Accusation {
     /// Short identities of the subject and of each accuser.
     pub subject: u64,
     pub incarnation: u64,
     pub accusers: Vec<(u64, Cause)>,
 }
 
-impl Charge {
-    pub fn decode(body: &[u8]) -> Decoded<Charge> {
+impl Accusation {
+    pub fn decode(body: &[u8]) -> Decoded<Accusation> {
         let mut r = Reader::new(body);
         let (subject, incarnation) = (r.u64("subject")?, r.seq("incarnation")?);
         let mut accusers = Vec::new();
         for _ in 0..r.count(ACCUSERS_MAX, 9, "accusers")? {
             accusers.push((r.u64("accuser")?, Cause::read(r.u8("cause")?)?));
         }
-        Ok(Charge { subject, incarnation, accusers })
+        Ok(Accusation { subject, incarnation, accusers })
     }
 
     /// Whether there are no accusers. Then the sender has deleted the subject and asks it to
@@ -205,7 +205,7 @@ impl Charge {
 }
 
 pub fn put_accusation(out: &mut Vec<u8>, subject: NodeId, incarnation: u64, accusers: &Accusers) {
-    put_charge(out, kind::ACCUSATION, subject, incarnation, accusers, ACCUSERS_MAX);
+    put_accusers_frame(out, kind::ACCUSATION, subject, incarnation, accusers, ACCUSERS_MAX);
 }
 
 /// Appends a verdict with as many accusers as it needs.
@@ -216,10 +216,10 @@ pub fn put_verdict(
     accusers: &Accusers,
     needed: usize,
 ) {
-    put_charge(out, kind::VERDICT, subject, incarnation, accusers, needed);
+    put_accusers_frame(out, kind::VERDICT, subject, incarnation, accusers, needed);
 }
 
-fn put_charge(
+fn put_accusers_frame(
     out: &mut Vec<u8>,
     kind: u8,
     subject: NodeId,
@@ -241,13 +241,13 @@ fn put_charge(
 /// A refutation of a member whose facts have not changed. The member's checksum is enough for nodes
 /// that know the facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rebuttal {
+pub struct Refutation {
     pub subject: u64,
     pub incarnation: u64,
     pub sum: u64,
 }
 
-impl Rebuttal {
+impl Refutation {
     pub fn put(self, out: &mut Vec<u8>) {
         let (frame, len) = self.frame();
         out.extend_from_slice(&frame[..len]);
@@ -257,7 +257,7 @@ impl Rebuttal {
     /// send.
     pub fn frame(self) -> ([u8; 28], usize) {
         let mut frame = [0; 28];
-        frame[0] = kind::REBUTTAL;
+        frame[0] = kind::REFUTATION;
         frame[2..10].copy_from_slice(&self.subject.to_le_bytes());
         let (mut at, mut rest) = (10, self.incarnation);
         while rest >= 0x80 {
@@ -271,14 +271,14 @@ impl Rebuttal {
     }
 
     /// The subject and its claimed record.
-    pub fn said(self) -> (u64, Precedence) {
+    pub fn claim(self) -> (u64, Precedence) {
         (self.subject, Precedence::new(self.incarnation, Standing::Alive, self.sum))
     }
 
     #[inline]
-    pub fn decode(body: &[u8]) -> Decoded<Rebuttal> {
+    pub fn decode(body: &[u8]) -> Decoded<Refutation> {
         let mut r = Reader::new(body);
-        Ok(Rebuttal {
+        Ok(Refutation {
             subject: r.u64("subject")?,
             incarnation: r.seq("incarnation")?,
             sum: r.u64("record checksum")?,

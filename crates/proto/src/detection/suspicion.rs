@@ -172,7 +172,7 @@ impl Suspicions {
         self.open.len()
     }
 
-    pub fn next_attention(&self) -> Time {
+    pub fn next_due(&self) -> Time {
         self.attention
     }
 

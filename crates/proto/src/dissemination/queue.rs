@@ -126,7 +126,7 @@ const END: u32 = u32::MAX;
 const TAKEN: u16 = 0;
 const FRESH: u16 = 1;
 /// Updates for which an empty class keeps its memory. Beyond it, memory is freed.
-const KEPT_MOST: usize = 64;
+const RETAINED_MAX: usize = 64;
 
 /// The updates of one class. Free places are linked by `next` and reused.
 #[derive(Debug)]
@@ -263,7 +263,7 @@ impl UpdateQueue {
     }
 
     /// The class with the highest priority that has updates.
-    pub fn foremost(&self) -> Option<Topic> {
+    pub fn first_topic(&self) -> Option<Topic> {
         TOPICS.into_iter().find(|&topic| self.waiting(topic) > 0)
     }
 
@@ -467,7 +467,7 @@ impl Slab {
         self.links[at as usize].next = self.free;
         self.free = at;
         self.len -= 1;
-        if self.len == 0 && self.updates.len() > KEPT_MOST {
+        if self.len == 0 && self.updates.len() > RETAINED_MAX {
             *self = Slab::default();
         }
     }

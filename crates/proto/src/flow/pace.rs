@@ -62,10 +62,10 @@ const PLANNED: f64 = 0.85;
 /// Bytes of a packet's header.
 const PACKET_BYTES: f64 = 24.0;
 /// The share of the budget for packet headers when updates could use all of it.
-const HEADERS_MOST: f64 = 0.1;
+const HEADER_SHARE_MAX: f64 = 0.1;
 /// A budget that was exceeded counts as sufficient again when updates need at most this share of
 /// it.
-const ROOMY: f64 = 0.8;
+const RECOVERED_SHARE: f64 = 0.8;
 
 /// Rounds until all nodes have an update in 99 of 100 cases, for each fanout. The table is computed
 /// again when the size of the cluster has changed by a twentieth.
@@ -101,7 +101,7 @@ impl RoundsTable {
 
 /// The goal and its limits.
 #[derive(Clone, Copy, Debug)]
-struct Aim {
+struct PaceTarget {
     spread: Duration,
     is_target: bool,
     budget: f64,
@@ -110,9 +110,9 @@ struct Aim {
     slowest: Duration,
 }
 
-impl Aim {
+impl PaceTarget {
     /// Without a target, the goal is the spread time of the configured values.
-    fn of(config: &Config, nodes: usize) -> Aim {
+    fn of(config: &Config, nodes: usize) -> PaceTarget {
         let is_target = !config.spread_target.is_zero();
         let spread = if is_target { config.spread_target } else { spread_time(config, nodes) };
         let budget = match config.bytes_per_second {
@@ -120,7 +120,7 @@ impl Aim {
             bytes => bytes as f64,
         };
         let slowest = suspicion_min(config, nodes) / 2;
-        Aim { spread: spread.mul_f64(PLANNED), is_target, budget, slowest }
+        PaceTarget { spread: spread.mul_f64(PLANNED), is_target, budget, slowest }
     }
 
     /// The share of the budget that is left for updates.
@@ -158,10 +158,10 @@ fn interval_for(rounds: u32, within: Duration, load: &Load) -> Option<Duration> 
 
 /// The cheapest pace that is fast enough. `held` is the present fanout; another one has to be a
 /// tenth cheaper.
-fn cheapest(aim: Aim, table: &RoundsTable, load: &Load, held: u32) -> Option<GossipPace> {
+fn cheapest(target: PaceTarget, table: &RoundsTable, load: &Load, held: u32) -> Option<GossipPace> {
     let sends = sends(load.nodes);
     let paces = FANOUTS.into_iter().zip(table.rounds).filter_map(|(fanout, rounds)| {
-        let interval = interval_for(rounds, aim.spread.min(aim.slowest), load)?;
+        let interval = interval_for(rounds, target.spread.min(target.slowest), load)?;
         Some(GossipPace { interval, fanout, sends })
     });
     least(paces, held, |pace| update_bytes(pace, load) + load.other_bytes + 1.0)
@@ -170,15 +170,15 @@ fn cheapest(aim: Aim, table: &RoundsTable, load: &Load, held: u32) -> Option<Gos
 /// The pace if the cheapest one exceeds the budget: the fastest one whose packet headers take at
 /// most a tenth of the budget. A longer interval would gain nothing more. The rate of changes is
 /// ignored, so its noise does not affect the pace.
-fn within_budget(aim: Aim, table: &RoundsTable, load: &Load, held: u32) -> GossipPace {
+fn within_budget(target: PaceTarget, table: &RoundsTable, load: &Load, held: u32) -> GossipPace {
     let sends = sends(load.nodes);
-    let headers = aim.budget * HEADERS_MOST;
+    let headers = target.budget * HEADER_SHARE_MAX;
     let rounds_of = |pace: &GossipPace| table.rounds_by(pace.fanout);
     let paces = FANOUTS.into_iter().zip(table.rounds).map(|(fanout, rounds)| {
         let needed =
             Duration::from_secs_f64((f64::from(fanout) * PACKET_BYTES / headers).min(60.0));
-        let wanted = interval_for(rounds, aim.spread, load).unwrap_or(INTERVAL_MIN);
-        let longest = interval_for(rounds, aim.slowest, load).unwrap_or(INTERVAL_MIN);
+        let wanted = interval_for(rounds, target.spread, load).unwrap_or(INTERVAL_MIN);
+        let longest = interval_for(rounds, target.slowest, load).unwrap_or(INTERVAL_MIN);
         GossipPace { interval: needed.max(wanted).clamp(INTERVAL_MIN, longest), fanout, sends }
     });
     let time = |pace: GossipPace| time_of(rounds_of(&pace), pace.interval, load).as_secs_f64();
@@ -197,7 +197,7 @@ fn least(
 
 /// The interval changes only if the difference is larger than this factor, and only step by step.
 const DEAD_BAND: f64 = 1.25;
-const STEP_MOST: f64 = 1.5;
+const STEP_FACTOR_MAX: f64 = 1.5;
 /// Weight of the last second in the measured load.
 const NEWEST: f64 = 0.15;
 
@@ -279,15 +279,15 @@ impl Governor {
     ) {
         self.measure(nodes, rtt, counted, span.max(Duration::from_millis(1)));
         self.table.renew(self.load.nodes);
-        let aim = Aim::of(config, self.load.nodes);
+        let target = PaceTarget::of(config, self.load.nodes);
         let (load, held) = (&self.load, self.pace.fanout);
-        let cheapest = cheapest(aim, &self.table, load, held);
+        let cheapest = cheapest(target, &self.table, load, held);
         let updates = cheapest.map_or(f64::INFINITY, |pace| update_bytes(pace, load));
-        self.tight = updates > aim.left(load) * if self.tight { ROOMY } else { 1.0 };
+        self.tight = updates > target.left(load) * if self.tight { RECOVERED_SHARE } else { 1.0 };
         let fits = cheapest.filter(|_| !self.tight);
-        let wanted = fits.unwrap_or_else(|| within_budget(aim, &self.table, load, held));
+        let wanted = fits.unwrap_or_else(|| within_budget(target, &self.table, load, held));
         self.pace = approach(self.pace, wanted);
-        self.outlook = self.look_ahead(aim);
+        self.outlook = self.look_ahead(target);
     }
 
     fn measure(&mut self, nodes: usize, rtt: Duration, counted: Counted, span: Duration) {
@@ -313,13 +313,13 @@ impl Governor {
         self.measured = true;
     }
 
-    fn look_ahead(&self, aim: Aim) -> Outlook {
+    fn look_ahead(&self, target: PaceTarget) -> Outlook {
         let updates = update_bytes(self.pace, &self.load);
         let rounds = self.table.rounds_by(self.pace.fanout);
-        let fits = updates + self.load.other_bytes <= aim.budget;
+        let fits = updates + self.load.other_bytes <= target.budget;
         let expected = fits.then(|| time_of(rounds, self.pace.interval, &self.load));
-        let wanted = aim.spread.div_f64(PLANNED);
-        let in_time = expected.is_some_and(|it| it <= wanted || !aim.is_target);
+        let wanted = target.spread.div_f64(PLANNED);
+        let in_time = expected.is_some_and(|it| it <= wanted || !target.is_target);
         Outlook { expected, bytes: updates + self.load.other_bytes, meets: fits && in_time }
     }
 }
@@ -330,7 +330,7 @@ fn approach(held: GossipPace, wanted: GossipPace) -> GossipPace {
     if wanted.fanout == held.fanout && (1.0 / DEAD_BAND..=DEAD_BAND).contains(&ratio) {
         return GossipPace { sends: wanted.sends, ..held };
     }
-    let step = ratio.clamp(1.0 / STEP_MOST, STEP_MOST);
+    let step = ratio.clamp(1.0 / STEP_FACTOR_MAX, STEP_FACTOR_MAX);
     let interval = if step == ratio { wanted.interval } else { held.interval.mul_f64(step) };
     GossipPace { interval, ..wanted }
 }
@@ -440,7 +440,7 @@ mod tests {
         assert_eq!((governor.outlook().expected, governor.outlook().meets), (None, false));
         let headers =
             24.0 * f64::from(governor.pace().fanout) / governor.pace().interval.as_secs_f64();
-        assert!(headers <= 2000.0 * HEADERS_MOST * DEAD_BAND, "{:?}", governor.pace());
+        assert!(headers <= 2000.0 * HEADER_SHARE_MAX * DEAD_BAND, "{:?}", governor.pace());
         // The time is too short, but the budget is sufficient.
         let hasty = Config { spread_target: Duration::from_millis(50), ..config };
         let mut governor = Governor::new(&hasty);

@@ -180,7 +180,7 @@ impl<'a> Record<'a> {
         RecordHead::decode(body)?.read()
     }
 
-    pub fn checksum_holds(&self, key: &HashKey) -> bool {
+    pub fn has_valid_checksum(&self, key: &HashKey) -> bool {
         self.sum == record_checksum(key, self.incarnation, self.facts)
     }
 }

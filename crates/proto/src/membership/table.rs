@@ -13,7 +13,7 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::slots::SlotIndex;
 use crate::base::time::Time;
-use crate::limits::NAMESAKES_MAX;
+use crate::limits::SAME_NAME_MAX;
 
 /// The index of a member in the table. It is valid until the member is deleted.
 pub type Slot = u32;
@@ -387,7 +387,7 @@ impl Table {
         best
     }
 
-    /// Calls `visit` for each member with this name, at most [`NAMESAKES_MAX`] of them.
+    /// Calls `visit` for each member with this name, at most [`SAME_NAME_MAX`] of them.
     pub fn each_named(&self, name: &str, mut visit: impl FnMut(Slot)) {
         let mut visited = 0;
         self.by_name.find(name_hash(name), |slot| {
@@ -395,11 +395,11 @@ impl Table {
                 visited += 1;
                 visit(slot);
             }
-            visited >= NAMESAKES_MAX
+            visited >= SAME_NAME_MAX
         });
     }
 
-    /// Calls `visit` for each member whose name has this hash, at most [`NAMESAKES_MAX`] of them.
+    /// Calls `visit` for each member whose name has this hash, at most [`SAME_NAME_MAX`] of them.
     pub fn each_of_hash(&self, name: u64, mut visit: impl FnMut(Slot)) {
         let mut visited = 0;
         self.by_name.find(name, |slot| {
@@ -407,7 +407,7 @@ impl Table {
                 visited += 1;
                 visit(slot);
             }
-            visited >= NAMESAKES_MAX
+            visited >= SAME_NAME_MAX
         });
     }
 

@@ -182,8 +182,11 @@ fn is_liveness(bytes: &[u8]) -> bool {
 
 /// Whether the frame carries an update that can be a duplicate.
 pub(super) fn is_update(frame: u8) -> bool {
-    use kind::{ACCUSATION, ADVERT, ENTRY, ENTRY_DELTA, EVENT, MEMBER, REBUTTAL, VERDICT};
-    matches!(frame, MEMBER | ACCUSATION | ENTRY | ADVERT | EVENT | VERDICT | REBUTTAL | ENTRY_DELTA)
+    use kind::{ACCUSATION, ADVERT, ENTRY, ENTRY_DELTA, EVENT, MEMBER, REFUTATION, VERDICT};
+    matches!(
+        frame,
+        MEMBER | ACCUSATION | ENTRY | ADVERT | EVENT | VERDICT | REFUTATION | ENTRY_DELTA
+    )
 }
 
 /// The bucket for an unknown address. The salt differs between nodes, so that an attacker cannot

@@ -20,7 +20,7 @@ use crate::peers;
 use crate::wire::frame::kind;
 
 /// Unanswered requests repeated per round, for each component of an aggregate.
-const AGAIN_PER_ROUND: usize = 2;
+const RETRIES_PER_ROUND: usize = 2;
 /// The number of epochs for which a result is kept if this node does not contribute and no member
 /// sends anything about the aggregate.
 const EPOCHS_KEPT: u32 = 10;
@@ -146,9 +146,9 @@ impl Node {
         peers::uniform(table, 1, &mut self.aggregates.rng, is_me, &mut chosen);
         let chosen = chosen.first().map(|&slot| self.swim.table.id(slot));
         let mut asks: BTreeMap<NodeId, Vec<AverageExchange>> = BTreeMap::new();
-        for (name, tally) in tallies.iter_mut().filter(|(_, tally)| tally.is_under_way()) {
+        for (name, tally) in tallies.iter_mut().filter(|(_, tally)| tally.is_in_progress()) {
             for part in tally.parts().collect::<Vec<Component>>() {
-                let again = tally.waiting(part).take(AGAIN_PER_ROUND).collect::<Vec<_>>();
+                let again = tally.waiting(part).take(RETRIES_PER_ROUND).collect::<Vec<_>>();
                 for peer in
                     chosen.into_iter().chain(again.into_iter().filter(|p| chosen != Some(*p)))
                 {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::Node;
 use super::gossip::GossipCx;
 use super::replica::ReplicaCx;
-use super::replica::sync::Shown;
+use super::replica::sync::PeerReport;
 use super::swim::{MemberNotice, SwimCx};
 use crate::base::id::NodeId;
 use crate::detection::message::StateSummary;
@@ -72,10 +72,10 @@ impl Node {
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
-        shown: Shown,
+        report: PeerReport,
     ) -> Option<StateSummary> {
-        let (Shown::Ping(fingerprints) | Shown::Ack(fingerprints, _)) = shown;
+        let (PeerReport::Ping(fingerprints) | PeerReport::Ack(fingerprints, _)) = report;
         self.note_peer_fingerprint(peer, fingerprints);
-        self.replica().compare(peer, addr, shown)
+        self.replica().compare(peer, addr, report)
     }
 }

@@ -293,7 +293,7 @@ impl Node {
         for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
             seed.id = Some(peer);
         }
-        self.swim.look_again(&self.env.config, self.env.now.mono);
+        self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
         if id == SEARCH {
             let Some(search) = &mut self.swim.joins.search else { return };
             let first = search.on_admitted(addr, peer);
@@ -306,7 +306,7 @@ impl Node {
         } else if let Some(attempt) = self.swim.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
             self.start_arrival(peer, addr, upto);
-            self.replica().open_delta(peer, addr, SyncPurpose::Joining);
+            self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
         }
     }
 
@@ -435,8 +435,8 @@ impl Node {
     fn take_over_writes(&mut self, record: &Record<'_>) {
         let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
         let fetched = self.replica.sync.cursors.get(&facts.id).is_some_and(|at| at.0 == facts.boot);
-        if !fetched && !self.replica().is_taking_from(facts.id) {
-            self.replica().open_delta(facts.id, facts.addr, SyncPurpose::Repair);
+        if !fetched && !self.replica().is_syncing_from(facts.id) {
+            self.replica().start_delta_sync(facts.id, facts.addr, SyncPurpose::Repair);
         }
     }
 

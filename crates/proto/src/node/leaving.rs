@@ -17,7 +17,7 @@ use crate::wire::frame::{Frames, kind};
 
 /// The agent allows five seconds for the whole shutdown.
 const HANDOVER_MAX: Duration = Duration::from_secs(4);
-/// The pause before the heir is asked again.
+/// The pause before the successor is asked again.
 const AGAIN: Duration = Duration::from_millis(50);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
@@ -27,11 +27,11 @@ pub(super) struct Leaving {
     /// The earliest end: by then all members know that this node is leaving.
     announced_at: Time,
     deadline: Time,
-    /// When to ask the heir what it still lacks. `NEVER` while a request is pending.
+    /// When to ask the successor what it still lacks. `NEVER` while a request is pending.
     ask_at: Time,
     /// The member that takes over our data.
-    heir: Option<NodeId>,
-    /// The number of entries that the heir lacked when it last answered. `None` if it was not asked
+    successor: Option<NodeId>,
+    /// The number of entries that the successor lacked when it last answered. `None` if it was not asked
     /// yet.
     lacking: Option<usize>,
 }
@@ -59,35 +59,35 @@ impl Node {
             announced_at: now + self.swim.spread_time(&self.env.config),
             deadline: now + HANDOVER_MAX.max(self.swim.spread_time(&self.env.config)),
             ask_at: now,
-            heir: None,
+            successor: None,
             lacking: None,
         });
     }
 
     pub(super) fn run_leaving(&mut self, mut leaving: Leaving) {
         let now = self.env.now.mono;
-        let heirs = self.heirs();
+        let successors = self.successors();
         let (announced, done) = (leaving.announced_at <= now, leaving.lacking == Some(0));
-        if heirs.is_empty() && self.swim.table.live().is_empty()
-            || announced && (done || heirs.is_empty())
+        if successors.is_empty() && self.swim.table.live().is_empty()
+            || announced && (done || successors.is_empty())
             || leaving.deadline <= now
         {
-            return self.finish_leaving(leaving, !heirs.is_empty());
+            return self.finish_leaving(leaving, !successors.is_empty());
         }
         if done || leaving.ask_at > now {
             return;
         }
-        leaving.ask_at = if heirs.is_empty() { leaving.announced_at } else { Time::NEVER };
-        leaving.heir = leaving.heir.filter(|id| heirs.contains(id));
-        if leaving.heir.is_none() && !heirs.is_empty() {
-            leaving.heir = Some(heirs[self.gossip.choice.rng.index(heirs.len())]);
+        leaving.ask_at = if successors.is_empty() { leaving.announced_at } else { Time::NEVER };
+        leaving.successor = leaving.successor.filter(|id| successors.contains(id));
+        if leaving.successor.is_none() && !successors.is_empty() {
+            leaving.successor = Some(successors[self.gossip.choice.rng.index(successors.len())]);
         }
-        if let Some(slot) = leaving.heir.and_then(|id| self.swim.table.find(id)) {
+        if let Some(slot) = leaving.successor.and_then(|id| self.swim.table.find(id)) {
             let start = self.env.begin();
             self.replica.vectors().put_as(kind::VECTOR_REQUEST, &mut self.env.out.bytes);
             let asked = PendingRequest {
                 ask: RequestKind::Handover,
-                peer: leaving.heir,
+                peer: leaving.successor,
                 addr: self.swim.table.addr(slot),
             };
             if self.gossip().ask(start, asked, SILENT_AFTER).is_none() {
@@ -99,7 +99,7 @@ impl Node {
 
     /// Members that can take over the data. If none is live, failed ones are tried, as they may be
     /// reachable again.
-    fn heirs(&self) -> Vec<NodeId> {
+    fn successors(&self) -> Vec<NodeId> {
         let (live, lost) = (self.swim.table.live(), self.swim.table.lost());
         let holds_nothing = self.replica.store.counts().1 == 0;
         let slots = if live.is_empty() && !holds_nothing { lost } else { live };
@@ -107,8 +107,8 @@ impl Node {
         slots.iter().filter(stays).map(|&slot| self.swim.table.id(slot)).collect()
     }
 
-    /// Handles the heir's answer: its version vectors. If it did not answer, or is leaving as well,
-    /// another heir is chosen.
+    /// Handles the successor's answer: its version vectors. If it did not answer, or is leaving as well,
+    /// another successor is chosen.
     pub(super) fn on_handover_response(&mut self, body: Option<&[u8]>) -> Result<(), DecodeError> {
         let Phase::Leaving(mut leaving) = self.env.phase else { return Ok(()) };
         leaving.ask_at = self.env.now.mono + AGAIN;
@@ -119,13 +119,13 @@ impl Node {
                 let held = self.replica.store.since(0).map(|kept| &kept.entry);
                 leaving.lacking = Some(held.filter(lacking).count());
             }
-            _ => leaving.heir = None,
+            _ => leaving.successor = None,
         }
         self.env.phase = Phase::Leaving(leaving);
         Ok(())
     }
 
-    fn finish_leaving(&mut self, leaving: Leaving, heirs: bool) {
+    fn finish_leaving(&mut self, leaving: Leaving, successors: bool) {
         self.swim().announce(Standing::Left);
         self.run_gossip_round();
         self.env.stats.leaves += 1;
@@ -133,7 +133,7 @@ impl Node {
         self.abandon_receipts();
         let lacking = leaving.lacking.unwrap_or(self.replica.store.counts().1);
         let result = match lacking {
-            _ if !heirs => Ok(Reply::Done),
+            _ if !successors => Ok(Reply::Done),
             0 => Ok(Reply::Done),
             entries => Err(CommandError::NotHandedOver { entries }),
         };
@@ -159,9 +159,9 @@ impl Node {
         let slot = self.swim.table.find(peer).filter(|_| self.env.phase == Phase::Running);
         let Some(slot) = slot else { return Ok(()) };
         self.replica.vectors().put(response);
-        if !self.replica().covers(&theirs) && !self.replica().is_taking_from(peer) {
+        if !self.replica().covers(&theirs) && !self.replica().is_syncing_from(peer) {
             let addr = self.swim.table.addr(slot);
-            self.replica().open_delta(peer, addr, SyncPurpose::Reader);
+            self.replica().start_delta_sync(peer, addr, SyncPurpose::Reader);
         }
         Ok(())
     }

@@ -242,7 +242,7 @@ impl Node {
         }
         self.replica().flush_disk();
         if self.replica.store.live_changes().len() >= LIVE_CHANGES_MAX {
-            self.replica().settle_live();
+            self.replica().update_live_set();
         }
         self.swim.members_mismatch.update(self.swim.table.fingerprint().low(), now.mono);
         self.replica.state_mismatch.update(self.replica.fingerprint(), now.mono);
@@ -310,7 +310,7 @@ impl Node {
                 return self.env.out.event(Event::Alarm(alarm));
             }
             Phase::Starting => return self.replica().retry_disk(),
-            Phase::Left => return self.replica().dismiss_readers(),
+            Phase::Left => return self.replica().cancel_readers(),
             Phase::Leaving(leaving) if leaving.next_deadline() <= now => {
                 self.run_leaving(leaving);
             }

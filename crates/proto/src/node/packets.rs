@@ -9,7 +9,7 @@ use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
 use crate::config::Damping;
 use crate::convergence::message::{Answer, ReceiptRequest};
-use crate::detection::message::{Ack, Charge, Ping, PingReq, Rebuttal, decode_answer};
+use crate::detection::message::{Accusation, Ack, Ping, PingReq, Refutation, decode_answer};
 use crate::dissemination::events::StoredEvent;
 use crate::dissemination::interest::Interest;
 use crate::dissemination::pull::Pull;
@@ -21,7 +21,7 @@ use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
 use crate::state::delta::EntryDelta;
 use crate::state::entry::{Advert, Entry};
-use crate::state::garbage::{CollectRequest, Consent};
+use crate::state::garbage::{CollectRequest, CollectResponse};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::{self, Unreadable};
@@ -128,7 +128,7 @@ impl Node {
             let (kind, body) = frame?;
             questions += usize::from(can_amplify(kind));
             if questions > 1 {
-                return Err(DecodeError::Invalid("second question"));
+                return Err(DecodeError::Invalid("second request"));
             }
             if kind == kind::TRAIL {
                 trail = Some(body);
@@ -179,7 +179,7 @@ impl Node {
     fn subject_of(&self, kind: u8, body: &[u8]) -> Option<(Slot, Precedence)> {
         let (short, claim) = match kind {
             kind::MEMBER => record::peek(body)?,
-            kind::REBUTTAL => Rebuttal::decode(body).ok()?.said(),
+            kind::REFUTATION => Refutation::decode(body).ok()?.claim(),
             _ => return None,
         };
         let slot = self.swim.table.find_same_facts(short, claim).filter(|&slot| slot != ME)?;
@@ -276,11 +276,11 @@ impl Node {
             }
             kind::COORDINATE => self.swim().on_coordinate(body, sender)?,
             kind::HEARTBEATS => self.swim().on_heartbeats(body, sender)?,
-            kind::FORGET_ASK => {
+            kind::GC_REQUEST => {
                 self.replica().on_collect_request(CollectRequest::decode(body)?, sender, from);
             }
-            kind::FORGET_ANSWER => {
-                self.replica().on_collect_answer(Consent::decode(body)?, sender, from);
+            kind::GC_RESPONSE => {
+                self.replica().on_collect_response(CollectResponse::decode(body)?, sender, from);
             }
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
@@ -305,9 +305,9 @@ impl Node {
             kind::MEMBER => {
                 self.swim().apply_head(RecordHead::decode(body)?, via)?;
             }
-            kind::ACCUSATION => self.swim().on_accusation(&Charge::decode(body)?, from),
-            kind::VERDICT => self.swim().on_verdict(&Charge::decode(body)?, via, from),
-            kind::REBUTTAL => self.swim().on_refutation(Rebuttal::decode(body)?, via),
+            kind::ACCUSATION => self.swim().on_accusation(&Accusation::decode(body)?, from),
+            kind::VERDICT => self.swim().on_verdict(&Accusation::decode(body)?, via, from),
+            kind::REFUTATION => self.swim().on_refutation(Refutation::decode(body)?, via),
             kind::ENTRY => match Entry::decode(body, &self.env.key, now)? {
                 Some(entry) => {
                     self.replica().apply_entry(entry, via, false);
@@ -380,8 +380,8 @@ impl Node {
 /// Whether the answer to a frame can be larger than the frame. A datagram has one such frame at
 /// most, so that no packet causes many times its own size.
 fn can_amplify(frame: u8) -> bool {
-    use kind::{ASK, FORGET_ASK, PING, PING_REQ, PULL, SHORT_PING};
-    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | FORGET_ASK)
+    use kind::{ASK, GC_REQUEST, PING, PING_REQ, PULL, SHORT_PING};
+    matches!(frame, PING | SHORT_PING | PING_REQ | PULL | ASK | GC_REQUEST)
 }
 
 /// Whether this node would send something in return that can be larger than the frame or goes to a

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::Node;
 use super::packets::BytesFor;
-use super::replica::sync::Shown;
+use super::replica::sync::PeerReport;
 use crate::base::id::NodeId;
 use crate::detection::message::{Ack, Ping, STATE_SUMMARY_BYTES};
 use crate::detection::probe::Purpose;
@@ -18,7 +18,7 @@ impl Node {
         if self.swim.address_of(sender) != Some(from) {
             return self.swim().answer_stranger(&ping, from);
         }
-        let summary = self.compare_fingerprints(sender, from, Shown::Ping(ping.fingerprints));
+        let summary = self.compare_fingerprints(sender, from, PeerReport::Ping(ping.fingerprints));
         let start = self.env.begin();
         // The coordinate must precede the ack, because the receiver measures the round trip when it
         // reads the ack.
@@ -68,9 +68,9 @@ impl Node {
         // address is proven.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
         if probe.purpose == Purpose::Recontact {
-            self.replica().found_again(sender, probe.addr, fingerprints);
+            self.replica().on_peer_rediscovered(sender, probe.addr, fingerprints);
         }
-        self.compare_fingerprints(sender, probe.addr, Shown::Ack(fingerprints, ack.summary));
+        self.compare_fingerprints(sender, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
     }
 
     pub(super) fn on_stream_probe_response(
@@ -112,7 +112,11 @@ impl Node {
         // Compare fingerprints here as well, because this node gets no acks by datagram from the
         // member.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
-        self.compare_fingerprints(probe.target, probe.addr, Shown::Ack(fingerprints, ack.summary));
+        self.compare_fingerprints(
+            probe.target,
+            probe.addr,
+            PeerReport::Ack(fingerprints, ack.summary),
+        );
     }
 
     pub(super) fn on_unreachable(&mut self, to: SocketAddr) {

@@ -15,11 +15,11 @@ use crate::base::time::Time;
 use crate::convergence::certificate::certify;
 use crate::convergence::held::PeerFingerprints;
 use crate::convergence::message::{
-    Answer, RUNS_PER_ASK, ReceiptAnswer, ReceiptRequest, WAIT_MAX, Way,
+    Answer, Delivery, RUNS_PER_REQUEST, ReceiptAnswer, ReceiptRequest, WAIT_MAX,
 };
 use crate::convergence::pending::{PendingAnswer, PendingAnswers, spread_delay};
 use crate::convergence::receipt::{
-    ASK_INTERVAL, ASKS_PER_INTERVAL, ask_again_after, default_wait, members_to_ask, needed,
+    REQUEST_INTERVAL, REQUESTS_PER_INTERVAL, ask_again_after, default_wait, members_to_ask, needed,
 };
 use crate::convergence::survey::{Goal, Own, Survey};
 use crate::detection::message::Fingerprints;
@@ -248,10 +248,10 @@ impl Node {
             self.receipts.member_index = self.swim.table.index();
             self.receipts.recheck = true;
             for waiting in self.receipts.waiting.values_mut() {
-                waiting.ask_at = waiting.ask_at.min(now + ASK_INTERVAL);
+                waiting.ask_at = waiting.ask_at.min(now + REQUEST_INTERVAL);
             }
         }
-        self.ask_due();
+        self.send_due_requests();
         self.settle();
         self.receipts.next = self.next_receipt();
     }
@@ -290,7 +290,7 @@ impl Node {
 
     /// Asks the members that are due, up to a limit per call. One request covers all receipts that
     /// need the same member.
-    fn ask_due(&mut self) {
+    fn send_due_requests(&mut self) {
         let now = self.env.now.mono;
         if self.receipts.waiting.values().all(|w| w.survey.is_none() || w.ask_at > now) {
             return;
@@ -316,8 +316,8 @@ impl Node {
                 if fresh && survey.len() >= members_to_ask || !survey.is_due(id, now, again, own) {
                     continue;
                 }
-                if turns.len() >= ASKS_PER_INTERVAL && !turns.contains_key(&slot) {
-                    waiting.ask_at = now + ASK_INTERVAL;
+                if turns.len() >= REQUESTS_PER_INTERVAL && !turns.contains_key(&slot) {
+                    waiting.ask_at = now + REQUEST_INTERVAL;
                     break;
                 }
                 survey.ask(id, now);
@@ -340,7 +340,7 @@ impl Node {
             if waiting.trace || waiting.what == Awaited::Agreement {
                 let runs = survey.goal().runs.clone();
                 let ask = ReceiptRequest { now: true, number: *number, wait: Duration::ZERO, runs };
-                self.send_ask(&ask, to);
+                self.send_receipt_request(&ask, to);
             } else {
                 runs.extend(&survey.goal().runs);
                 until = until.max(waiting.deadline);
@@ -348,14 +348,14 @@ impl Node {
         }
         runs.sort_unstable();
         runs.dedup();
-        for runs in runs.chunks(RUNS_PER_ASK) {
+        for runs in runs.chunks(RUNS_PER_REQUEST) {
             let wait = until.since(now);
             let ask = ReceiptRequest { now: false, number: 0, wait, runs: runs.to_vec() };
-            self.send_ask(&ask, to);
+            self.send_receipt_request(&ask, to);
         }
     }
 
-    fn send_ask(&mut self, ask: &ReceiptRequest, to: SocketAddr) {
+    fn send_receipt_request(&mut self, ask: &ReceiptRequest, to: SocketAddr) {
         self.env.stats.receipt_requests_sent += 1;
         let start = self.env.begin();
         ask.put(&mut self.env.out.bytes);
@@ -429,7 +429,7 @@ impl Node {
         }
         let others: Vec<_> = ready.into_iter().filter(|ready| ready.0 != self.env.id).collect();
         for of_one in others.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
-            for some in of_one.chunks(RUNS_PER_ASK) {
+            for some in of_one.chunks(RUNS_PER_REQUEST) {
                 let to_answer = |&(_, _, run): &(_, _, Run)| ReceiptAnswer {
                     run,
                     applied: true,
@@ -553,7 +553,7 @@ impl Node {
         receipt: &mut Receipted,
         slot: Slot,
         lack: Result<(), MissingReason>,
-        (durable, way): (bool, Option<Way>),
+        (durable, way): (bool, Option<Delivery>),
     ) {
         let (id, name) = (self.swim.table.id(slot), self.swim.table.facts(slot).name.to_string());
         match lack {
@@ -569,7 +569,7 @@ impl Node {
         }
     }
 
-    fn own_progress(&self, survey: &Survey) -> (bool, Option<Way>) {
+    fn own_progress(&self, survey: &Survey) -> (bool, Option<Delivery>) {
         let way = survey.goal().runs.last().and_then(|&run| self.delivery_of(run));
         (self.env.config.durable, way)
     }
@@ -593,7 +593,7 @@ impl Node {
     }
 
     /// How the last write of the run arrived here, if that is still known.
-    fn delivery_of(&self, run: Run) -> Option<Way> {
+    fn delivery_of(&self, run: Run) -> Option<Delivery> {
         self.gossip.delays.way(Dot { origin: run.origin, seq: run.to })
     }
 

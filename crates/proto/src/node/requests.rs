@@ -179,7 +179,7 @@ impl Node {
         }
         self.swim().on_sign_of_life(sender);
         let mut asked = asked;
-        let taken = self.replica().may_take_state(&mut asked.ask, sender, asked.addr, body);
+        let taken = self.replica().may_accept_state(&mut asked.ask, sender, asked.addr, body);
         let Ok(Some(body)) = taken else {
             return self.on_request_failed(id, asked, RequestError::Broken);
         };
@@ -223,19 +223,19 @@ impl Node {
                 self.swim().on_sync_page(peer, asked.addr, cursor, fingerprints, sent, body)
             }
             RequestKind::Push => self.swim().on_push_response(body),
-            RequestKind::Vectors => self.replica().vectors_answered(peer, asked.addr, body),
+            RequestKind::Vectors => self.replica().on_vectors_response(peer, asked.addr, body),
             RequestKind::Handover => self.on_handover_response(Some(body)),
             RequestKind::Resync(resync) => {
                 self.replica().on_resync_page(peer, asked.addr, resync, body)
             }
             RequestKind::Delta(pages) => {
-                self.replica().delta_answered(peer, asked.addr, pages, body)
+                self.replica().on_delta_response(peer, asked.addr, pages, body)
             }
             RequestKind::Compare { hinted, turn } => {
-                self.replica().compare_answered(peer, asked.addr, (hinted, turn), body)
+                self.replica().on_compare_response(peer, asked.addr, (hinted, turn), body)
             }
             RequestKind::Exchange(comparison) => {
-                self.replica().entries_exchanged(peer, asked.addr, comparison, body)
+                self.replica().on_exchange_response(peer, asked.addr, comparison, body)
             }
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {

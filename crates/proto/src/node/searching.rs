@@ -323,7 +323,7 @@ impl Node {
             .next_member()
             .or_else(|| lowest.filter(|_| !std::mem::replace(&mut search.asked_lowest, true)));
         if let Some((peer, addr)) = next {
-            self.replica().open_delta(peer, addr, SyncPurpose::Joining);
+            self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
         }
     }
 

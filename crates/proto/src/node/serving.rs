@@ -88,7 +88,7 @@ impl Node {
         // Build the response in a buffer of its own, because serving a request can append other
         // packets to the outbox.
         let mut response = self.env.out.bytes.split_off(start);
-        let served = match self.replica().may_give_state(sender, from, body, &mut response) {
+        let served = match self.replica().may_send_state(sender, from, body, &mut response) {
             Ok(true) => self.serve(sender, from, body, &mut response),
             Ok(false) => Ok(BytesFor::Digest),
             Err(error) => Err(error),
@@ -156,7 +156,7 @@ impl Node {
                         None => self.env.stats.entry_checksum += 1,
                     }
                 }
-                kind::EPOCH | kind::LEARN => {} // handled before
+                kind::EPOCH | kind::RESYNC => {} // handled before
                 kind::FETCH => self.put_fetched(&Advert::decode(body)?, response),
                 _ => self.env.stats.frame_unknown += 1,
             }

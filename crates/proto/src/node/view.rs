@@ -383,7 +383,7 @@ impl<'a> View<'a> {
     /// The names of failed members that block garbage collection until they come back or are
     /// retired.
     pub fn members_blocking_gc(&self) -> Vec<String> {
-        self.node.replica.waited_for(&self.node.swim, &self.node.env)
+        self.node.replica.blocking_members(&self.node.swim, &self.node.env)
     }
 
     /// Writes that lost against concurrent ones, oldest first. Only the last
@@ -575,11 +575,11 @@ impl<'a> View<'a> {
             ("entries", node.replica.store.counts().1, 2 * most.entries),
             ("keyspaces", node.replica.store.live_keyspaces(), most.keyspaces),
             ("writers", node.replica.store.vector().len(), most.writers),
-            ("prepared collections", node.replica.gc.noted(), collecting::NOTED_MAX),
+            ("prepared collections", node.replica.gc.confirmed(), collecting::CONFIRMED_MAX),
             ("dropped writers", node.replica.store.dropped_writers(), limits::PRUNED_MAX),
             ("conflicts", node.replica.conflicts.len(), limits::CONFLICTS_MAX),
             ("staged entries", node.replica.store.staged(), STAGED_MAX),
-            ("writes under way", node.replica.writes.under_way(), limits::PENDING_WRITES_MAX),
+            ("writes under way", node.replica.writes.in_flight(), limits::PENDING_WRITES_MAX),
             ("aggregates", node.aggregates.len(), limits::AGGREGATES_MAX),
             ("flags reported", node.replica.flags.counts().0, limits::FLAGS_MAX),
             ("stages watched", node.replica.flags.counts().1, limits::STAGES_WATCHED_MAX),

@@ -20,7 +20,7 @@ pub(super) struct ShuffledOrder {
 /// From one pass to the next, a peer moves by less than one part in this many of the pass.
 const MOVES: usize = 8;
 /// Peers that one choice can skip. After that the round gets fewer peers.
-const PASSED_OVER_MAX: usize = 16;
+const SKIPPED_MAX: usize = 16;
 
 impl ShuffledOrder {
     /// Fills `out` with up to `k` distinct live peers. Peers for which `skip` is true are
@@ -46,7 +46,7 @@ impl ShuffledOrder {
         if self.at >= self.order.len() {
             self.renew(table, rng);
         }
-        let last = self.order.len().min(self.at + PASSED_OVER_MAX);
+        let last = self.order.len().min(self.at + SKIPPED_MAX);
         for ahead in self.at..last {
             let slot = self.order[ahead];
             if table.is_live(slot) && !skip(slot) {

@@ -240,7 +240,7 @@ impl Store {
 
     pub(super) fn release_ready(&mut self, won: &mut dyn FnMut(EntrySlot)) {
         while let Some(entry) = self.causal.next_ready(&self.vector) {
-            self.take_in(entry, false, won);
+            self.merge_ready(entry, false, won);
         }
     }
 
@@ -267,7 +267,7 @@ impl Store {
             let Some(entry) = self.causal.take_held(awaited, dot) else { continue };
             if !self.is_stale(&entry) {
                 // Groups are not staged, because the whole group becomes visible in this step.
-                all_fit &= self.take_in(entry, true, won) != MergeResult::Full;
+                all_fit &= self.merge_ready(entry, true, won) != MergeResult::Full;
             }
         }
         all_fit

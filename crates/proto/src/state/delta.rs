@@ -74,7 +74,7 @@ impl EntryDelta {
 
     /// Whether to send this delta instead of the entry. The entry is useful for every receiver, the
     /// delta only for those that have the earlier writes.
-    pub fn stands_for(&self, entry: &Entry) -> bool {
+    pub fn can_replace(&self, entry: &Entry) -> bool {
         let value = entry.value.as_ref().map_or(0, |value| value.len());
         let same = self.key == entry.key && self.keyspace == entry.keyspace;
         same && self.size * SHARE <= value && self.size <= GOSSIP_BYTES_MAX

@@ -41,7 +41,7 @@ pub fn reserved_change(reserved: Reserved) -> DiskChange {
 }
 
 /// The disk key of an entry.
-pub fn entry_place(entry: &Entry) -> Vec<u8> {
+pub fn entry_key(entry: &Entry) -> Vec<u8> {
     let mut at = vec![ENTRY];
     put_varint(&mut at, entry.keyspace.len() as u64);
     at.extend_from_slice(entry.keyspace.as_bytes());
@@ -59,7 +59,7 @@ pub fn entry_at<'a>(store: &'a Store, place: &[u8]) -> Option<&'a Entry> {
 pub fn entry_change(entry: &Entry, key: &HashKey, now: Now) -> DiskChange {
     let mut value = Vec::new();
     entry.put_body(&mut value, key, now.mono, Some(now.wall_ms));
-    (entry_place(entry), Some(value))
+    (entry_key(entry), Some(value))
 }
 
 pub fn origin_change(vector: &VersionVector, origin: NodeId) -> DiskChange {
@@ -184,7 +184,7 @@ fn read_pair(
             }
             store.restore_origin(origin, upto, &beyond);
         }
-        EPOCHS => into.epochs = Epochs::restore(value).ok()?.believed(now.wall_ms),
+        EPOCHS => into.epochs = Epochs::restore(value).ok()?.with_plausible_floor(now.wall_ms),
         MEMBER => into.members.push(Facts::decode(value).ok()?),
         _ => return None,
     }

@@ -77,7 +77,7 @@ impl Epochs {
 
     /// Ignores a floor that no delete can have had at this wall time, because new writes have to be
     /// above the floor.
-    pub fn believed(mut self, wall_ms: u64) -> Epochs {
+    pub fn with_plausible_floor(mut self, wall_ms: u64) -> Epochs {
         if self.floor.is_too_far_ahead(wall_ms) {
             self.floor = Hlc(0);
         }
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn an_impossible_floor_is_ignored() {
         let now = 1_800_000_000_000;
-        let floor = |floor| Epochs { floor, ..Epochs::default() }.believed(now).floor;
+        let floor = |floor| Epochs { floor, ..Epochs::default() }.with_plausible_floor(now).floor;
         assert_eq!(floor(Hlc::new(now + 5_000, 7)), Hlc::new(now + 5_000, 7));
         assert_eq!(floor(Hlc(u64::MAX)), Hlc(0));
     }

@@ -37,10 +37,10 @@ pub struct CollectRequest {
 }
 
 /// The last round: all members have agreed, so they can collect.
-pub const FORGET: u8 = u8::MAX;
+pub const COMMIT_ROUND: u8 = u8::MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Consent {
+pub struct CollectResponse {
     pub pass: u64,
     pub round: u8,
     pub yes: bool,
@@ -57,7 +57,7 @@ pub struct Consent {
 
 impl CollectRequest {
     pub fn put(&self, out: &mut Vec<u8>) {
-        put_frame(out, kind::FORGET_ASK, |out| {
+        put_frame(out, kind::GC_REQUEST, |out| {
             put_u64(out, self.pass);
             out.push(self.round);
             put_u64(out, self.head);
@@ -80,9 +80,9 @@ impl CollectRequest {
     }
 }
 
-impl Consent {
+impl CollectResponse {
     pub fn put(&self, out: &mut Vec<u8>) {
-        put_frame(out, kind::FORGET_ANSWER, |out| {
+        put_frame(out, kind::GC_RESPONSE, |out| {
             put_u64(out, self.pass);
             out.push(self.round);
             out.push(u8::from(self.yes));
@@ -93,9 +93,9 @@ impl Consent {
         });
     }
 
-    pub fn decode(body: &[u8]) -> Decoded<Consent> {
+    pub fn decode(body: &[u8]) -> Decoded<CollectResponse> {
         let mut r = Reader::new(body);
-        Ok(Consent {
+        Ok(CollectResponse {
             pass: r.u64("pass")?,
             round: r.u8("round")?,
             yes: r.u8("yes")? != 0,

@@ -2,6 +2,7 @@
 //! this node has applied.
 
 pub mod causal;
+pub mod corruption;
 pub mod crdt;
 pub mod delta;
 pub mod disk;
@@ -12,6 +13,5 @@ pub mod fields;
 pub mod flag;
 pub mod garbage;
 pub mod groups;
-pub mod rot;
 pub mod store;
 pub mod write_set;

@@ -197,7 +197,7 @@ impl Store {
         };
         match ordered {
             Ok(entry) => {
-                let applied = self.take_in(entry, force, won);
+                let applied = self.merge_ready(entry, force, won);
                 self.release_ready(won);
                 applied
             }
@@ -217,7 +217,7 @@ impl Store {
     }
 
     /// Merges an entry that need not wait for its causes.
-    pub(super) fn take_in(
+    pub(super) fn merge_ready(
         &mut self,
         entry: Entry,
         force: bool,
@@ -797,7 +797,7 @@ impl Store {
         }
         self.vacant.push(slot);
         if self.track_dirty {
-            self.removed.push(disk::entry_place(&entry));
+            self.removed.push(disk::entry_key(&entry));
         }
         entry
     }
@@ -851,11 +851,11 @@ fn lost_by_kind(standing: &Entry, entry: &Entry) -> Option<Conflict> {
 }
 
 fn conflict(kept: &Entry, discarded: &Entry) -> Conflict {
-    Conflict { kept: Some((kept.dot, kept.timestamp)), ..given_up(discarded) }
+    Conflict { kept: Some((kept.dot, kept.timestamp)), ..conflict_without_winner(discarded) }
 }
 
 /// A conflict for a discarded write when the winning write is not known.
-pub fn given_up(discarded: &Entry) -> Conflict {
+pub fn conflict_without_winner(discarded: &Entry) -> Conflict {
     let value = discarded.value.as_ref().filter(|_| discarded.is_live());
     Conflict {
         keyspace: discarded.keyspace.clone(),

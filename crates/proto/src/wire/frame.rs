@@ -28,7 +28,7 @@ pub mod kind {
     pub const NAME_CLAIM: u8 = 21;
     pub const HEARTBEATS: u8 = 22;
     pub const VERDICT: u8 = 23;
-    pub const REBUTTAL: u8 = 24;
+    pub const REFUTATION: u8 = 24;
     pub const ENTRY_DELTA: u8 = 25;
     /// Names the part of the tree that the receiver of the following event has to serve.
     pub const BRANCH: u8 = 26;
@@ -39,12 +39,12 @@ pub mod kind {
     /// Describes the path on which the following update came.
     pub const TRAIL: u8 = 30;
     // Garbage collection of deletes.
-    pub const FORGET_ASK: u8 = 58;
-    pub const FORGET_ANSWER: u8 = 59;
+    pub const GC_REQUEST: u8 = 58;
+    pub const GC_RESPONSE: u8 = 59;
     pub const EPOCH: u8 = 60;
     pub const EPOCHS: u8 = 61;
     pub const APPLIED: u8 = 62;
-    pub const LEARN: u8 = 63;
+    pub const RESYNC: u8 = 63;
     // Requests and responses on streams.
     pub const JOIN: u8 = 32;
     pub const JOIN_REFUSED: u8 = 33;

@@ -15,8 +15,8 @@ use crate::base::rng::Rng;
 use crate::base::time::{Now, Time};
 use crate::config::{Config, Damping};
 use crate::convergence::delay::Delays;
-use crate::convergence::message::Way;
-use crate::detection::message::{Rebuttal, put_accusation, put_verdict};
+use crate::convergence::message::Delivery;
+use crate::detection::message::{Refutation, put_accusation, put_verdict};
 use crate::dissemination::queue::{Encoded, Ready, RetransmitPolicy, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
 use crate::dissemination::trail::Provenance;
@@ -279,7 +279,7 @@ impl GossipCx<'_> {
         if self.env.config.gossip {
             let Precedence { incarnation, sum, .. } = self.swim.table.precedence(slot);
             let subject = self.swim.table.id(slot).short();
-            let (frame, len) = Rebuttal { subject, incarnation, sum }.frame();
+            let (frame, len) = Refutation { subject, incarnation, sum }.frame();
             let (key, provenance) =
                 (u64::from(slot) | REFUTATION_FLAG, self.gossip.provenance.without_duplicates());
             self.enqueue(Topic::Member, key, provenance, Ready::new(&frame, len));
@@ -345,7 +345,7 @@ impl GossipCx<'_> {
 
     /// If the byte budget does not allow sending the next update now, returns when it will.
     pub(crate) fn blocked_until(&mut self) -> Option<Time> {
-        let class = match self.gossip.queue.foremost()? {
+        let class = match self.gossip.queue.first_topic()? {
             Topic::Accusation => return None,
             Topic::Member => Traffic::Members,
             Topic::State => Traffic::State,
@@ -443,18 +443,18 @@ impl Gossip {
         via: Source,
         timestamp: Option<Hlc>,
         now: Now,
-    ) -> Way {
+    ) -> Delivery {
         let sent = self.provenance.hops_and_age(now.mono);
         let (hops, delay) = sent.map_or((None, None), |(hops, age)| (Some(hops), Some(age)));
         match via {
             Source::Gossip(from) if from == me => {
-                Way { path: Path::Own, hops: Some(0), delay: Some(Duration::ZERO) }
+                Delivery { path: Path::Own, hops: Some(0), delay: Some(Duration::ZERO) }
             }
-            Source::Gossip(_) => Way { path: Path::Gossip, hops, delay },
+            Source::Gossip(_) => Delivery { path: Path::Gossip, hops, delay },
             Source::Sync | Source::Joining => {
                 let since = |timestamp: Hlc| now.wall_ms.saturating_sub(timestamp.wall_ms());
                 let delay = timestamp.map(|timestamp| Duration::from_millis(since(timestamp)));
-                Way { path: Path::Sync, hops: None, delay }
+                Delivery { path: Path::Sync, hops: None, delay }
             }
         }
     }
@@ -518,7 +518,7 @@ impl UpdateSources<'_> {
                     );
                 } else if key & REFUTATION_FLAG != 0 && precedence.standing == Standing::Alive {
                     let Precedence { incarnation, sum, .. } = precedence;
-                    Rebuttal { subject: id.short(), incarnation, sum }.put(out);
+                    Refutation { subject: id.short(), incarnation, sum }.put(out);
                 } else {
                     put_record(out, precedence, &self.swim.table.facts(slot).bytes, &none);
                 }
@@ -527,7 +527,7 @@ impl UpdateSources<'_> {
                 let Some(kept) = self.replica.store.get(key as u32) else { return Encoded::Gone };
                 let entry = &kept.entry;
                 if let Some(delta) =
-                    self.replica.writes.deltas.of(key as u32).filter(|it| it.stands_for(entry))
+                    self.replica.writes.deltas.of(key as u32).filter(|it| it.can_replace(entry))
                 {
                     provenance.put(out, self.now);
                     delta.put(out, self.key);

@@ -41,7 +41,7 @@ impl ReplicaCx<'_> {
         sender: NodeId,
         response: &mut Vec<u8>,
     ) -> Result<(), DecodeError> {
-        self.settle_live();
+        self.update_live_set();
         match kind {
             kind::TREE => {
                 let page = Page::read(&mut Reader::new(body))?;
@@ -160,7 +160,7 @@ impl ReplicaCx<'_> {
                 sent.insert(slot);
             }
         }
-        self.settle_live();
+        self.update_live_set();
         let mut budget = CODED_ELEMENTS_MAX;
         for wanted in &exchange.symbols {
             let symbols =

@@ -26,7 +26,7 @@ use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
 use crate::state::disk;
 use crate::state::epochs::{Epochs, subset};
-use crate::state::garbage::{CUT_MAX, CollectRequest, Consent, FORGET};
+use crate::state::garbage::{COMMIT_ROUND, CUT_MAX, CollectRequest, CollectResponse};
 use crate::state::store::Store;
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::{DecodeError, Reader};
@@ -36,12 +36,12 @@ use crate::wire::frame::{kind, put_frame};
 /// steps.
 const DELETES_AT_ONCE: usize = 4096;
 const STEP_PAUSE: Duration = Duration::from_millis(1);
-/// Requests per tick, plus one for each `MEMBERS_PER_QUESTION` live members. A round takes only a
+/// Requests per tick, plus one for each `MEMBERS_PER_REQUEST` live members. A round takes only a
 /// few ticks in a cluster of any size.
-const QUESTIONS_PER_TICK: usize = 32;
-const MEMBERS_PER_QUESTION: usize = 32;
+const REQUESTS_PER_TICK: usize = 32;
+const MEMBERS_PER_REQUEST: usize = 32;
 /// Confirmed passes that may still complete.
-pub(crate) const NOTED_MAX: usize = 8;
+pub(crate) const CONFIRMED_MAX: usize = 8;
 /// A pass is aborted if no member has confirmed anything for this many probe periods.
 const PASS_PERIODS: u32 = 60;
 /// The limit on missing writes that the coordinator remembers from the answers to a pass. The next
@@ -61,11 +61,11 @@ pub(crate) struct GarbageCollection {
     /// When this node starts a pass, unless another node does so before.
     ask_at: Time,
     /// When to remove the next tombstones that all members agreed to drop.
-    forget_at: Time,
+    next_drop: Time,
     pass: Option<CollectionPass>,
-    noted: VecDeque<ConfirmedPass>,
+    confirmed: VecDeque<ConfirmedPass>,
     /// Since when a pass has been delayed because of failed members.
-    pub(crate) held_up: Option<Time>,
+    pub(crate) delayed_since: Option<Time>,
     /// How far the slowest clock lagged in the last pass, in milliseconds beyond the tolerated
     /// difference.
     slowest: u64,
@@ -112,7 +112,7 @@ struct CollectionPass {
 pub(crate) struct Progress {
     pub(crate) first_asked: Time,
     asked: Time,
-    /// The last round that the member has confirmed, or [`FORGET`].
+    /// The last round that the member has confirmed, or [`COMMIT_ROUND`].
     pub(crate) round: u8,
 }
 
@@ -120,14 +120,14 @@ impl CollectionPass {
     /// The next round for a member at `progress`. `None` if it has confirmed all.
     pub(crate) fn due(&self, progress: u8) -> Option<u8> {
         if self.agreed {
-            return (progress != FORGET).then_some(FORGET);
+            return (progress != COMMIT_ROUND).then_some(COMMIT_ROUND);
         }
         (usize::from(progress) < self.rounds.len()).then(|| progress + 1)
     }
 
-    fn question(&self, round: u8, head: u64) -> CollectRequest {
+    fn request(&self, round: u8, head: u64) -> CollectRequest {
         let cut = match round {
-            FORGET => WriteSet::default(),
+            COMMIT_ROUND => WriteSet::default(),
             round => self.rounds[usize::from(round) - 1].clone(),
         };
         CollectRequest { pass: self.id, round, head, cut, upto: self.upto, gone: self.gone }
@@ -164,10 +164,10 @@ impl GarbageCollection {
             epochs,
             rng: Rng::fork(seed, "forgetting"),
             ask_at: Time::NEVER,
-            forget_at: Time::NEVER,
+            next_drop: Time::NEVER,
             pass: None,
-            noted: VecDeque::new(),
-            held_up: None,
+            confirmed: VecDeque::new(),
+            delayed_since: None,
             slowest: 0,
             next_resync: Time::ZERO,
             departed: BTreeMap::new(),
@@ -178,7 +178,7 @@ impl GarbageCollection {
 
     pub(crate) fn next_deadline(&self) -> Time {
         self.ask_at
-            .min(self.forget_at)
+            .min(self.next_drop)
             .min(self.pass.as_ref().map_or(Time::NEVER, |pass| pass.next))
     }
 
@@ -197,8 +197,8 @@ impl GarbageCollection {
         self.ask_at = Time::NEVER;
     }
 
-    pub(crate) fn noted(&self) -> usize {
-        self.noted.len()
+    pub(crate) fn confirmed(&self) -> usize {
+        self.confirmed.len()
     }
 }
 
@@ -220,7 +220,7 @@ impl Replica {
 
     /// The names of members that delay garbage collection: those that failed recently or are late
     /// to confirm. On a node that does not coordinate the pass, the name of the coordinator.
-    pub(crate) fn waited_for(&self, swim: &Swim, env: &Env) -> Vec<String> {
+    pub(crate) fn blocking_members(&self, swim: &Swim, env: &Env) -> Vec<String> {
         if self.store.tombstones() == 0 {
             return Vec::new();
         }
@@ -235,10 +235,10 @@ impl Replica {
             };
             let late = pass.members.iter().filter(|(_, progress)| late(progress));
             slots.extend(late.filter_map(|(&id, _)| swim.table.find(id)));
-        } else if gc.held_up.is_some() {
+        } else if gc.delayed_since.is_some() {
             slots.extend(swim.table.lost().iter().filter(|&&slot| slot != ME));
-        } else if let Some(noted) = gc.noted.back() {
-            slots.extend(swim.table.find(noted.by).filter(|&slot| slot != ME));
+        } else if let Some(confirmed) = gc.confirmed.back() {
+            slots.extend(swim.table.find(confirmed.by).filter(|&slot| slot != ME));
         }
         let mut names: Vec<String> = slots.into_iter().map(name).collect();
         names.sort();
@@ -249,7 +249,7 @@ impl Replica {
 impl ReplicaCx<'_> {
     pub(crate) fn run_garbage_collection(&mut self) {
         let now = self.env.now.mono;
-        if self.replica.gc.forget_at <= now {
+        if self.replica.gc.next_drop <= now {
             self.drop_tombstones();
             self.epochs_changed();
         }
@@ -261,7 +261,7 @@ impl ReplicaCx<'_> {
             if self.replica.gc.has_garbage(&self.env.config, &self.replica.store) {
                 self.start_pass();
             } else {
-                self.replica.gc.held_up = None;
+                self.replica.gc.delayed_since = None;
             }
         }
         if self.replica.gc.pass.as_ref().is_some_and(|pass| pass.next <= now) {
@@ -305,7 +305,7 @@ impl ReplicaCx<'_> {
         let ready =
             self.env.phase == Phase::Running && self.swim.synced && !self.replica.writes.refused();
         if cut.is_empty() || !ready {
-            self.replica.gc.held_up = None;
+            self.replica.gc.delayed_since = None;
             self.replica.gc.ask_at = now + self.backoff();
             return;
         }
@@ -342,10 +342,10 @@ impl ReplicaCx<'_> {
     fn waits_for_failed(&mut self) -> bool {
         let now = self.env.now.mono;
         if self.swim.table.lost().is_empty() {
-            self.replica.gc.held_up = None;
+            self.replica.gc.delayed_since = None;
             return false;
         }
-        let since = *self.replica.gc.held_up.get_or_insert(now);
+        let since = *self.replica.gc.delayed_since.get_or_insert(now);
         now.since(since) < self.env.config.gc_interval
     }
 
@@ -361,7 +361,7 @@ impl ReplicaCx<'_> {
         }
         pass.next = now + self.env.config.tick;
         let live = self.swim.table.live().to_vec();
-        let mut room = QUESTIONS_PER_TICK + live.len() / MEMBERS_PER_QUESTION;
+        let mut room = REQUESTS_PER_TICK + live.len() / MEMBERS_PER_REQUEST;
         let mut waiting = false;
         for slot in live {
             let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
@@ -373,14 +373,17 @@ impl ReplicaCx<'_> {
                 room -= 1;
                 let fresh = Progress { first_asked: now, asked: now, round: 0 };
                 pass.members.entry(id).or_insert(fresh).asked = now;
-                self.put_question(&pass.question(round, self.replica.gc.epochs.head()), addr);
+                self.send_collect_request(
+                    &pass.request(round, self.replica.gc.epochs.head()),
+                    addr,
+                );
             }
         }
         if !waiting {
             self.round_confirmed(&mut pass);
         }
-        if pass.agreed && !waiting && pass.members.values().all(|p| p.round == FORGET) {
-            self.replica.gc.held_up = None;
+        if pass.agreed && !waiting && pass.members.values().all(|p| p.round == COMMIT_ROUND) {
+            self.replica.gc.delayed_since = None;
             self.replica.gc.ask_at = if pass.more { pass.next } else { Time::NEVER };
             self.replica.gc.lacking = pass.avoided.filter(|_| pass.more);
             return;
@@ -388,9 +391,9 @@ impl ReplicaCx<'_> {
         self.replica.gc.pass = Some(pass);
     }
 
-    fn put_question(&mut self, question: &CollectRequest, to: SocketAddr) {
+    fn send_collect_request(&mut self, request: &CollectRequest, to: SocketAddr) {
         let start = self.env.begin();
-        question.put(&mut self.env.out.bytes);
+        request.put(&mut self.env.out.bytes);
         self.env.stats.gc_requests += 1;
         self.gossip().count_since(BytesFor::Digest, start);
         self.gossip().send_bare(start, to);
@@ -407,8 +410,8 @@ impl ReplicaCx<'_> {
             return;
         }
         let round = pass.rounds.len() as u8;
-        let question = pass.question(round, self.replica.gc.epochs.head());
-        let mine = self.confirm(&question, self.env.id);
+        let request = pass.request(round, self.replica.gc.epochs.head());
+        let mine = self.confirm(&request, self.env.id);
         if !mine.yes {
             return;
         }
@@ -417,16 +420,16 @@ impl ReplicaCx<'_> {
         pass.losers.join(&mine.writes);
         let open = pass.open_losers();
         if open.is_empty() || singly {
-            self.carry_out(pass.id, pass.gone);
+            self.commit_pass(pass.id, pass.gone);
             pass.agreed = true;
-        } else if round + 1 < FORGET {
+        } else if round + 1 < COMMIT_ROUND {
             pass.rounds.push(open);
         }
     }
 
     pub(crate) fn on_collect_request(
         &mut self,
-        question: CollectRequest,
+        request: CollectRequest,
         sender: NodeId,
         from: SocketAddr,
     ) {
@@ -435,22 +438,30 @@ impl ReplicaCx<'_> {
             return;
         }
         if self.replica.gc.ask_at != Time::NEVER {
-            self.replica.gc.held_up = None;
+            self.replica.gc.delayed_since = None;
             self.replica.gc.ask_at = now.mono + self.backoff();
         }
-        if question.round == FORGET {
-            self.carry_out(question.pass, question.gone);
+        if request.round == COMMIT_ROUND {
+            self.commit_pass(request.pass, request.gone);
         }
-        if !self.is_in_sync(question.head) {
+        if !self.is_in_sync(request.head) {
             self.resync(sender, from);
         }
-        let answer = if question.round == FORGET {
+        let answer = if request.round == COMMIT_ROUND {
             let head = self.replica.gc.epochs.head();
-            let CollectRequest { pass, round, gone, upto: clock, .. } = question;
-            Consent { pass, round, yes: true, head, clock, gone, writes: WriteSet::default() }
+            let CollectRequest { pass, round, gone, upto: clock, .. } = request;
+            CollectResponse {
+                pass,
+                round,
+                yes: true,
+                head,
+                clock,
+                gone,
+                writes: WriteSet::default(),
+            }
         } else {
-            self.replica.clock.observe(now.wall_ms, question.upto);
-            self.confirm(&question, sender)
+            self.replica.clock.observe(now.wall_ms, request.upto);
+            self.confirm(&request, sender)
         };
         let start = self.env.begin();
         answer.put(&mut self.env.out.bytes);
@@ -460,79 +471,79 @@ impl ReplicaCx<'_> {
 
     /// Checks whether this node has applied the requested writes durably, and remembers that it
     /// confirmed them.
-    fn confirm(&mut self, question: &CollectRequest, asker: NodeId) -> Consent {
+    fn confirm(&mut self, request: &CollectRequest, asker: NodeId) -> CollectResponse {
         let head = self.replica.gc.epochs.head();
-        let mut answer = Consent {
-            pass: question.pass,
-            round: question.round,
+        let mut answer = CollectResponse {
+            pass: request.pass,
+            round: request.round,
             yes: false,
             head,
             clock: self.replica.clock.last(),
             gone: 0,
             writes: WriteSet::default(),
         };
-        let ready = self.replica.gc.epochs.knows(question.head) && answer.clock >= question.upto;
+        let ready = self.replica.gc.epochs.knows(request.head) && answer.clock >= request.upto;
         if !ready || self.replica.writes.refused() {
             return answer;
         }
-        let lacking = self.lacking(question);
+        let lacking = self.lacking(request);
         if !lacking.is_empty() {
             answer.writes = lacking.runs().take(CUT_MAX).collect();
             return answer;
         }
         let persist = self.env.journal.persist_seq + u64::from(self.replica.store.is_dirty());
-        let noted = self.replica.gc.noted.iter().position(|n| n.pass == question.pass);
-        let at = match noted {
+        let confirmed = self.replica.gc.confirmed.iter().position(|n| n.pass == request.pass);
+        let at = match confirmed {
             Some(at) => at,
-            None if question.round == 1 => self.note_pass(question, asker, persist),
+            None if request.round == 1 => self.record_confirmed(request, asker, persist),
             None => return answer,
         };
-        let noted = &mut self.replica.gc.noted[at];
-        if question.round > 1 && noted.losers.join(&question.cut) {
-            noted.persist = persist;
+        let confirmed = &mut self.replica.gc.confirmed[at];
+        if request.round > 1 && confirmed.losers.join(&request.cut) {
+            confirmed.persist = persist;
         }
-        let open = |&run: &Run| !noted.cut.covers(run) && !noted.losers.covers(run);
-        answer.yes = !self.env.config.durable || self.env.journal.durable_upto >= noted.persist;
+        let open = |&run: &Run| !confirmed.cut.covers(run) && !confirmed.losers.covers(run);
+        answer.yes = !self.env.config.durable || self.env.journal.durable_upto >= confirmed.persist;
         if answer.yes {
-            answer.writes = noted.lost.runs().filter(open).take(CUT_MAX).collect();
+            answer.writes = confirmed.lost.runs().filter(open).take(CUT_MAX).collect();
         }
         // The bit mask refers to the runs of the first round.
-        let noted = &self.replica.gc.noted[at];
-        answer.gone = self.may_be_forgotten(&noted.cut, question.gone);
+        let confirmed = &self.replica.gc.confirmed[at];
+        answer.gone = self.droppable_writers(&confirmed.cut, request.gone);
         answer
     }
 
     /// The writes of a request that this node has not applied. Those of departed writers that the
     /// pass removes do not matter: `gone` says whether this node still holds one of them.
-    fn lacking(&self, question: &CollectRequest) -> WriteSet {
-        let places = if question.round == 1 { question.gone } else { 0 };
-        let to_drop: Vec<NodeId> = last_runs(&question.cut)
+    fn lacking(&self, request: &CollectRequest) -> WriteSet {
+        let places = if request.round == 1 { request.gone } else { 0 };
+        let to_drop: Vec<NodeId> = last_runs(&request.cut)
             .filter(|&(at, run)| places >> at & 1 == 1 && self.is_gone(run.origin))
             .map(|(_, run)| run.origin)
             .collect();
-        let asked = question.cut.runs().filter(|run| !to_drop.contains(&run.origin));
+        let asked = request.cut.runs().filter(|run| !to_drop.contains(&run.origin));
         self.replica.store.lacking(asked)
     }
 
-    fn note_pass(&mut self, question: &CollectRequest, by: NodeId, persist: u64) -> usize {
-        if self.replica.gc.noted.len() >= NOTED_MAX {
-            self.replica.gc.noted.pop_front();
+    fn record_confirmed(&mut self, request: &CollectRequest, by: NodeId, persist: u64) -> usize {
+        if self.replica.gc.confirmed.len() >= CONFIRMED_MAX {
+            self.replica.gc.confirmed.pop_front();
         }
-        self.replica.gc.noted.push_back(ConfirmedPass {
-            pass: question.pass,
+        self.replica.gc.confirmed.push_back(ConfirmedPass {
+            pass: request.pass,
             by,
-            cut: question.cut.clone(),
-            upto: question.upto,
+            cut: request.cut.clone(),
+            upto: request.upto,
             lost: self.replica.store.losers(),
             losers: WriteSet::default(),
-            gone: question.gone,
+            gone: request.gone,
             persist,
         });
-        self.replica.gc.noted.len() - 1
+        self.replica.gc.confirmed.len() - 1
     }
 
     /// Which of these departed writers this node can drop as well.
-    fn may_be_forgotten(&self, cut: &WriteSet, places: u64) -> u64 {
+    fn droppable_writers(&self, cut: &WriteSet, places: u64) -> u64 {
         let asked = last_runs(cut).filter(|(at, _)| places >> at & 1 == 1);
         let agreed = asked.filter(|(_, run)| self.is_over(run.origin, run.to));
         agreed.fold(0, |mask, (at, _)| mask | 1 << at)
@@ -551,7 +562,12 @@ impl ReplicaCx<'_> {
         origin != self.env.id && self.swim.table.find(origin).is_none_or(over)
     }
 
-    pub(crate) fn on_collect_answer(&mut self, answer: Consent, sender: NodeId, from: SocketAddr) {
+    pub(crate) fn on_collect_response(
+        &mut self,
+        answer: CollectResponse,
+        sender: NodeId,
+        from: SocketAddr,
+    ) {
         let now = self.env.now.mono;
         let Some(pass) = &mut self.replica.gc.pass else { return };
         let asked = pass.members.get_mut(&sender).filter(|_| answer.pass == pass.id);
@@ -562,7 +578,7 @@ impl ReplicaCx<'_> {
             pass.moved = now;
             pass.lacking = WriteSet::default();
             pass.losers.join(&answer.writes);
-            if answer.round != FORGET {
+            if answer.round != COMMIT_ROUND {
                 pass.gone &= answer.gone;
             }
         } else if !answer.yes && pass.lacking.len() < LACKING_MAX {
@@ -584,20 +600,20 @@ impl ReplicaCx<'_> {
 
     /// Completes a pass that all members have confirmed: drops its tombstones, and the departed
     /// writers that all agreed on.
-    fn carry_out(&mut self, pass: u64, gone: u64) {
-        let Some(at) = self.replica.gc.noted.iter().position(|n| n.pass == pass) else {
+    fn commit_pass(&mut self, pass: u64, gone: u64) {
+        let Some(at) = self.replica.gc.confirmed.iter().position(|n| n.pass == pass) else {
             return;
         };
-        let noted = self.replica.gc.noted.remove(at).expect("found above");
-        self.replica.store.settle_losers(&noted.cut);
-        self.replica.store.settle_losers(&noted.losers);
-        for (at, run) in last_runs(&noted.cut) {
+        let confirmed = self.replica.gc.confirmed.remove(at).expect("found above");
+        self.replica.store.settle_losers(&confirmed.cut);
+        self.replica.store.settle_losers(&confirmed.losers);
+        for (at, run) in last_runs(&confirmed.cut) {
             // A writer that has come back since may write again, so it is kept.
             if gone >> at & 1 == 1 && self.is_gone(run.origin) {
                 self.drop_writer(run.origin, run.to);
             }
         }
-        self.replica.store.mark_collectable(noted.cut, noted.upto);
+        self.replica.store.mark_collectable(confirmed.cut, confirmed.upto);
         self.drop_tombstones();
         self.replica.gc.gone.clear();
         self.replica.gc.epochs.pass(pass);
@@ -607,11 +623,11 @@ impl ReplicaCx<'_> {
     /// Completes confirmed passes that another node has already completed. Returns whether both
     /// nodes are in the same epoch then.
     pub(crate) fn complete_passes(&mut self, epoch: u64) -> bool {
-        let confirmed = self.replica.gc.noted.iter().filter(|noted| noted.gone == 0);
+        let confirmed = self.replica.gc.confirmed.iter().filter(|confirmed| confirmed.gone == 0);
         let difference = self.replica.gc.epochs.head() ^ epoch;
-        let missed = subset(confirmed.map(|noted| noted.pass), difference);
+        let missed = subset(confirmed.map(|confirmed| confirmed.pass), difference);
         for &pass in missed.iter().flatten() {
-            self.carry_out(pass, 0);
+            self.commit_pass(pass, 0);
         }
         missed.is_some()
     }
@@ -624,7 +640,7 @@ impl ReplicaCx<'_> {
         let floor = &mut self.replica.gc.epochs.floor;
         *floor = newest.max(*floor);
         let more = self.replica.store.has_collectable();
-        self.replica.gc.forget_at = if more { self.env.now.mono + STEP_PAUSE } else { Time::NEVER };
+        self.replica.gc.next_drop = if more { self.env.now.mono + STEP_PAUSE } else { Time::NEVER };
     }
 
     /// Looks for departed writers that no entry refers to. Writers of entries are only dropped

@@ -70,7 +70,7 @@ impl ReplicaCx<'_> {
             self.replica.writes.failed = false;
             self.replica.writes.retry_at = Time::NEVER;
             self.replica.writes.retry_seq = 0;
-            self.replica.writes.doubtful.clear();
+            self.replica.writes.uncertain_keys.clear();
             self.replica.writes.rewriting = Rewriting::default();
             for seq in std::mem::take(&mut self.replica.writes.refused) {
                 self.replica.store.void(self.env.id, seq, seq);
@@ -108,7 +108,7 @@ impl ReplicaCx<'_> {
             reply(&mut self.env.out, failed.command, Err(CommandError::DiskFailed));
             for entry in &failed.entries {
                 self.replica.writes.refused.push(entry.dot.seq);
-                self.replica.writes.doubtful.push(disk::entry_place(entry));
+                self.replica.writes.uncertain_keys.push(disk::entry_key(entry));
             }
         }
     }
@@ -149,12 +149,12 @@ impl ReplicaCx<'_> {
         let now = self.env.now;
         let mut at = std::mem::take(&mut self.replica.writes.rewriting);
         if (at.places, at.cursor) == (0, 0) {
-            self.replica.writes.doubtful.extend(self.replica.store.take_removed());
+            self.replica.writes.uncertain_keys.extend(self.replica.store.take_removed());
             // All changes so far are included. Later ones are written at the end.
             self.replica.store.take_dirty();
             self.env.journal.member_changes.clear();
         }
-        let places = self.replica.writes.doubtful[at.places..].iter().take(REWRITTEN_AT_ONCE);
+        let places = self.replica.writes.uncertain_keys[at.places..].iter().take(REWRITTEN_AT_ONCE);
         for place in places {
             let held = disk::entry_at(&self.replica.store, place);
             changes.push(match held {
@@ -168,7 +168,7 @@ impl ReplicaCx<'_> {
             changes.push(disk::entry_change(&kept.entry, &self.env.key, now));
             at.cursor = kept.applied;
         }
-        at.ends = at.places == self.replica.writes.doubtful.len()
+        at.ends = at.places == self.replica.writes.uncertain_keys.len()
             && at.cursor >= self.replica.store.last_applied();
         if at.ends {
             put_vectors(self.env, self.replica, self.swim, changes);
@@ -193,7 +193,7 @@ impl ReplicaCx<'_> {
             std::mem::take(&mut self.env.journal.member_changes).into_iter().collect();
         for place in self.replica.store.take_removed() {
             let mut pending = self.replica.writes.waiting();
-            if !pending.any(|own| disk::entry_place(own) == place) {
+            if !pending.any(|own| disk::entry_key(own) == place) {
                 changes.push((place, None));
             }
         }

@@ -87,7 +87,7 @@ fn operations(
         return Ok(without_stage(document));
     }
     let old = known.ok_or(FlagRefused::Unknown)?;
-    let under_way = old.stage.clone().ok_or(FlagRefused::NoStage);
+    let in_flight = old.stage.clone().ok_or(FlagRefused::NoStage);
     let revised = |value: Arc<str>, stage: Option<Stage>| Document {
         revision: old.revision + 1,
         value,
@@ -100,7 +100,7 @@ fn operations(
             check(old.kind, &value)?;
             share.check()?;
             let value: Arc<str> = value.into();
-            let id = match under_way {
+            let id = match in_flight {
                 Ok(_) if stopped => return Err(FlagRefused::Stopped),
                 Ok(stage) if stage.value == value => stage.id,
                 _ => id,
@@ -108,16 +108,16 @@ fn operations(
             vec![revised(old.value.clone(), Some(Stage { id, value, share })).assign()]
         }
         FlagChange::Promote if stopped => return Err(FlagRefused::Stopped),
-        FlagChange::Promote => vec![revised(under_way?.value, None).assign()],
+        FlagChange::Promote => vec![revised(in_flight?.value, None).assign()],
         FlagChange::RollBack => {
-            under_way?;
+            in_flight?;
             without_stage(revised(old.value.clone(), None))
         }
         FlagChange::Stop { reason } => {
             if reason.is_empty() || reason.len() > FLAG_REASON_BYTES_MAX {
                 return Err(FlagRefused::Reason);
             }
-            vec![flag::stop(under_way?.id, &reason)]
+            vec![flag::stop(in_flight?.id, &reason)]
         }
         FlagChange::Delete => vec![Operation::Clear],
     })

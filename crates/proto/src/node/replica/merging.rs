@@ -188,7 +188,7 @@ impl ReplicaCx<'_> {
         }
         let mut won = Vec::new();
         match self.replica.store.receive_delta(&delta, &mut |slot| won.push(slot)) {
-            None => self.came_without_base(&delta, via, from),
+            None => self.on_missing_base(&delta, via, from),
             Some(MergeResult::Won(_)) => {
                 self.count_write(writer);
                 self.env.stats.entries_applied += 1;
@@ -211,7 +211,7 @@ impl ReplicaCx<'_> {
 
     /// Handles a change whose base is missing. Usually the base is on its way. If it does not
     /// arrive soon, the complete value is fetched like an announced one.
-    fn came_without_base(&mut self, delta: &EntryDelta, via: Source, from: SocketAddr) {
+    fn on_missing_base(&mut self, delta: &EntryDelta, via: Source, from: SocketAddr) {
         self.env.stats.deltas_gapped += 1;
         let from = match via {
             Source::Gossip(sender) => self.swim.address_of(sender),

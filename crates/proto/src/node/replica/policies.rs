@@ -8,13 +8,13 @@ use crate::base::operation::Kind;
 use crate::base::policy::{Consistency, DEFAULT_KEYSPACE, POLICIES, Policy, Values, is_reserved};
 use crate::io::{Alarm, CommandError, CommandId, Conflict, Event, Outbox, Reply};
 use crate::limits::{KEYSPACE_BYTES_MAX, KEYSPACES_MAX};
-use crate::node::replica::writes::may_last;
+use crate::node::replica::writes::check_lifetime;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::{INTERNAL, reply};
 use crate::state::flag;
 
 fn may_declare(keyspace: &str, policy: Policy) -> Result<(), CommandError> {
-    may_last(policy.lifetime_ms.map(Duration::from_millis))?;
+    check_lifetime(policy.lifetime_ms.map(Duration::from_millis))?;
     if keyspace.is_empty() || keyspace.len() > KEYSPACE_BYTES_MAX {
         return Err(CommandError::Keyspace { name: keyspace.to_owned() });
     }

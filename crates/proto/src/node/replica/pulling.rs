@@ -25,13 +25,13 @@ use crate::state::store::{EntrySlot, Store};
 pub(crate) struct Pulling {
     /// The keyspaces with a mode other than push, or with hot keys.
     modes: BTreeMap<Arc<str>, (Mode, bool)>,
-    pub(crate) shelf: RecentUpdates,
+    pub(crate) recent: RecentUpdates,
     pub(crate) next: Time,
 }
 
 impl Pulling {
     pub(crate) fn new() -> Pulling {
-        Pulling { modes: BTreeMap::new(), shelf: RecentUpdates::default(), next: Time::NEVER }
+        Pulling { modes: BTreeMap::new(), recent: RecentUpdates::default(), next: Time::NEVER }
     }
 
     pub(crate) fn next_deadline(&self) -> Time {
@@ -61,7 +61,7 @@ impl Pulling {
     }
 }
 
-fn shelved_dot(store: &Store, update: RecentUpdate) -> Option<Dot> {
+fn recent_dot(store: &Store, update: RecentUpdate) -> Option<Dot> {
     store.get(update.key as EntrySlot).map(|kept| kept.entry.dot)
 }
 
@@ -78,7 +78,7 @@ impl ReplicaCx<'_> {
         let mode = self.replica.pulling.mode(&self.replica.store.kept(slot).entry.keyspace);
         if mode.pulls() && self.env.config.gossip {
             let asked_for = flow::pull_time(&self.env.config, self.swim.table.size());
-            self.replica.pulling.shelf.put(
+            self.replica.pulling.recent.put(
                 u64::from(slot),
                 self.gossip.provenance.without_duplicates(),
                 self.env.now.mono + asked_for,
@@ -108,8 +108,8 @@ impl ReplicaCx<'_> {
             return;
         }
         self.replica.pulling.modes = modes;
-        let shelf = std::mem::take(&mut self.replica.pulling.shelf);
-        for RecentUpdate { key, .. } in shelf.iter() {
+        let recent = std::mem::take(&mut self.replica.pulling.recent);
+        for RecentUpdate { key, .. } in recent.iter() {
             if self.replica.store.get(key as EntrySlot).is_some() {
                 self.broadcast_entry(key as EntrySlot);
             }
@@ -130,7 +130,7 @@ impl ReplicaCx<'_> {
         }
         let jitter = 0.9 + 0.2 * self.gossip.rng.unit();
         self.replica.pulling.next = now + self.env.config.pull_interval.mul_f64(jitter);
-        self.replica.pulling.shelf.expire(now);
+        self.replica.pulling.recent.expire(now);
         if !self.env.config.gossip || !self.gossip.budget_allows(Traffic::State) {
             return;
         }
@@ -156,7 +156,7 @@ impl ReplicaCx<'_> {
         let header = self.env.out.bytes.len();
         let store = &self.replica.store;
         let have =
-            self.replica.pulling.shelf.iter().filter_map(|update| shelved_dot(store, update));
+            self.replica.pulling.recent.iter().filter_map(|update| recent_dot(store, update));
         Pull::put(&mut self.env.out.bytes, back, self.replica.fingerprint(), have);
         let mode = self.replica.pulling.asked_for();
         let bytes = self.env.out.bytes.len() - header;
@@ -183,10 +183,10 @@ impl ReplicaCx<'_> {
             let header = self.env.out.bytes.len();
             let end = (header + self.env.config.changes_bytes)
                 .min(start + self.env.config.datagram_bytes);
-            while let Some(update) = self.replica.pulling.shelf.get(at) {
+            while let Some(update) = self.replica.pulling.recent.get(at) {
                 let before = self.env.out.bytes.len();
                 let lacking =
-                    shelved_dot(&self.replica.store, update).is_some_and(|dot| !pull.has(dot));
+                    recent_dot(&self.replica.store, update).is_some_and(|dot| !pull.has(dot));
                 if let (Some(kept), true) =
                     (self.replica.store.get(update.key as EntrySlot), lacking)
                 {

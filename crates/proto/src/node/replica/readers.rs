@@ -164,15 +164,15 @@ impl ReplicaCx<'_> {
         }
         for slot in peers {
             let (peer, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
-            if !self.is_taking_from(peer) {
+            if !self.is_syncing_from(peer) {
                 self.env.stats.session_asked += 1;
-                self.open_delta(peer, addr, SyncPurpose::Reader);
+                self.start_delta_sync(peer, addr, SyncPurpose::Reader);
             }
         }
     }
 
     /// Fails all waiting reads after this node has left.
-    pub(crate) fn dismiss_readers(&mut self) {
+    pub(crate) fn cancel_readers(&mut self) {
         for waiting in self.replica.readers.waiting.drain(..) {
             reply(&mut self.env.out, waiting.command, Err(CommandError::Left));
         }

@@ -32,7 +32,7 @@ use crate::wire::frame::{Frames, kind, put_frame};
 
 /// Entries that only this node has are sent with the first request up to this size, which saves a round trip.
 /// Larger ones wait, because an entry of the peer may replace them.
-const GIVE_AT_ONCE_BYTES: usize = 64 * 1024;
+const EAGER_PUSH_BYTES: usize = 64 * 1024;
 /// Up to this many differences, the small sketch on an ack estimates them well enough.
 const FEW: f64 = 30.0;
 /// Ranges of a hash tree that are hashed in one step, at about 400 ns each. The node does other work between
@@ -46,9 +46,9 @@ const TURNS_MAX: u32 = 4;
 /// Every so many syncs without agreement, one uses version vectors whatever they cost: they always work.
 const VECTORS_EVERY: u32 = 4;
 /// How long a peer that sent invalid data is synced with by another method.
-const INVALID_LASTS: Duration = Duration::from_secs(600);
+const INVALID_BACKOFF: Duration = Duration::from_secs(600);
 /// The same for a peer that was syncing with this node already.
-const BUSY_LASTS: Duration = Duration::from_secs(10);
+const BUSY_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A comparison that is in progress.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl ReplicaCx<'_> {
     }
 
     // The spread time is only computed if something differs.
-    pub(crate) fn members_verdict(&mut self, theirs: u64) -> FingerprintState {
+    pub(crate) fn compare_members(&mut self, theirs: u64) -> FingerprintState {
         if self.swim.members_mismatch.agrees(theirs) {
             return FingerprintState::Equal;
         }
@@ -112,7 +112,7 @@ impl ReplicaCx<'_> {
         self.swim.members_mismatch.compare(theirs, false, self.env.now.mono, spread)
     }
 
-    pub(crate) fn state_verdict(&mut self, theirs: u64, lasting: bool) -> FingerprintState {
+    pub(crate) fn compare_state(&mut self, theirs: u64, lasting: bool) -> FingerprintState {
         if self.replica.state_mismatch.agrees(theirs) {
             return FingerprintState::Equal;
         }
@@ -132,7 +132,7 @@ impl ReplicaCx<'_> {
     }
 
     /// Updates the set of live entries from the store.
-    pub(crate) fn settle_live(&mut self) {
+    pub(crate) fn update_live_set(&mut self) {
         let changes = self.replica.store.live_changes();
         if !changes.is_empty() {
             self.replica.live.apply(changes);
@@ -141,7 +141,7 @@ impl ReplicaCx<'_> {
 
     /// The summary of live entries that an ack carries.
     pub(crate) fn summary(&mut self, peer: NodeId) -> StateSummary {
-        self.settle_live();
+        self.update_live_set();
         if self.method_with(peer) == Method::Merkle {
             self.build_tree();
         }
@@ -150,7 +150,7 @@ impl ReplicaCx<'_> {
     }
 
     /// Whether a sync that the peer starts also repairs the peer.
-    pub(crate) fn leaves_it_to(&self, peer: NodeId) -> bool {
+    pub(crate) fn can_delegate_to(&self, peer: NodeId) -> bool {
         self.replica.store.counts().0 > 0 && self.method_with(peer) != Method::Digest
     }
 
@@ -171,23 +171,23 @@ impl ReplicaCx<'_> {
     }
 
     /// Starts a sync with a peer whose state differs. `set` is what the peer has shown of its live entries.
-    pub(crate) fn open_repair(
+    pub(crate) fn start_repair(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
         set: Option<(Sums, Folded)>,
     ) {
-        self.settle_live();
+        self.update_live_set();
         let failed = self.replica.sync.pace.started();
         if self.has_refusals() {
-            return self.open_delta(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, Delta::Repair);
         }
         let method = self.method_with(peer);
         if failed.is_multiple_of(VECTORS_EVERY)
             || self.replica.live.is_empty()
             || method == Method::Digest
         {
-            return self.open_delta(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, Delta::Repair);
         }
         if self.is_comparing(peer) {
             return;
@@ -196,16 +196,16 @@ impl ReplicaCx<'_> {
             self.env.stats.state_syncs += 1;
             let walk = TreeWalk::new(self.replica.live.tree(), HashRange::ALL);
             let comparison = self.comparison(Traversal::Tree(walk));
-            return self.ask_tree(peer, addr, comparison);
+            return self.request_tree(peer, addr, comparison);
         }
         match set {
-            Some((theirs, sketch)) => self.set_shown(peer, addr, theirs, &sketch, 0),
-            None => self.ask_sums(peer, addr, Hint::None, 0),
+            Some((theirs, sketch)) => self.on_peer_summary(peer, addr, theirs, &sketch, 0),
+            None => self.request_sums(peer, addr, Hint::None, 0),
         }
     }
 
     /// Continues with the peer's sums and small sketch.
-    fn set_shown(
+    fn on_peer_summary(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -215,13 +215,13 @@ impl ReplicaCx<'_> {
     ) {
         let beyond = self.sums().entries.wrapping_sub(theirs.entries);
         if beyond == 0 {
-            return self.open_delta(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, Delta::Repair);
         }
         if let Some(slot) = self.replica.live.get(beyond) {
             self.env.stats.state_syncs += 1;
             let mut comparison = self.comparison(Traversal::Single);
             comparison.difference.add_found(&[], [(beyond, slot)].into_iter());
-            return self.ask_exchange(peer, addr, comparison);
+            return self.request_exchange(peer, addr, comparison);
         }
         let all = self.replica.live.estimator().all();
         let hint = match all.folded().difference(sketch) {
@@ -229,10 +229,10 @@ impl ReplicaCx<'_> {
             None if all.folded().is_noise(sketch) => self.replica.samples(),
             _ => Hint::Sketch(Box::new(*all)),
         };
-        self.ask_sums(peer, addr, hint, turn);
+        self.request_sums(peer, addr, hint, turn);
     }
 
-    fn ask_sums(&mut self, peer: NodeId, addr: SocketAddr, hint: Hint, turn: u32) {
+    fn request_sums(&mut self, peer: NodeId, addr: SocketAddr, hint: Hint, turn: u32) {
         let ask = RequestKind::Compare { hinted: hint != Hint::None, turn: turn + 1 };
         let start = self.env.begin();
         Compare { sums: self.sums(), hint }.put(&mut self.env.out.bytes);
@@ -241,32 +241,32 @@ impl ReplicaCx<'_> {
         self.env.stats.state_syncs += u64::from(asked.is_some());
     }
 
-    pub(crate) fn compare_answered(
+    pub(crate) fn on_compare_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
         (hinted, turn): (bool, u32),
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        self.settle_live();
+        self.update_live_set();
         let Some(frame) = Frames::new(body).next() else {
             // The peer does not know this kind of request.
-            self.open_delta(peer, addr, Delta::Repair);
+            self.start_delta_sync(peer, addr, Delta::Repair);
             return Ok(());
         };
         match frame? {
             (kind::COMPARED, body) => match Compared::decode(body)? {
                 Compared::Equal => self.env.stats.syncs_equal += 1,
-                Compared::Busy => self.use_next(peer, Method::Digest, BUSY_LASTS),
+                Compared::Busy => self.set_fallback(peer, Method::Digest, BUSY_BACKOFF),
                 Compared::Unclear { .. } if turn >= TURNS_MAX => {
-                    self.open_delta(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, Delta::Repair);
                 }
                 Compared::Unclear { .. } if hinted => {
                     let hint = self.replica.samples();
-                    self.ask_sums(peer, addr, hint, turn);
+                    self.request_sums(peer, addr, hint, turn);
                 }
                 Compared::Unclear { sums, sketch } => {
-                    self.set_shown(peer, addr, sums, &sketch, turn);
+                    self.on_peer_summary(peer, addr, sums, &sketch, turn);
                 }
                 Compared::Differs { sums, count, differing } => {
                     let differing = differing.min(u64::from(u32::MAX)) as f64;
@@ -284,24 +284,24 @@ impl ReplicaCx<'_> {
             (kind::ENTRY, body) => {
                 let mut comparison = self.comparison(Traversal::Single);
                 let (refused, held) = (self.refused_entries(), self.env.stats.entries_held);
-                self.entry_came(body, &mut comparison)?;
+                self.on_compared_entry(body, &mut comparison)?;
                 if self.refused_entries() > refused {
                     return Ok(());
                 }
                 let waits_for_causes = self.env.stats.entries_held > held;
                 if waits_for_causes || self.replica.is_waiting_for_parts(&comparison) {
                     // Whatever is missing was deleted or replaced. Only the vectors show that.
-                    self.open_delta(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, Delta::Repair);
                 } else if let Some(entry) = comparison.lost.pop() {
                     // This may be a fault. The next response with the peer's sums shows whether it is.
                     let fingerprint = entry.fingerprint(&self.env.key) as u64;
                     comparison.difference.add_found(&[fingerprint], std::iter::empty());
-                    self.ask_exchange(peer, addr, comparison);
+                    self.request_exchange(peer, addr, comparison);
                 } else {
                     self.env.stats.syncs_single += 1;
                 }
             }
-            _ => self.open_delta(peer, addr, Delta::Repair),
+            _ => self.start_delta_sync(peer, addr, Delta::Repair),
         }
         Ok(())
     }
@@ -336,32 +336,37 @@ impl ReplicaCx<'_> {
         let forced = self.env.config.reconciliation == Reconciliation::Sketch;
         let same = theirs.entries == self.sums().entries;
         if same || !forced && choose(situation) == Method::Digest {
-            return self.open_delta(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, Delta::Repair);
         }
         if let Some(bits) = filter_bits(situation).filter(|_| !forced && turn < TURNS_MAX) {
             let parts = (0..1u32 << bits).map(|index| Shard { bits, index }).collect();
             let comparison = self.comparison(Traversal::Filters(parts));
-            return self.ask_filtered(peer, addr, comparison);
+            return self.request_filtered(peer, addr, comparison);
         }
         let mut comparison = self.comparison(Traversal::Symbols);
         comparison.difference.begin(differing, &self.replica.live, count);
         self.advance(peer, addr, comparison, Ok(()), None);
     }
 
-    fn ask_filtered(&mut self, peer: NodeId, addr: SocketAddr, mut comparison: Box<Comparison>) {
+    fn request_filtered(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        mut comparison: Box<Comparison>,
+    ) {
         let Traversal::Filters(parts) = &mut comparison.search else { return };
         let Some(part) = parts.pop_front() else {
             // Filters miss some entries, and those that the peer lacks. Symbols find them.
             let hint = self.replica.samples();
-            return self.ask_sums(peer, addr, hint, TURNS_MAX);
+            return self.request_sums(peer, addr, hint, TURNS_MAX);
         };
         let filter = self.replica.live.filter(part, self.gossip.choice.rng.u64());
         let start = self.env.begin();
         Filtered { part, filter }.put(&mut self.env.out.bytes);
-        self.ask_compared(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
     }
 
-    pub(crate) fn ask_tree(
+    pub(crate) fn request_tree(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -376,7 +381,7 @@ impl ReplicaCx<'_> {
         comparison.difference.requests += 1;
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::TREE, |out| page.put(out));
-        self.ask_compared(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
     }
 
     /// Continues a comparison of hash trees after a pause.
@@ -394,18 +399,18 @@ impl ReplicaCx<'_> {
     /// Builds a part of the hash tree for a peer, and schedules the next part. Returns whether the
     /// tree is complete.
     pub(crate) fn build_tree(&mut self) -> bool {
-        self.settle_live();
+        self.update_live_set();
         let complete = self.replica.live.tree().settle(TREE_STEP);
         self.replica.sync.next_tree_step = (!complete).then(|| self.env.now.mono + TREE_PAUSE);
         complete
     }
 
-    fn ask_compared(&mut self, start: usize, ask: RequestKind, peer: NodeId, addr: SocketAddr) {
+    fn send_comparison(&mut self, start: usize, ask: RequestKind, peer: NodeId, addr: SocketAddr) {
         self.gossip().ask(start, PendingRequest { ask, peer: Some(peer), addr }, SYNC_TIMEOUT);
     }
 
     /// Handles a page of the peer's hash tree. At the end, exchanges the entries that differ.
-    fn tree_answered(
+    fn on_tree_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -422,7 +427,7 @@ impl ReplicaCx<'_> {
             return self.wait_for_tree(PEER_TREE_PAUSE, peer, addr, comparison);
         }
         if !walk.is_done() {
-            return self.ask_tree(peer, addr, comparison);
+            return self.request_tree(peer, addr, comparison);
         }
         let kept =
             |&slot: &EntrySlot| Some((self.replica.store.get(slot)?.fingerprint as u64, slot));
@@ -431,14 +436,14 @@ impl ReplicaCx<'_> {
         self.advance(peer, addr, comparison, Ok(()), None);
     }
 
-    pub(crate) fn entries_exchanged(
+    pub(crate) fn on_exchange_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
         mut comparison: Box<Comparison>,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        self.settle_live();
+        self.update_live_set();
         let refused = self.refused_entries();
         let mut taken = Ok(());
         for frame in Frames::new(body) {
@@ -448,19 +453,19 @@ impl ReplicaCx<'_> {
                     let difference = &mut comparison.difference;
                     taken = taken.and(difference.take_symbols(part, from, &symbols));
                 }
-                (kind::ENTRY, body) => self.entry_came(body, &mut comparison)?,
+                (kind::ENTRY, body) => self.on_compared_entry(body, &mut comparison)?,
                 (kind::TREE, body) => {
                     let page = Page::read(&mut Reader::new(body))?;
-                    self.tree_answered(peer, addr, comparison, &page);
+                    self.on_tree_response(peer, addr, comparison, &page);
                     return Ok(());
                 }
                 (kind::EXCHANGED, _) if self.refused_entries() > refused => {
                     // A limit was reached. Entries that still fit arrive in the peer's apply order.
-                    self.open_delta(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, Delta::Repair);
                     return Ok(());
                 }
                 (kind::EXCHANGED, _) if matches!(comparison.search, Traversal::Filters(_)) => {
-                    self.ask_filtered(peer, addr, comparison);
+                    self.request_filtered(peer, addr, comparison);
                     return Ok(());
                 }
                 (kind::EXCHANGED, body) => {
@@ -477,7 +482,11 @@ impl ReplicaCx<'_> {
     }
 
     /// Applies an entry of the peer, and remembers what the peer needs in return.
-    fn entry_came(&mut self, body: &[u8], comparison: &mut Comparison) -> Result<(), DecodeError> {
+    fn on_compared_entry(
+        &mut self,
+        body: &[u8],
+        comparison: &mut Comparison,
+    ) -> Result<(), DecodeError> {
         let Some(entry) = Entry::decode(body, &self.env.key, self.env.now)? else {
             self.env.stats.entry_checksum += 1;
             return Ok(());
@@ -533,7 +542,7 @@ impl ReplicaCx<'_> {
         taken: Result<(), InvalidPeerData>,
         sums: Option<Sums>,
     ) {
-        self.settle_live();
+        self.update_live_set();
         let decoded = taken.and_then(|()| comparison.difference.decode(&self.replica.live));
         if decoded.is_err() || comparison.difference.requests >= SYNC_REQUESTS_MAX {
             let next = match comparison.search {
@@ -545,17 +554,22 @@ impl ReplicaCx<'_> {
         if comparison.difference.is_done() {
             return self.compared(peer, addr, &mut comparison, sums);
         }
-        self.ask_exchange(peer, addr, comparison);
+        self.request_exchange(peer, addr, comparison);
     }
 
-    fn ask_exchange(&mut self, peer: NodeId, addr: SocketAddr, mut comparison: Box<Comparison>) {
+    fn request_exchange(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        mut comparison: Box<Comparison>,
+    ) {
         let difference = &mut comparison.difference;
         let symbols = difference.next_symbols(&self.replica.live);
         let wants = difference.next_wants();
         let start = self.env.begin();
         let mut given = Vec::new();
         let at_once = wants.is_empty() && symbols.is_empty();
-        let most = if at_once { PAGE_BYTES } else { GIVE_AT_ONCE_BYTES };
+        let most = if at_once { PAGE_BYTES } else { EAGER_PUSH_BYTES };
         let mut entries = Vec::new();
         while entries.len() < most
             && let Some((fingerprint, slot)) = difference.next_to_send()
@@ -579,11 +593,11 @@ impl ReplicaCx<'_> {
         let last = difference.has_sent_all();
         SymbolRequest { last, symbols, wants }.put(&mut self.env.out.bytes);
         self.env.out.bytes.extend_from_slice(&entries);
-        self.ask_compared(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
     }
 
     /// The next syncs with this peer use `method`, until both agree or the time is over.
-    fn use_next(&mut self, peer: NodeId, method: Method, lasts: Duration) {
+    fn set_fallback(&mut self, peer: NodeId, method: Method, lasts: Duration) {
         self.replica.sync.back_off(peer).fallback = Some((method, self.env.now.mono + lasts));
     }
 
@@ -594,8 +608,8 @@ impl ReplicaCx<'_> {
             Method::Digest => self.env.stats.merkle_failures += 1,
             _ => self.env.stats.sketch_failures += 1,
         }
-        self.use_next(peer, next, INVALID_LASTS);
-        self.open_repair(peer, addr, None);
+        self.set_fallback(peer, next, INVALID_BACKOFF);
+        self.start_repair(peer, addr, None);
     }
 
     /// All live entries that differed were exchanged. If the vectors still differ, deletes or events are
@@ -615,7 +629,7 @@ impl ReplicaCx<'_> {
         self.env.stats.sketch_symbols += comparison.difference.symbols_taken;
         // A comparison of trees that found nothing does not show whether the vectors are equal.
         let Some(theirs) = theirs else {
-            return self.ask_sums(peer, addr, Hint::None, TURNS_MAX);
+            return self.request_sums(peer, addr, Hint::None, TURNS_MAX);
         };
         let ours = self.sums();
         if ours.rest == theirs.rest && !comparison.lost.is_empty() {
@@ -626,7 +640,7 @@ impl ReplicaCx<'_> {
             }
         } else if ours.rest != theirs.rest || self.replica.is_waiting_for_parts(comparison) {
             // The missing parts of a group were deleted or replaced. Only the vectors show that.
-            self.open_delta(peer, addr, Delta::Repair);
+            self.start_delta_sync(peer, addr, Delta::Repair);
         }
     }
 }

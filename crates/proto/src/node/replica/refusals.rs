@@ -15,12 +15,12 @@ use crate::node::replica::{Replica, ReplicaCx};
 
 /// When to request rejected entries again. If a limit rejected them and there is capacity again, they
 /// are requested earlier, but at most once per [`SYNC_EVERY`].
-const ASK_AGAIN: Duration = Duration::from_secs(300);
+const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The minimum interval between syncs in the meantime.
 pub(crate) const SYNC_EVERY: Duration = Duration::from_secs(60);
 /// An additional wait per byte after a sync that brought nothing new, which limits the waste to a
 /// kilobyte per second.
-const BYTE_TAKES: Duration = Duration::from_millis(1);
+const WAIT_PER_BYTE: Duration = Duration::from_millis(1);
 
 /// What this node had to reject during syncs.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl ReplicaCx<'_> {
     }
 
     pub(crate) fn refused_by_sync(&mut self) {
-        self.replica.sync.refusals.until = self.env.now.mono + ASK_AGAIN;
+        self.replica.sync.refusals.until = self.env.now.mono + RETRY_AFTER;
     }
 
     /// The number of rejected entries so far.
@@ -86,7 +86,7 @@ impl ReplicaCx<'_> {
                 self.replica.sync.cursors.clear();
                 return false;
             }
-            refusals.until = self.env.now.mono + ASK_AGAIN;
+            refusals.until = self.env.now.mono + RETRY_AFTER;
         }
         true
     }
@@ -96,7 +96,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn on_wasted_bytes(&mut self, bytes: usize) -> bool {
         let short = self.has_refusals();
         if short {
-            let paid = self.env.now.mono + BYTE_TAKES * bytes as u32;
+            let paid = self.env.now.mono + WAIT_PER_BYTE * bytes as u32;
             self.replica.sync.pace.next = self.replica.sync.pace.next.max(paid);
         }
         short

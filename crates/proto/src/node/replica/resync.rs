@@ -57,7 +57,7 @@ impl ReplicaCx<'_> {
     /// Called before sending entries. If the requester is in a later GC epoch, our entries may
     /// include deleted ones, so it must not get them. If it is in an earlier one, the response
     /// begins with our epochs.
-    pub(crate) fn may_give_state(
+    pub(crate) fn may_send_state(
         &mut self,
         sender: NodeId,
         from: SocketAddr,
@@ -68,8 +68,8 @@ impl ReplicaCx<'_> {
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             asks |= is_about_state(kind);
-            is_resync |= kind == kind::LEARN;
-            if matches!(kind, kind::EPOCH | kind::LEARN) {
+            is_resync |= kind == kind::RESYNC;
+            if matches!(kind, kind::EPOCH | kind::RESYNC) {
                 theirs = Reader::new(body).u64("epoch")?;
             }
         }
@@ -89,7 +89,7 @@ impl ReplicaCx<'_> {
 
     /// Called before accepting entries. Returns the rest of the response, or `None` if the peer has
     /// completed garbage collections that this node missed. A resync is started then.
-    pub(crate) fn may_take_state<'a>(
+    pub(crate) fn may_accept_state<'a>(
         &mut self,
         ask: &mut RequestKind,
         peer: NodeId,
@@ -103,7 +103,7 @@ impl ReplicaCx<'_> {
             return Ok(Some(body).filter(|_| !is_resync));
         }
         let (theirs, knows_us) = Epochs::read_from_peer(r.bytes(usize::MAX, "epochs")?)?;
-        let theirs = theirs.believed(self.replica.clock.wall_ms());
+        let theirs = theirs.with_plausible_floor(self.replica.clock.wall_ms());
         if let RequestKind::Resync(resync) = ask {
             // A garbage collection between two pages may affect the earlier ones, so the resync
             // starts again.
@@ -146,16 +146,16 @@ impl ReplicaCx<'_> {
         self.env.stats.resyncs += 1;
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
-        self.ask_for_resync(peer, addr, Resync::default());
+        self.request_resync_page(peer, addr, Resync::default());
     }
 
-    fn ask_for_resync(&mut self, peer: NodeId, addr: SocketAddr, resync: Resync) {
+    fn request_resync_page(&mut self, peer: NodeId, addr: SocketAddr, resync: Resync) {
         let start = self.env.begin();
         let (boot, cursor) = resync.at;
         DeltaRequest { boot, cursor, full: true, have: self.replica.vectors() }
             .put(&mut self.env.out.bytes);
         let head = self.replica.gc.epochs.head();
-        put_frame(&mut self.env.out.bytes, kind::LEARN, |out| put_u64(out, head));
+        put_frame(&mut self.env.out.bytes, kind::RESYNC, |out| put_u64(out, head));
         let asked = PendingRequest { ask: RequestKind::Resync(resync), peer: Some(peer), addr };
         self.gossip().ask(start, asked, SYNC_TIMEOUT);
     }
@@ -175,7 +175,7 @@ impl ReplicaCx<'_> {
         resync.at = (end.boot, end.cursor);
         resync.applied = page.beyond;
         match end.closed {
-            None => self.ask_for_resync(peer, addr, resync),
+            None => self.request_resync_page(peer, addr, resync),
             Some((vectors, fingerprint)) if !resync.holes => {
                 let refused = !resync.refused.is_empty();
                 self.apply_peer_state(resync, vectors, peer, end.in_sync);
@@ -249,6 +249,6 @@ impl ReplicaCx<'_> {
         let applied: WriteSet = seen.runs().flat_map(|run| resync.refused.beside(run)).collect();
         theirs.entries.iter_mut().for_each(|(origin, to)| *to = applied.upto(*origin).min(*to));
         let no_groups = BTreeSet::new();
-        self.close_delta(peer, resync.at, &theirs, &applied, &no_groups, in_sync);
+        self.finish_delta_sync(peer, resync.at, &theirs, &applied, &no_groups, in_sync);
     }
 }

@@ -9,12 +9,12 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::{Alarm, Event};
-use crate::limits::{ROTTEN_MAX, SCRUB_STEP_MAX};
+use crate::limits::{CORRUPTED_MAX, SCRUB_STEP_MAX};
 use crate::node::Phase;
 use crate::node::replica::ReplicaCx;
 use crate::node::requests::{PendingRequest, RequestKind};
+use crate::state::corruption::Repair;
 use crate::state::entry::{Advert, Entry};
-use crate::state::rot::Repair;
 use crate::state::store::EntrySlot;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
@@ -26,7 +26,7 @@ pub(crate) struct Scrub {
     /// The scan continues when the node is awake after this time. It does not wake the node itself.
     due: Time,
     /// Corrupted entries that were not repaired yet.
-    rotten: VecDeque<EntrySlot>,
+    corrupted: VecDeque<EntrySlot>,
 }
 
 impl Scrub {
@@ -54,7 +54,7 @@ impl ReplicaCx<'_> {
         for _ in 0..step(all, since, self.env.config.scrub_cycle) {
             self.check_next(all);
         }
-        if let Some(slot) = self.replica.scrub.rotten.pop_front() {
+        if let Some(slot) = self.replica.scrub.corrupted.pop_front() {
             self.ask_again(slot);
         }
     }
@@ -67,24 +67,24 @@ impl ReplicaCx<'_> {
             self.env.stats.scrub_cycles += 1;
         }
         self.env.stats.scrub_checked += 1;
-        if self.replica.store.is_sound(slot) || self.replica.scrub.rotten.contains(&slot) {
+        if self.replica.store.is_intact(slot) || self.replica.scrub.corrupted.contains(&slot) {
             return;
         }
         self.env.stats.scrub_faults += 1;
         let Some(kept) = self.replica.store.get(slot) else { return };
         let (keyspace, key) = (kept.entry.keyspace.clone(), kept.entry.key.clone());
         self.env.alarm(Alarm::BitRot { keyspace, key });
-        if self.replica.scrub.rotten.len() < ROTTEN_MAX {
-            self.replica.scrub.rotten.push_back(slot);
+        if self.replica.scrub.corrupted.len() < CORRUPTED_MAX {
+            self.replica.scrub.corrupted.push_back(slot);
         }
     }
 
     /// Requests an entry from a random live peer. If that fails, another peer is asked later.
     fn ask_again(&mut self, slot: EntrySlot) {
-        if self.replica.store.is_sound(slot) {
+        if self.replica.store.is_intact(slot) {
             return; // replaced since
         }
-        self.replica.scrub.rotten.push_back(slot);
+        self.replica.scrub.corrupted.push_back(slot);
         let live = self.swim.table.live();
         if live.is_empty() || self.env.phase != Phase::Running {
             return;
@@ -115,7 +115,7 @@ impl ReplicaCx<'_> {
             match self.replica.store.repair(slot, entry) {
                 Repair::Yes => {
                     self.env.stats.scrub_repaired += 1;
-                    self.replica.scrub.rotten.retain(|&s| s != slot);
+                    self.replica.scrub.corrupted.retain(|&s| s != slot);
                     let entry = &self.replica.store.kept(slot).entry;
                     let (keyspace, key) = (entry.keyspace.clone(), entry.key.clone());
                     self.env.out.event(Event::Alarm(Alarm::BitRotMended { keyspace, key }));
@@ -123,8 +123,8 @@ impl ReplicaCx<'_> {
                 // The peer has a newer write. Apply it like any other.
                 Repair::Another(entry) => {
                     self.apply_entry(*entry, crate::node::packets::Source::Sync, false);
-                    if self.replica.store.is_sound(slot) {
-                        self.replica.scrub.rotten.retain(|&s| s != slot);
+                    if self.replica.store.is_intact(slot) {
+                        self.replica.scrub.corrupted.retain(|&s| s != slot);
                     }
                 }
             }

@@ -62,7 +62,7 @@ pub(crate) struct PeerBackoff {
 
 /// What a peer showed of its state.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Shown {
+pub(crate) enum PeerReport {
     /// With a ping, which this node acknowledges next.
     Ping(Fingerprints),
     Ack(Fingerprints, Option<StateSummary>),
@@ -106,19 +106,19 @@ impl ReplicaCx<'_> {
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
-        shown: Shown,
+        report: PeerReport,
     ) -> Option<StateSummary> {
         let now = self.env.now.mono;
-        let (theirs, summary) = match shown {
-            Shown::Ping(fingerprints) => (fingerprints, None),
-            Shown::Ack(fingerprints, summary) => (fingerprints, summary),
+        let (theirs, summary) = match report {
+            PeerReport::Ping(fingerprints) => (fingerprints, None),
+            PeerReport::Ack(fingerprints, summary) => (fingerprints, summary),
         };
         if !self.env.config.anti_entropy || self.env.phase != Phase::Running {
             return None;
         }
         self.swim.members_mismatch.update(self.swim.table.fingerprint().low(), now);
         self.replica.state_mismatch.update(self.replica.fingerprint(), now);
-        match self.members_verdict(theirs.members) {
+        match self.compare_members(theirs.members) {
             // The peer considers alive every member that this node alone considers failed.
             FingerprintState::Equal => {
                 self.swim.members_pace.settled();
@@ -132,7 +132,7 @@ impl ReplicaCx<'_> {
                 }
             }
         }
-        match self.state_verdict(theirs.state, summary.is_some()) {
+        match self.compare_state(theirs.state, summary.is_some()) {
             FingerprintState::Equal => {
                 self.replica.sync.on_equal(peer);
             }
@@ -146,8 +146,8 @@ impl ReplicaCx<'_> {
                     && sync.backoffs.get(&peer).is_some_and(|backoff| now < backoff.paused_until);
                 let may = may && !paused && !self.was_examined(theirs.state);
                 if may && self.gossip().crosses(peer) {
-                    let pinged = matches!(shown, Shown::Ping(_));
-                    return self.open_state(peer, addr, pinged, theirs, summary);
+                    let pinged = matches!(report, PeerReport::Ping(_));
+                    return self.start_state_sync(peer, addr, pinged, theirs, summary);
                 }
             }
         }
@@ -156,7 +156,12 @@ impl ReplicaCx<'_> {
 
     /// A lost member or a seed answered, and its members differ: gossip will not resolve that, so sync at
     /// once.
-    pub(crate) fn found_again(&mut self, peer: NodeId, addr: SocketAddr, theirs: Fingerprints) {
+    pub(crate) fn on_peer_rediscovered(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        theirs: Fingerprints,
+    ) {
         let now = self.env.now.mono;
         let differs = theirs.members != self.swim.table.fingerprint().low();
         if !self.env.config.anti_entropy || !differs {
@@ -165,7 +170,7 @@ impl ReplicaCx<'_> {
         if self.swim.members_pace.next <= now {
             self.swim().start_sync(peer, addr);
         } else {
-            self.swim.look_again(&self.env.config, now);
+            self.swim.schedule_comparison(&self.env.config, now);
         }
     }
 
@@ -194,12 +199,12 @@ impl ReplicaCx<'_> {
             SyncState::Idle | SyncState::Serving { .. } => {}
             SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {}
             SyncState::AwaitingGossip { gap, .. } if gap.compared => {
-                self.open_delta(gap.peer, gap.addr, SyncPurpose::Repair);
+                self.start_delta_sync(gap.peer, gap.addr, SyncPurpose::Repair);
             }
-            SyncState::AwaitingGossip { gap, .. } => self.open_repair(gap.peer, gap.addr, None),
+            SyncState::AwaitingGossip { gap, .. } => self.start_repair(gap.peer, gap.addr, None),
             SyncState::AwaitingTree { peer, addr, comparison, .. } => {
-                self.settle_live();
-                self.ask_tree(peer, addr, comparison);
+                self.update_live_set();
+                self.request_tree(peer, addr, comparison);
             }
         }
     }
@@ -207,7 +212,7 @@ impl ReplicaCx<'_> {
     /// Starts a sync of state. Under constant writes two replicas are hardly ever equal, so this node first
     /// asks for the peer's vector and checks it again later. If the peer just pinged, it starts the sync
     /// itself after the ack.
-    fn open_state(
+    fn start_state_sync(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -227,7 +232,7 @@ impl ReplicaCx<'_> {
         let short = self.has_refusals();
         self.replica.sync.pace.next = now + if short { wait.max(SYNC_EVERY) } else { wait };
         self.replica.state_mismatch.sync_started(now);
-        if quiet && pinged && !short && self.leaves_it_to(peer) {
+        if quiet && pinged && !short && self.can_delegate_to(peer) {
             // The peer ignores the summary if it has just synced with another node. With slow
             // gossip, that must not cost this node its whole turn.
             if !self.replica.sync.pace.is_slowed() {
@@ -237,7 +242,7 @@ impl ReplicaCx<'_> {
         }
         if quiet {
             let set = summary.map(|summary| set_of(theirs, summary));
-            self.open_repair(peer, addr, set);
+            self.start_repair(peer, addr, set);
             return None;
         }
         let start = self.env.begin();
@@ -247,7 +252,12 @@ impl ReplicaCx<'_> {
         None
     }
 
-    pub(crate) fn open_delta(&mut self, peer: NodeId, addr: SocketAddr, exchange: SyncPurpose) {
+    pub(crate) fn start_delta_sync(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        exchange: SyncPurpose,
+    ) {
         let waited_for = matches!(exchange, SyncPurpose::Joining | SyncPurpose::Reader);
         if self.env.syncs() >= self.env.config.syncs_max && !waited_for {
             return;
@@ -265,10 +275,10 @@ impl ReplicaCx<'_> {
             holes: false,
             groups: BTreeSet::new(),
         };
-        self.ask_delta(peer, addr, (boot, cursor), pages);
+        self.request_delta(peer, addr, (boot, cursor), pages);
     }
 
-    pub(crate) fn ask_delta(
+    pub(crate) fn request_delta(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -284,13 +294,13 @@ impl ReplicaCx<'_> {
     }
 
     /// Whether this node is receiving entries from this peer.
-    pub(crate) fn is_taking_from(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_syncing_from(&self, peer: NodeId) -> bool {
         let from =
             |a: &PendingRequest| a.peer == Some(peer) && matches!(a.ask, RequestKind::Delta(_));
         self.env.asked.values().any(from)
     }
 
-    pub(crate) fn vectors_answered(
+    pub(crate) fn on_vectors_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -335,7 +345,7 @@ impl ReplicaCx<'_> {
         self.env.now.mono.since(self.replica.sync.updated) < self.state_spread()
     }
 
-    pub(crate) fn delta_answered(
+    pub(crate) fn on_delta_response(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -369,7 +379,7 @@ impl ReplicaCx<'_> {
         }
         let wasted = nothing_new && exchange != SyncPurpose::Joining;
         let wasted = wasted && self.on_wasted_bytes(body.len());
-        self.page_ended(peer, addr, pages, page, wasted)
+        self.on_page_applied(peer, addr, pages, page, wasted)
     }
 
     /// Whether this node covers everything that the peer had applied, if this is its only page.
@@ -418,7 +428,7 @@ impl ReplicaCx<'_> {
 
     /// All that the peer applied has arrived without a gap, so this node now covers the peer's vector and
     /// `beyond`.
-    pub(crate) fn close_delta(
+    pub(crate) fn finish_delta_sync(
         &mut self,
         peer: NodeId,
         at: (u64, u64),
@@ -472,7 +482,7 @@ impl ReplicaCx<'_> {
     }
 
     /// Equal vectors with different fingerprints are a fault: reports it and reads all entries once.
-    pub(crate) fn after_close(
+    pub(crate) fn check_for_divergence(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -484,7 +494,7 @@ impl ReplicaCx<'_> {
         if equal && fingerprint != self.replica.fingerprint() && exchange == SyncPurpose::Repair {
             self.env.stats.state_faults += 1;
             self.env.out.event(Event::Alarm(Alarm::StateFault { peer }));
-            self.open_delta(peer, addr, SyncPurpose::Full);
+            self.start_delta_sync(peer, addr, SyncPurpose::Full);
         }
     }
 
@@ -495,7 +505,7 @@ impl ReplicaCx<'_> {
 
     /// A page was applied: requests the next one, or ends the sync. `wasted`: the page had nothing new, and
     /// neither will the next ones.
-    pub(crate) fn page_ended(
+    pub(crate) fn on_page_applied(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
@@ -511,16 +521,16 @@ impl ReplicaCx<'_> {
             None => {
                 pages.count += 1;
                 pages.groups.retain(|&group| self.replica.store.is_staged(group));
-                self.ask_delta(peer, addr, at, pages);
+                self.request_delta(peer, addr, at, pages);
             }
             Some((vectors, fingerprint)) if !pages.holes && !self.replica.has_skipped(peer) => {
                 if let Some(epochs) = &pages.epochs {
                     self.replica.gc.epochs.join(epochs, true);
                     self.epochs_changed();
                 }
-                self.close_delta(peer, at, &vectors, &beyond, &pages.groups, in_sync);
+                self.finish_delta_sync(peer, at, &vectors, &beyond, &pages.groups, in_sync);
                 self.on_all_examined(fingerprint);
-                self.after_close(peer, addr, pages.exchange, &vectors, fingerprint);
+                self.check_for_divergence(peer, addr, pages.exchange, &vectors, fingerprint);
             }
             Some((vectors, fingerprint)) => {
                 if self.lacks_own_writes(&vectors, &beyond) {

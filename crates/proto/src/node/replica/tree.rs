@@ -92,9 +92,9 @@ impl ReplicaCx<'_> {
         let coordinates = &self.swim.coordinates;
         let distance = |slot| expected_rtt(table, coordinates, slot);
         let never = |slot| Some(slot) == not || table.id(slot) == forwarded.event.0;
-        let doubtful = |slot| table.is_suspect(slot) || refused.contains(slot, now);
+        let uncertain = |slot| table.is_suspect(slot) || refused.contains(slot, now);
         let part = order.part(forwarded.span);
-        let sound = order.pick(part, rng, distance, |slot| never(slot) || doubtful(slot));
+        let sound = order.pick(part, rng, distance, |slot| never(slot) || uncertain(slot));
         let Some(to) = sound.or_else(|| order.pick(part, rng, distance, never)) else {
             return false;
         };
@@ -183,7 +183,7 @@ impl ReplicaCx<'_> {
         usual.max(known).max(self.env.config.tick / 4)
     }
 
-    pub(crate) fn goes_by_tree(&self) -> bool {
+    pub(crate) fn uses_tree(&self) -> bool {
         self.env.config.broadcast == Broadcast::Tree
     }
 }

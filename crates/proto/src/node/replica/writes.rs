@@ -35,7 +35,7 @@ use crate::state::flag;
 use crate::state::store::{EntrySlot, MergeResult, Store};
 
 /// The number of entries that expire in one call.
-const ENDINGS_MAX: usize = 256;
+const EXPIRATIONS_MAX: usize = 256;
 
 /// Local writes that are not durable yet, and the sequence numbers.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub(crate) struct Writes {
     pub answers: bool,
     pub rewriting: Rewriting,
     /// Disk keys of failed writes. They are written again from memory once the disk works.
-    pub doubtful: Vec<Vec<u8>>,
+    pub uncertain_keys: Vec<Vec<u8>>,
     /// Sequence numbers of failed writes. No entry has them, but other nodes may only treat them as
     /// applied after the disk has recorded that they are used.
     pub refused: Vec<u64>,
@@ -91,7 +91,7 @@ impl Writes {
             retry_seq: 0,
             answers: false,
             rewriting: Rewriting::default(),
-            doubtful: Vec::new(),
+            uncertain_keys: Vec::new(),
             refused: Vec::new(),
             last_causal: None,
             expected: Vec::new(),
@@ -109,7 +109,7 @@ impl Writes {
         self.pending.iter().flat_map(|pending| &pending.entries)
     }
 
-    pub(crate) fn under_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.pending.len()
     }
 
@@ -186,7 +186,7 @@ impl ReplicaCx<'_> {
         let now = self.env.now;
         let usual = self.replica.policy(&keyspace).lifetime_ms.map(Duration::from_millis);
         let lifetime = lifetime.or(usual);
-        let may = may_last(lifetime).and_then(|()| self.may_write(&keyspace, &writes));
+        let may = check_lifetime(lifetime).and_then(|()| self.may_write(&keyspace, &writes));
         if let Err(error) = may {
             self.count_refusal(&error);
             return reply(&mut self.env.out, command, Err(error));
@@ -304,7 +304,7 @@ impl ReplicaCx<'_> {
         };
         self.replica.fits_quota(keyspace, writes.iter().map(growth).sum())?;
         let Limits { keyspaces, entries, .. } = self.env.config.limits;
-        if self.adds_too_many(keyspace, writes) {
+        if self.exceeds_entries(keyspace, writes) {
             return Err(CommandError::Full { what: "entries", max: entries });
         }
         let vector = self.replica.store.vector();
@@ -313,7 +313,7 @@ impl ReplicaCx<'_> {
         if vector.len() >= writers && !vector.knows(self.env.id) {
             return Err(CommandError::Full { what: "writers", max: writers });
         }
-        if self.opens_too_many(keyspace, with_value) {
+        if self.exceeds_keyspaces(keyspace, with_value) {
             return Err(CommandError::Full { what: "keyspaces", max: keyspaces });
         }
         Ok(())
@@ -321,7 +321,7 @@ impl ReplicaCx<'_> {
 
     /// Whether the writes would exceed the limit on entries, including those that are not on disk
     /// yet.
-    fn adds_too_many(&self, keyspace: &str, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> bool {
+    fn exceeds_entries(&self, keyspace: &str, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> bool {
         let adds = |keyspace: &str, key: &[u8], value: bool| match self
             .replica
             .store
@@ -335,14 +335,14 @@ impl ReplicaCx<'_> {
         }
         let most = self.env.config.limits.entries;
         let (mut live, mut held) = self.replica.store.counts();
-        let under_way: usize = self.replica.writes.pending.iter().map(|p| p.entries.len()).sum();
-        if held + under_way + writes.len() <= most {
+        let in_flight: usize = self.replica.writes.pending.iter().map(|p| p.entries.len()).sum();
+        if held + in_flight + writes.len() <= most {
             return false;
         }
-        let under_way =
+        let in_flight =
             self.replica.writes.waiting().map(|e| ((&*e.keyspace, &*e.key), e.is_live()));
         let new = writes.iter().map(|(key, value)| ((keyspace, &**key), value.is_some()));
-        let last: BTreeMap<(&str, &[u8]), bool> = under_way.chain(new).collect();
+        let last: BTreeMap<(&str, &[u8]), bool> = in_flight.chain(new).collect();
         for ((keyspace, key), value) in last {
             let added = adds(keyspace, key, value);
             (live, held) = (live + added.0, held + added.1);
@@ -352,7 +352,7 @@ impl ReplicaCx<'_> {
 
     /// Whether the keyspace would exceed the limit, including those of writes that are not on disk
     /// yet. For a delete the limit is twice as high, so that a full node can still delete.
-    fn opens_too_many(&self, keyspace: &str, with_value: bool) -> bool {
+    fn exceeds_keyspaces(&self, keyspace: &str, with_value: bool) -> bool {
         let store = &self.replica.store;
         let is_open = |name: &str| match with_value {
             true => store.has_values(name),
@@ -366,8 +366,8 @@ impl ReplicaCx<'_> {
             true => (store.live_keyspaces(), most),
             false => (store.keyspaces().count(), 2 * most),
         };
-        let under_way = self.replica.writes.waiting().map(|e| &*e.keyspace);
-        let opening: BTreeSet<&str> = under_way.filter(|name| !is_open(name)).collect();
+        let in_flight = self.replica.writes.waiting().map(|e| &*e.keyspace);
+        let opening: BTreeSet<&str> = in_flight.filter(|name| !is_open(name)).collect();
         !opening.contains(keyspace) && open + opening.len() >= most
     }
 
@@ -498,7 +498,7 @@ impl ReplicaCx<'_> {
             }
             return false;
         }
-        if self.is_place_taken(&entry) {
+        if self.is_keyspace_reserved(&entry) {
             self.on_entry_refused(by_gossip);
             return false;
         }
@@ -534,9 +534,9 @@ impl ReplicaCx<'_> {
     }
 
     /// Whether local writes that are not on disk yet need the last free keyspaces.
-    fn is_place_taken(&self, entry: &Entry) -> bool {
+    fn is_keyspace_reserved(&self, entry: &Entry) -> bool {
         let pending = !self.replica.writes.pending.is_empty();
-        pending && entry.is_live() && self.opens_too_many(&entry.keyspace, true)
+        pending && entry.is_live() && self.exceeds_keyspaces(&entry.keyspace, true)
     }
 
     /// All copies of a write have the same value. If one differs, a member has sent a false copy,
@@ -648,7 +648,7 @@ impl ReplicaCx<'_> {
 
     /// Expires entries. If there are more than the limit, the next call handles the rest at once.
     pub(crate) fn expire_entries(&mut self) {
-        for _ in 0..ENDINGS_MAX {
+        for _ in 0..EXPIRATIONS_MAX {
             let Some(slot) = self.replica.store.expire_next(self.env.now.mono) else { return };
             self.env.stats.entries_ended += 1;
             self.key_event(slot);
@@ -736,7 +736,7 @@ impl ReplicaCx<'_> {
         self.gossip.delays.events.add(way);
         match handed {
             Some(handed) => self.on_tree_event(written, Some(number), handed),
-            None if !self.goes_by_tree() && via != Source::Joining => {
+            None if !self.uses_tree() && via != Source::Joining => {
                 self.gossip().broadcast(Topic::Event, number);
             }
             None if via == Source::Gossip(self.env.id) => {
@@ -760,7 +760,7 @@ impl ReplicaCx<'_> {
     }
 }
 
-pub(crate) fn may_last(lifetime: Option<Duration>) -> Result<(), CommandError> {
+pub(crate) fn check_lifetime(lifetime: Option<Duration>) -> Result<(), CommandError> {
     match lifetime {
         Some(it) if !(1..=u128::from(LIFETIME_MS_MAX)).contains(&it.as_millis()) => {
             Err(CommandError::Lifetime { lifetime: it })

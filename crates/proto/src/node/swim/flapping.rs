@@ -10,7 +10,7 @@ use crate::node::gossip::rates::Limit;
 use crate::node::swim::{Swim, SwimCx};
 
 /// Whether the process was restarted or has moved to another address.
-pub(crate) fn is_another_start(before: &Facts, after: &Facts) -> bool {
+pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
     before.boot != after.boot || before.addr != after.addr
 }
 

@@ -14,7 +14,7 @@ use crate::detection::message::put_accusation;
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
 use crate::limits::{
-    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, NAMESAKES_MAX, REMOVED_MEMBERS_MAX, SEEDS_MAX,
+    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX, SEEDS_MAX,
     TAGS_MAX,
 };
 use crate::membership::facts::Facts;
@@ -24,7 +24,7 @@ use crate::membership::record::{
 use crate::membership::table::{ME, Slot};
 use crate::node::env::Env;
 use crate::node::packets::{BytesFor, REFUTATION_FLAG, Source};
-use crate::node::swim::flapping::is_another_start;
+use crate::node::swim::flapping::is_restart;
 use crate::node::swim::verdicts::INCARNATION_JUMP;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::node::{Phase, Seed};
@@ -169,7 +169,7 @@ impl SwimCx<'_> {
             return;
         }
         let Some(facts) = self.read_facts(record) else { return };
-        if !self.limit_namesakes(&facts.name) {
+        if !self.limit_same_name(&facts.name) {
             self.env.stats.record_limit += 1;
             return;
         }
@@ -197,7 +197,7 @@ impl SwimCx<'_> {
         let slot = self.swim.table.insert(facts, precedence, now.mono, &mut self.swim.rng_probe);
         self.swim.notices.push(MemberNotice::Added(slot));
         if record.standing == Standing::Failed {
-            self.record_case(record.id, record.incarnation, record.accusers.clone(), "reported");
+            self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
         self.gossip.delays.members.add(way);
@@ -215,7 +215,7 @@ impl SwimCx<'_> {
         if self.swim.broadcasts_newcomer(via) && self.may_broadcast(slot, Topic::Member) {
             self.gossip().broadcast(Topic::Member, u64::from(slot));
         }
-        self.retire_outlived(slot);
+        self.retire_superseded(slot);
     }
 
     pub(crate) fn update_member(&mut self, slot: Slot, record: &Record<'_>, via: Source) {
@@ -258,7 +258,7 @@ impl SwimCx<'_> {
                 let fresh = matches!(via, Source::Gossip(_));
                 return self.suspect_as_reported(slot, record, fresh);
             }
-            self.record_case(record.id, record.incarnation, record.accusers.clone(), "reported");
+            self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
         self.gossip.delays.members.add(way);
@@ -319,7 +319,7 @@ impl SwimCx<'_> {
         }
         let suspected = self.swim.suspicions.get(slot).is_some();
         let another =
-            facts.as_deref().is_some_and(|new| is_another_start(self.swim.table.facts(slot), new));
+            facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
         // A refutation must spread at once, so flap damping does not apply to it.
@@ -344,7 +344,7 @@ impl SwimCx<'_> {
         if change == Some(MemberChange::Join) {
             let writer = self.swim.table.id(slot);
             self.swim.notices.push(MemberNotice::MayWrite(writer));
-            self.swim.look_again(&self.env.config, now);
+            self.swim.schedule_comparison(&self.env.config, now);
         }
         if was.live && !is_live {
             let down = self.swim.table.id(slot);
@@ -369,12 +369,12 @@ impl SwimCx<'_> {
             _ if rebutted => self.gossip().broadcast_refutation(slot),
             _ => self.gossip().broadcast(Topic::Member, u64::from(slot)),
         }
-        self.retire_outlived(slot);
+        self.retire_superseded(slot);
     }
 
     /// Retires an identity that is gone if another live member has its name, because that one
     /// replaced it.
-    pub(crate) fn retire_outlived(&mut self, slot: Slot) {
+    pub(crate) fn retire_superseded(&mut self, slot: Slot) {
         if self.swim.table.is_live(slot) || self.swim.table.standing(slot) == Standing::Retired {
             return;
         }
@@ -388,7 +388,7 @@ impl SwimCx<'_> {
     }
 
     fn read_facts(&mut self, record: &Record<'_>) -> Option<Arc<Facts>> {
-        if !record.checksum_holds(&self.env.key) {
+        if !record.has_valid_checksum(&self.env.key) {
             self.env.stats.record_checksum += 1;
             return None;
         }
@@ -566,7 +566,7 @@ impl SwimCx<'_> {
         self.gossip.queue.remove(Topic::Member, u64::from(slot));
         self.gossip.queue.remove(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         self.swim.cases.remove(&id);
-        self.swim.case_order.retain(|&other| other != id);
+        self.swim.failure_order.retain(|&other| other != id);
         self.swim.notices.push(MemberNotice::Removed(id));
         self.swim.table.remove(slot);
         self.swim.coordinates.clear(slot);
@@ -575,10 +575,10 @@ impl SwimCx<'_> {
 
     /// A node that often restarts under a new identity leaves many records under one name. Removes
     /// the oldest retired one at the limit. Returns false if there is none.
-    fn limit_namesakes(&mut self, name: &str) -> bool {
+    fn limit_same_name(&mut self, name: &str) -> bool {
         let mut namesakes = Vec::new();
         self.swim.table.each_named(name, |slot| namesakes.push(slot));
-        if namesakes.len() < NAMESAKES_MAX {
+        if namesakes.len() < SAME_NAME_MAX {
             return true;
         }
         let retired = |s: &Slot| self.swim.table.standing(*s) == Standing::Retired;

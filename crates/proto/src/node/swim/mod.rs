@@ -49,8 +49,8 @@ use crate::node::packets::{BytesFor, Source};
 use crate::node::replica::Replica;
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::partitions::Partitions;
-use crate::node::swim::sync::DISPUTE_LASTS;
-use crate::node::swim::verdicts::CaseFile;
+use crate::node::swim::sync::DISPUTE_DURATION;
+use crate::node::swim::verdicts::FailureRecord;
 use crate::node::{RetiredIds, Seed, SeedTurn};
 
 /// The state of membership and failure detection.
@@ -73,8 +73,8 @@ pub(crate) struct Swim {
     pub partitions: Partitions,
     /// Why members were suspected or declared failed, for `tidings why`. The oldest cases are
     /// dropped at the limit.
-    pub cases: BTreeMap<NodeId, CaseFile>,
-    pub case_order: VecDeque<NodeId>,
+    pub cases: BTreeMap<NodeId, FailureRecord>,
+    pub failure_order: VecDeque<NodeId>,
     pub flaps: Flaps,
     /// Identities that were removed from the table, with their last incarnation. Their number is
     /// limited.
@@ -130,7 +130,7 @@ impl Swim {
             suspicions: Suspicions::new(now),
             partitions: Partitions::new(),
             cases: BTreeMap::new(),
-            case_order: VecDeque::new(),
+            failure_order: VecDeque::new(),
             flaps: Flaps::default(),
             removed: RetiredIds::default(),
             seeds: Vec::new(),
@@ -151,7 +151,7 @@ impl Swim {
     /// fingerprints differ for as long as that member lives, so syncs become rare. Gossip packets
     /// alone cannot cause this.
     pub(crate) fn on_disputed_member(&mut self, now: Time) {
-        self.disputed_until = now + DISPUTE_LASTS;
+        self.disputed_until = now + DISPUTE_DURATION;
     }
 
     /// When the next probe, heartbeat, suspicion or partition needs attention.
@@ -161,7 +161,7 @@ impl Swim {
             .min(self.next_contact)
             .min(self.heartbeats.next)
             .min(self.probes.next_deadline())
-            .min(self.suspicions.next_attention())
+            .min(self.suspicions.next_due())
             .min(self.partitions.next_deadline())
     }
 
@@ -227,7 +227,7 @@ impl Swim {
 
     /// Schedules a comparison with a live peer for when pending updates should have arrived, for
     /// example after a join or while a partition heals, instead of waiting for the next probe.
-    pub(crate) fn look_again(&mut self, config: &Config, now: Time) {
+    pub(crate) fn schedule_comparison(&mut self, config: &Config, now: Time) {
         let at = now + self.spread_time(config);
         self.next_comparison = self.next_comparison.min(at);
     }

@@ -112,7 +112,7 @@ impl SwimCx<'_> {
             let cut = Partition { gone, alive: self.swim.table.size() };
             self.env.out.event(Event::Cut(Arc::new(cut)));
         }
-        let decided_at = self.decide_owning();
+        let decided_at = self.decide_ownership();
         let later = |at: Time| if at <= now { Time::NEVER } else { at };
         self.swim.partitions.next = later(self.report_at()).min(later(decided_at));
     }
@@ -136,7 +136,7 @@ impl SwimCx<'_> {
     /// Decides whether this side may own resources, and returns when to decide again. A side takes
     /// over only after nothing has changed for the stable time. A side that must give up does so
     /// after half of that time, so it has finished before the other side begins.
-    fn decide_owning(&mut self) -> Time {
+    fn decide_ownership(&mut self) -> Time {
         let now = self.env.now;
         if self.env.config.split_policy == SplitPolicy::None {
             return Time::NEVER;
@@ -164,7 +164,7 @@ impl SwimCx<'_> {
             (Ownership::Yes, Time::NEVER)
         } else if now.mono < give_up {
             (Ownership::Undecided, give_up)
-        } else if !self.side_may_own() {
+        } else if !self.side_keeps_ownership() {
             (Ownership::No, Time::NEVER)
         } else if now.mono < take_over {
             (Ownership::Undecided, take_over)
@@ -178,7 +178,7 @@ impl SwimCx<'_> {
         next
     }
 
-    fn side_may_own(&self) -> bool {
+    fn side_keeps_ownership(&self) -> bool {
         let voters = |slots: &mut dyn Iterator<Item = Slot>| -> Vec<Voter> {
             slots.filter_map(|slot| self.swim.voter(slot)).collect()
         };

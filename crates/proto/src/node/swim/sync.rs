@@ -20,7 +20,7 @@ use crate::wire::frame::{Frames, kind, put_frame};
 
 /// While an incarnation is in dispute, the time between syncs of members is this many times longer.
 const DISPUTE_WAITS: u32 = 60;
-pub(crate) const DISPUTE_LASTS: Duration = Duration::from_secs(120);
+pub(crate) const DISPUTE_DURATION: Duration = Duration::from_secs(120);
 /// After this many syncs without agreement they become rarer. Some members probably cannot agree.
 const DISPUTED_AFTER: u32 = 8;
 
@@ -81,7 +81,7 @@ impl SwimCx<'_> {
         }
         if self.swim.table.fingerprint() != before {
             // This peer knew more, so others may know even more.
-            self.swim.look_again(&self.env.config, self.env.now.mono);
+            self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
         }
         match end.next {
             Some(next) => self.request_page(peer, addr, next, fingerprints, sent),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::detection::message::{Charge, Rebuttal};
+use crate::detection::message::{Accusation, Refutation};
 use crate::detection::probe::Purpose;
 use crate::detection::suspicion::{Suspicion, Timeouts, is_witness, required_accusers};
 use crate::dissemination::queue::Topic;
@@ -23,7 +23,7 @@ use crate::node::swim::{Swim, SwimCx};
 
 /// The evidence that `tidings why` prints.
 #[derive(Clone, Debug)]
-pub(crate) struct CaseFile {
+pub(crate) struct FailureRecord {
     pub incarnation: u64,
     pub accusers: Accusers,
     /// This node itself accused the member at this incarnation.
@@ -80,20 +80,20 @@ impl SwimCx<'_> {
     }
 
     /// Handles an accusation by other members.
-    pub(crate) fn on_accusation(&mut self, charge: &Charge, from: SocketAddr) {
-        let Some((slot, accusers)) = self.resolve_charge(charge, from) else { return };
+    pub(crate) fn on_accusation(&mut self, accusation: &Accusation, from: SocketAddr) {
+        let Some((slot, accusers)) = self.resolve_accusation(accusation, from) else { return };
         let can_suspect =
             self.swim.table.is_live(slot) && self.swim.table.standing(slot) == Standing::Alive;
         if can_suspect && !accusers.is_empty() {
-            self.suspect(slot, charge.incarnation, &accusers);
+            self.suspect(slot, accusation.incarnation, &accusers);
         }
     }
 
     /// Handles a failure verdict by other members. If this node does not know the incarnation, it
     /// ignores the verdict; the fingerprints will differ and start a sync.
-    pub(crate) fn on_verdict(&mut self, charge: &Charge, via: Source, from: SocketAddr) {
-        let Some((slot, accusers)) = self.resolve_charge(charge, from) else { return };
-        let (id, incarnation) = (self.swim.table.id(slot), charge.incarnation);
+    pub(crate) fn on_verdict(&mut self, accusation: &Accusation, via: Source, from: SocketAddr) {
+        let Some((slot, accusers)) = self.resolve_accusation(accusation, from) else { return };
+        let (id, incarnation) = (self.swim.table.id(slot), accusation.incarnation);
         let (standing, sum) = (Standing::Failed, self.swim.table.precedence(slot).sum);
         // The equal checksum means that the facts are not decoded.
         let record = Record { id, incarnation, standing, sum, facts: &[], accusers };
@@ -104,22 +104,26 @@ impl SwimCx<'_> {
 
     /// Returns the accused member, if this node knows it at the same incarnation, and the accusers
     /// that it knows. If this node itself is accused, it refutes.
-    fn resolve_charge(&mut self, charge: &Charge, from: SocketAddr) -> Option<(Slot, Accusers)> {
-        if charge.subject == self.env.id.short() {
-            if charge.incarnation >= self.swim.incarnation && charge.is_recall() {
-                self.refute_in_full(charge.incarnation);
-            } else if charge.incarnation >= self.swim.incarnation {
-                self.refute(charge.incarnation);
+    fn resolve_accusation(
+        &mut self,
+        accusation: &Accusation,
+        from: SocketAddr,
+    ) -> Option<(Slot, Accusers)> {
+        if accusation.subject == self.env.id.short() {
+            if accusation.incarnation >= self.swim.incarnation && accusation.is_recall() {
+                self.refute_in_full(accusation.incarnation);
+            } else if accusation.incarnation >= self.swim.incarnation {
+                self.refute(accusation.incarnation);
             }
             return None;
         }
-        let slot = self.swim.table.find_short(charge.subject)?;
-        if self.swim.table.incarnation(slot) != charge.incarnation {
+        let slot = self.swim.table.find_short(accusation.subject)?;
+        if self.swim.table.incarnation(slot) != accusation.incarnation {
             self.env.stats.updates_duplicate += 1;
             return None;
         }
         let mut accusers = Accusers::default();
-        for &(accuser, cause) in &charge.accusers {
+        for &(accuser, cause) in &accusation.accusers {
             let Some(known) = self.swim.table.find_short(accuser) else { continue };
             if known == ME && self.never_accused(slot) {
                 self.env.stats.accusations_forged += 1;
@@ -141,7 +145,7 @@ impl SwimCx<'_> {
         let accused = case.is_some_and(|c| c.own && c.incarnation == incarnation);
         let remembers = self.env.now.mono.since(self.swim.suspicions.began())
             > self.timeouts().max * 2
-            && self.swim.case_order.len() < EVIDENCE_MAX;
+            && self.swim.failure_order.len() < EVIDENCE_MAX;
         remembers && !accused
     }
 
@@ -234,7 +238,7 @@ impl SwimCx<'_> {
         }
         self.env.stats.suspicions += 1;
         self.swim.table.set_suspect(slot, true);
-        self.record_case(self.swim.table.id(slot), incarnation, accusers, "open");
+        self.record_failure(self.swim.table.id(slot), incarnation, accusers, "open");
         self.member_event(MemberChange::Suspect, slot);
         true
     }
@@ -331,9 +335,9 @@ impl SwimCx<'_> {
     fn undo_unconfirmed(&mut self, slot: Slot, outcome: &'static str) {
         let now = self.env.now.mono;
         self.swim.table.set_unconfirmed(slot, false, now, &mut self.swim.rng_probe);
-        self.close_case(slot, outcome);
+        self.complete_failure_record(slot, outcome);
         self.member_event(MemberChange::Join, slot);
-        self.swim.look_again(&self.env.config, now);
+        self.swim.schedule_comparison(&self.env.config, now);
     }
 
     /// Ends a suspicion without a failure.
@@ -344,13 +348,13 @@ impl SwimCx<'_> {
         }
         self.gossip.queue.remove(Topic::Accusation, u64::from(slot));
         self.swim.table.set_suspect(slot, false);
-        self.close_case(slot, outcome);
+        self.complete_failure_record(slot, outcome);
         self.member_event(MemberChange::Refute, slot);
     }
 
     pub(crate) fn run_suspicions(&mut self) {
         let now = self.env.now.mono;
-        if self.swim.suspicions.next_attention() > now {
+        if self.swim.suspicions.next_due() > now {
             return;
         }
         let terms = self.timeouts();
@@ -397,16 +401,16 @@ impl SwimCx<'_> {
             }
             self.env.stats.verdicts += 1;
             let incarnation = self.swim.table.incarnation(slot);
-            self.record_case(self.swim.table.id(slot), incarnation, accusers, "verdict");
+            self.record_failure(self.swim.table.id(slot), incarnation, accusers, "verdict");
             self.change_standing(slot, Standing::Failed);
         } else if accusers.contains(self.env.id) {
             self.swim.suspicions.close(slot);
             self.env.stats.verdicts_unconfirmed += 1;
             self.gossip.queue.remove(Topic::Accusation, u64::from(slot));
             self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
-            self.close_case(slot, "unconfirmed");
+            self.complete_failure_record(slot, "unconfirmed");
             self.member_event(MemberChange::Failed, slot);
-            self.retire_outlived(slot);
+            self.retire_superseded(slot);
         } else {
             self.end_suspicion(slot, NOT_CONFIRMED);
         }
@@ -501,8 +505,8 @@ impl SwimCx<'_> {
 
     /// Handles a refutation: a higher incarnation with a checksum over the facts. If the checksum
     /// matches the facts that this node has, the refutation is genuine.
-    pub(crate) fn on_refutation(&mut self, rebuttal: Rebuttal, via: Source) {
-        let (subject, precedence) = rebuttal.said();
+    pub(crate) fn on_refutation(&mut self, refutation: Refutation, via: Source) {
+        let (subject, precedence) = refutation.claim();
         let Some(slot) = self.swim.table.find_short(subject).filter(|&slot| slot != ME) else {
             return;
         };
@@ -513,7 +517,7 @@ impl SwimCx<'_> {
             // The member changed its facts before, and that update did not arrive. A sync fetches
             // both.
             self.env.stats.rebuttals_unproven += 1;
-            return self.swim.look_again(&self.env.config, self.env.now.mono);
+            return self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
         }
         let (id, accusers) = (self.swim.table.id(slot), Accusers::default());
         let Precedence { incarnation, standing, sum, .. } = precedence;
@@ -521,7 +525,7 @@ impl SwimCx<'_> {
         self.update_member(slot, &record, via);
     }
 
-    pub(crate) fn record_case(
+    pub(crate) fn record_failure(
         &mut self,
         id: NodeId,
         incarnation: u64,
@@ -533,18 +537,18 @@ impl SwimCx<'_> {
         let before = self.swim.cases.get(&id).filter(|c| c.incarnation == incarnation);
         let first_accused = before.map_or(now, |c| c.first_accused);
         let own = accusers.contains(self.env.id) || before.is_some_and(|c| c.own);
-        let case = CaseFile { incarnation, accusers, own, first_accused, decided, outcome };
+        let case = FailureRecord { incarnation, accusers, own, first_accused, decided, outcome };
         if self.swim.cases.insert(id, case).is_none() {
-            self.swim.case_order.push_back(id);
-            if self.swim.case_order.len() > EVIDENCE_MAX
-                && let Some(oldest) = self.swim.case_order.pop_front()
+            self.swim.failure_order.push_back(id);
+            if self.swim.failure_order.len() > EVIDENCE_MAX
+                && let Some(oldest) = self.swim.failure_order.pop_front()
             {
                 self.swim.cases.remove(&oldest);
             }
         }
     }
 
-    fn close_case(&mut self, slot: Slot, outcome: &'static str) {
+    fn complete_failure_record(&mut self, slot: Slot, outcome: &'static str) {
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
             case.decided = Some(self.env.now.mono);
             case.outcome = outcome;
@@ -586,8 +590,8 @@ mod tests {
     use crate::config::Config;
     use crate::node::alone::{Alone, addr};
 
-    fn charge(node: &Alone, subject: Slot, accuser: Slot, cause: Cause) -> Charge {
-        Charge {
+    fn accusation(node: &Alone, subject: Slot, accuser: Slot, cause: Cause) -> Accusation {
+        Accusation {
             subject: node.swim.table.id(subject).short(),
             incarnation: node.swim.table.incarnation(subject),
             accusers: vec![(node.swim.table.id(accuser).short(), cause)],
@@ -598,7 +602,7 @@ mod tests {
     fn an_accused_node_refutes_with_a_higher_incarnation() {
         let mut node = Alone::new(Config::lan());
         let other = node.add_member(2);
-        let accused = charge(&node, ME, other, Cause::Silence);
+        let accused = accusation(&node, ME, other, Cause::Silence);
         node.swim().on_accusation(&accused, addr(2));
         assert_eq!(node.swim.incarnation, accused.incarnation + 1);
         assert!(
@@ -615,7 +619,7 @@ mod tests {
         let mut node = Alone::new(Config::lan());
         let (a, b, suspect) = (node.add_member(2), node.add_member(3), node.add_member(4));
         for accuser in [a, b] {
-            let accused = charge(&node, suspect, accuser, Cause::Refused);
+            let accused = accusation(&node, suspect, accuser, Cause::Refused);
             node.swim().on_accusation(&accused, addr(2));
         }
         assert!(node.swim.table.is_live(suspect), "an accusation only opens a suspicion");

@@ -18,7 +18,7 @@ impl Store {
     }
 
     /// Whether an entry still has the fingerprint that it had when it was applied.
-    pub fn is_sound(&self, slot: EntrySlot) -> bool {
+    pub fn is_intact(&self, slot: EntrySlot) -> bool {
         self.get(slot).is_none_or(|kept| kept.entry.fingerprint(&self.key) == kept.fingerprint)
     }
 
