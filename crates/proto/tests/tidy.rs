@@ -75,9 +75,11 @@ impl Source {
     /// Numbered lines of code, without comments and without the tests at the end of the file.
     fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = self.text.lines().enumerate().map(|(n, line)| (n + 1, line));
-        lines
-            .take_while(|(_, line)| *line != "#[cfg(test)]")
-            .map(|(n, line)| (n, uncommented(line)))
+        // A module of tests in another file is declared at the top, and code follows it.
+        let starts_tests =
+            |(line, next): (&str, &str)| line == "#[cfg(test)]" && !next.ends_with(';');
+        let tests = self.text.lines().zip(self.text.lines().skip(1)).position(starts_tests);
+        lines.take(tests.unwrap_or(usize::MAX)).map(|(n, line)| (n, uncommented(line)))
     }
 
     fn is_test(&self) -> bool {
@@ -281,7 +283,7 @@ fn is_function(line: &str) -> bool {
 
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
-const BUDGET: [(&str, usize); 15] = [
+const BUDGET: [(&str, usize); 16] = [
     ("", 2150), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
@@ -292,10 +294,11 @@ const BUDGET: [(&str, usize); 15] = [
     ("flow/", 700),
     ("io/", 750),
     ("membership/", 1050),
-    ("node/", 4300),
-    ("node/gossip/", 650),
+    ("node/", 2900),
+    ("node/gossip/", 750),
+    ("node/lifecycle/", 1050),
     ("node/replica/", 4700),
-    ("node/swim/", 2300),
+    ("node/swim/", 2500),
     ("state/", 3000),
 ];
 

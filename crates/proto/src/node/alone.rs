@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::env::Env;
-use super::gossip::Gossip;
+use super::gossip::{Gossip, GossipCx};
 use super::replica::{Replica, ReplicaCx};
 use super::swim::{Swim, SwimCx};
 use super::{Identity, own_record};
@@ -13,7 +13,7 @@ use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
-use crate::io::Output;
+use crate::io::{CommandId, Output};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::table::Slot;
 use crate::state::disk::{Recovered, Reserved};
@@ -83,6 +83,21 @@ impl Alone {
     pub(crate) fn wait(&mut self, span: Duration) {
         let Now { mono, wall_ms } = self.env.now;
         self.env.now = Now { mono: mono + span, wall_ms: wall_ms + span.as_millis() as u64 };
+    }
+
+    pub(crate) fn gossip(&mut self) -> GossipCx<'_> {
+        GossipCx {
+            env: &mut self.env,
+            gossip: &mut self.gossip,
+            swim: &self.swim,
+            replica: &self.replica,
+        }
+    }
+
+    /// Writes a key of the keyspace `kv`.
+    pub(crate) fn set(&mut self, key: &str) {
+        let writes = vec![(key.into(), Some(b"v".to_vec()))];
+        self.replica().write(CommandId(1), "kv".to_owned(), writes, None, 0);
     }
 
     pub(crate) fn swim(&mut self) -> SwimCx<'_> {

@@ -1,12 +1,8 @@
 //! Dispatches user commands to the component that executes them.
 
 use super::packets::BytesFor;
-use super::swim::members::check_tags;
 use super::{Node, Phase, reply};
-use crate::base::policy::CORRECTIONS_TAG;
-use crate::io::{Command, CommandError, CommandId, Input, MemberChange, Reply};
-use crate::membership::record::SPARE_INCARNATIONS;
-use crate::membership::table::ME;
+use crate::io::{Command, CommandError, CommandId, Input, Reply};
 use crate::state::flag;
 
 impl Node {
@@ -104,21 +100,7 @@ impl Node {
         set: Vec<(String, String)>,
         unset: Vec<String>,
     ) -> Result<Reply, CommandError> {
-        check_tags(&set, &self.env.config.zones)?;
-        let me = self.swim.me().clone();
-        let mut tags = me.tags.clone();
-        for key in &unset {
-            tags.remove(key.as_str());
-        }
-        tags.extend(set.into_iter().map(|(k, v)| (k.into(), v.into())));
-        if tags != me.tags {
-            let corrects = tags.get(CORRECTIONS_TAG) != me.tags.get(CORRECTIONS_TAG);
-            let left = self.env.incarnations_after(self.swim.incarnation);
-            if left <= SPARE_INCARNATIONS && !corrects {
-                return Err(CommandError::DiskFailed);
-            }
-            self.swim().change_own_facts(&tags, me.replaces)?;
-            self.swim().member_event(MemberChange::Update, ME);
+        if self.swim().set_tags(set, unset)? {
             self.replica().notify_all_flags();
         }
         Ok(Reply::Done)

@@ -3,7 +3,7 @@
 //!
 //! | component | owns |
 //! |---|---|
-//! | `gossip` | the queue of updates, gossip rounds, the choice of peers, the byte budget |
+//! | `gossip` | the queue of updates, gossip rounds, the choice of peers, rate limits |
 //! | `swim` | the member table, probes, suspicions, failure verdicts |
 //! | `replica` | replicated keys and user events: writes, the disk, sync, garbage collection |
 //!
@@ -15,32 +15,27 @@
 //! |---|---|
 //! | `env` | shared state: settings, identity, counters, the disk journal, pending requests |
 //! | `commands` | dispatches user commands |
-//! | `packets`, `admission` | receives datagrams; limits the rate per sender |
-//! | `probes` | handles pings and acks for `swim` and compares fingerprints for `replica` |
+//! | `packets` | dispatches the frames of datagrams |
+//! | `probes` | passes pings and acks to `swim`, and their fingerprints to `replica` |
 //! | `requests`, `serving` | sends requests over streams; answers those of peers |
-//! | `joining`, `searching`, `arriving` | finds the cluster, joins it, and learns of nodes that join at the same time |
-//! | `leaving` | hands data over before the node leaves |
+//! | `lifecycle` | joins and leaves a cluster |
 //! | `settings` | applies new settings at run time |
 //! | `aggregates`, `receipts` | computes values over all members; proves which members applied a write |
 //! | `view` | read-only access for the library, HTTP and tests |
 
-mod admission;
 mod aggregates;
 #[cfg(test)]
 mod alone;
-mod arriving;
 mod commands;
 mod components;
 mod env;
 mod gossip;
-mod joining;
-mod leaving;
+mod lifecycle;
 mod packets;
 mod probes;
 mod receipts;
 mod replica;
 mod requests;
-mod searching;
 mod serving;
 mod settings;
 mod swim;
@@ -67,7 +62,7 @@ use crate::state::store::Store;
 use aggregates::Aggregates;
 use env::Env;
 use gossip::Gossip;
-use leaving::Leaving;
+use lifecycle::leaving::Leaving;
 use receipts::Receipts;
 use replica::Replica;
 use swim::Swim;

@@ -1,9 +1,8 @@
 //! Receives datagrams, dispatches their frames, and runs the gossip rounds.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use super::admission::{Usefulness, is_update};
+use super::gossip::admission::{RateLimitKey, Usefulness, is_update};
 use super::{Node, Phase};
 use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
@@ -71,16 +70,17 @@ impl Node {
             self.env.stats.drop_oversized += 1;
             return;
         }
-        let payer = self.rate_limit_key(from, sealed_by, bytes, true);
-        let terms = self.packet_limit(payer);
-        if !self.admits_packet(payer, bytes, terms) {
+        let member = self.swim.identify_sender(from, sealed_by, bytes, true);
+        let payer = RateLimitKey::of(member, from, self.env.boot);
+        let terms = self.gossip().packet_limit(payer);
+        if !self.gossip().admits_packet(payer, bytes, terms) {
             self.env.stats.drop_limited += 1;
             self.env.alarm(Alarm::Flood { from });
             return;
         }
         let usefulness = self.read_datagram(from, sealed_by, bytes);
         if usefulness == Usefulness::Useful {
-            self.refund(payer, bytes.len(), terms);
+            self.gossip().refund(payer, bytes.len(), terms);
         }
     }
 
@@ -123,11 +123,11 @@ impl Node {
         let (mut known, mut known_bytes) = (0, 0);
         let (mut fresh, before) = (0, self.duplicates_received() + self.updates_rejected());
         let mut probing = false;
-        let mut questions = 0;
+        let mut requests = 0;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
-            questions += usize::from(can_amplify(kind));
-            if questions > 1 {
+            requests += usize::from(can_amplify(kind));
+            if requests > 1 {
                 return Err(DecodeError::Invalid("second request"));
             }
             if kind == kind::TRAIL {
@@ -145,7 +145,7 @@ impl Node {
             probing |= matches!(kind, kind::PING | kind::SHORT_PING | kind::PING_REQ | kind::ACK);
             if let Some(trail) = trail.take() {
                 self.gossip.provenance =
-                    Provenance::decode(trail, self.env.now.mono, self.one_way_delay(sender))?;
+                    Provenance::decode(trail, self.env.now.mono, self.swim.one_way_delay(sender))?;
             }
             let via = Source::Gossip(sender);
             if about.is_some_and(|(slot, claim)| self.swim().apply_incarnation(slot, claim, via)) {
@@ -192,12 +192,6 @@ impl Node {
     fn is_duplicate(&self, slot: Slot, claim: Precedence) -> bool {
         let uncounted = matches!(self.env.config.damping, Damping::Sends | Damping::Age);
         uncounted && self.swim.table.is_known(slot, claim)
-    }
-
-    /// The estimated one-way delay from this member: half of the round trip.
-    fn one_way_delay(&self, sender: NodeId) -> Duration {
-        let rtt = self.swim.slot_of(sender).and_then(|slot| self.swim.table.rtt(slot));
-        rtt.map_or(self.swim.mean_rtt, |(mean, _)| mean) / 2
     }
 
     /// The number of duplicate updates received so far.
@@ -329,51 +323,15 @@ impl Node {
         Ok(())
     }
 
-    /// Runs one gossip round.
+    /// Runs one gossip round. Readers of hot keys get their updates first.
     pub(super) fn run_gossip_round(&mut self) {
-        let now = self.env.now.mono;
         if let Some(until) = self.gossip().blocked_until() {
             return self.gossip.rounds.wait_until(until);
         }
-        let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
-        let k = if prompt { self.env.config.eager_fanout } else { self.env.config.fanout };
         if self.gossip.budget_allows(Traffic::State) {
             self.replica().push_to_readers();
         }
-        let peers = self.gossip().gossip_to(k, prompt);
-        let fresh_left = self.gossip.queue.has_fresh();
-        let left = if self.gossip.queue.is_empty() || peers == 0 {
-            None
-        } else if fresh_left && prompt {
-            Some(self.env.config.batch.max(Duration::from_millis(1)))
-        } else {
-            Some(self.gossip.rounds.interval(now, self.env.config.tick))
-        };
-        self.gossip.rounds.sent(now, left, fresh_left);
-        if self.gossip.choice.hot.is_waiting() {
-            self.gossip.rounds.fresh(now, self.env.config.batch.max(Duration::from_millis(1)));
-        }
-    }
-
-    /// A gossip packet was refused because no process listens at its destination. Sends the round's
-    /// updates to another peer instead.
-    pub(super) fn replace_refused(&mut self, to: SocketAddr) {
-        let now = self.env.now.mono;
-        self.replica().on_tree_refusal(to);
-        let at = |&slot: &Slot| self.swim.table.in_use(slot) && self.swim.table.addr(slot) == to;
-        let Some(place) = self.gossip.choice.last.iter().position(at) else { return };
-        let slot = self.gossip.choice.last.swap_remove(place);
-        self.gossip.choice.refused.add(slot, now);
-        let listens = |&slot: &Slot| !self.gossip.choice.refused.contains(slot, now);
-        if !self.swim.table.live().iter().any(listens) {
-            return; // no other peer is left; the next round tries them all again
-        }
-        if let Some(first_update) = self.gossip.choice.last_update {
-            let limit = self.gossip().transmit_limit();
-            self.gossip.queue.unsend(first_update, limit);
-            self.env.stats.peers_replaced += 1;
-            self.gossip().gossip_to(1, false);
-        }
+        self.gossip().run_round();
     }
 }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::gossip::pace::PaceStatus;
+use super::lifecycle::joining;
 use super::replica::collecting;
 use super::replica::writes::user_event;
-use super::{Node, Phase, joining, requests};
+use super::{Node, Phase, requests};
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;

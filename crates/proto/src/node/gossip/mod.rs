@@ -1,6 +1,7 @@
 //! The queue of updates, and the choice of what is sent next and to which peers. Updates are
 //! piggybacked on probe packets and sent in gossip rounds.
 
+pub(crate) mod admission;
 pub(crate) mod pace;
 pub(crate) mod rates;
 
@@ -26,8 +27,8 @@ use crate::io::{Output, Path, RequestId};
 use crate::limits::{GOSSIP_BYTES_MAX, REQUESTS_MAX};
 use crate::membership::record::{Accusers, Precedence, Standing, put_record};
 use crate::membership::table::Slot;
-use crate::node::admission::Admission;
 use crate::node::env::Env;
+use crate::node::gossip::admission::Admission;
 use crate::node::gossip::pace::PaceControl;
 use crate::node::gossip::rates::RateLimits;
 use crate::node::packets::{BytesFor, REFUTATION_FLAG, Source};
@@ -201,9 +202,49 @@ impl GossipCx<'_> {
         self.gossip.choice.crosses(&self.swim.table, slot, round)
     }
 
+    /// Sends queued updates to a few peers, and schedules the next round.
+    pub(crate) fn run_round(&mut self) {
+        let now = self.env.now.mono;
+        let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
+        let k = if prompt { self.env.config.eager_fanout } else { self.env.config.fanout };
+        let peers = self.gossip_to(k, prompt);
+        let fresh_left = self.gossip.queue.has_fresh();
+        let left = if self.gossip.queue.is_empty() || peers == 0 {
+            None
+        } else if fresh_left && prompt {
+            Some(self.env.config.batch.max(Duration::from_millis(1)))
+        } else {
+            Some(self.gossip.rounds.interval(now, self.env.config.tick))
+        };
+        self.gossip.rounds.sent(now, left, fresh_left);
+        if self.gossip.choice.hot.is_waiting() {
+            self.gossip.rounds.fresh(now, self.env.config.batch.max(Duration::from_millis(1)));
+        }
+    }
+
+    /// A gossip packet was refused because no process listens at its destination. Sends the round's
+    /// updates to another peer instead.
+    pub(crate) fn replace_refused(&mut self, to: SocketAddr) {
+        let now = self.env.now.mono;
+        let at = |&slot: &Slot| self.swim.table.in_use(slot) && self.swim.table.addr(slot) == to;
+        let Some(place) = self.gossip.choice.last.iter().position(at) else { return };
+        let slot = self.gossip.choice.last.swap_remove(place);
+        self.gossip.choice.refused.add(slot, now);
+        let listens = |&slot: &Slot| !self.gossip.choice.refused.contains(slot, now);
+        if !self.swim.table.live().iter().any(listens) {
+            return; // no other peer is left; the next round tries them all again
+        }
+        if let Some(first_update) = self.gossip.choice.last_update {
+            let limit = self.transmit_limit();
+            self.gossip.queue.unsend(first_update, limit);
+            self.env.stats.peers_replaced += 1;
+            self.gossip_to(1, false);
+        }
+    }
+
     /// Sends the same packets to `k` peers and, if the updates are fresh, also to the preferred
     /// ones. Returns the number of peers.
-    pub(crate) fn gossip_to(&mut self, k: usize, fresh: bool) -> usize {
+    fn gossip_to(&mut self, k: usize, fresh: bool) -> usize {
         let now = self.env.now.mono;
         let first_update = self.gossip.queue.first().map(|(topic, key)| (topic as u8, key));
         let round = Round::by(&self.env.config, k, now);
@@ -542,5 +583,53 @@ impl UpdateSources<'_> {
             }
         }
         Encoded::Yes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::alone::{Alone, addr};
+
+    fn with_peers(peers: u8) -> Alone {
+        let mut node = Alone::new(Config::lan());
+        for number in 2..2 + peers {
+            node.add_member(number);
+        }
+        node.set("k");
+        node
+    }
+
+    /// Sends a packet, and returns how many entries were piggybacked on it.
+    fn piggybacked(node: &mut Alone) -> u64 {
+        let (start, before) = (node.env.begin(), node.env.stats.entry_updates_sent);
+        node.gossip().send(BytesFor::Probe, start, addr(2));
+        node.env.stats.entry_updates_sent - before
+    }
+
+    #[test]
+    fn an_update_is_retransmitted_up_to_the_limit() {
+        let mut node = with_peers(20);
+        let copies: u64 = (0..100).map(|_| piggybacked(&mut node)).sum();
+        assert_eq!(copies, u64::from(node.gossip().transmit_limit()));
+        assert!(node.gossip.queue.is_empty());
+    }
+
+    #[test]
+    fn entries_stay_in_the_queue_until_there_is_a_live_peer() {
+        let mut node = with_peers(0);
+        assert_eq!(piggybacked(&mut node), 0);
+        node.add_member(2);
+        assert_eq!(piggybacked(&mut node), 1);
+    }
+
+    #[test]
+    fn a_peer_with_a_closed_port_is_replaced_at_once() {
+        let mut node = with_peers(20);
+        node.gossip().run_round();
+        let first = node.sent_to();
+        assert_eq!(first.len(), node.env.config.eager_fanout);
+        node.gossip().replace_refused(first[0]);
+        assert!(matches!(node.sent_to()[..], [other] if other != first[0]));
     }
 }

@@ -1,5 +1,5 @@
-//! Answers a peer that compares its live entries with those of this node: with sums, coded symbols, hashes, and
-//! the entries that the peer lacks.
+//! Answers the sync requests of peers: with sums, coded symbols, hashes, and pages of the entries
+//! that the peer lacks.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use crate::anti_entropy::compare::{
     Compare, Compared, Exchanged, Filtered, Hint, SymbolRequest, Symbols,
 };
 use crate::anti_entropy::difference::{FIRST_SYMBOLS_MAX, first_symbols};
+use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Pairs, Vectors};
 use crate::anti_entropy::estimate::Estimate;
 use crate::anti_entropy::live::Shard;
 use crate::anti_entropy::merkle::{self, Page};
@@ -17,9 +18,12 @@ use crate::limits::{CODED_ELEMENTS_MAX, PAGE_BYTES};
 use crate::node::Phase;
 use crate::node::replica::reconciling::EntryOutcome;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::state::entry::Entry;
+use crate::state::entry::{Advert, Entry};
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{kind, put_frame};
+
+/// Entries examined for one page, sent or not. This bounds the work per request.
+const SCAN_MAX: usize = 100_000;
 
 impl Replica {
     fn estimate_from(&self, hint: &Hint) -> Option<Estimate> {
@@ -189,4 +193,81 @@ impl ReplicaCx<'_> {
         self.env.stats.sync_entries_sent += sent.len() as u64;
         Exchanged { sums: self.sums(), served }.put(response);
     }
+
+    /// Writes one page of entries and events that the requester lacks. The page that reaches the
+    /// end also carries our version vectors.
+    pub(crate) fn put_delta_page(
+        &mut self,
+        request: &DeltaRequest,
+        in_sync: InSync,
+        out: &mut Vec<u8>,
+    ) {
+        let now = self.env.now.mono;
+        let known = request.boot == self.env.boot;
+        let mut cursor = if known { request.cursor.min(self.replica.store.head()) } else { 0 };
+        let mut closed = true;
+        let (mut scanned, mut sent) = (0, 0);
+        for kept in self.replica.store.since(cursor) {
+            if out.len() >= PAGE_BYTES || scanned >= SCAN_MAX {
+                closed = false;
+                break;
+            }
+            scanned += 1;
+            cursor = kept.applied;
+            if request.full || lacks(&request.have.entries, &kept.entry) {
+                kept.entry.put(out, &self.env.key, now);
+                sent += 1;
+            }
+        }
+        self.env.stats.sync_entries_sent += sent as u64;
+        self.env.stats.entries_looked_at += (scanned - sent) as u64;
+        if closed {
+            for event in self.replica.events.after(|origin| upto(&request.have.events, origin)) {
+                if out.len() >= PAGE_BYTES {
+                    closed = false;
+                    break;
+                }
+                event.put(out, &self.env.key, now);
+            }
+        }
+        if closed {
+            self.replica.put_applied(&request.have, out);
+        }
+        let closed = closed.then(|| (self.claims(), self.replica.fingerprint()));
+        DeltaEnd { boot: self.env.boot, cursor, closed, in_sync }.put(out);
+    }
+
+    /// The version vectors to send. The entries are left out while an entry is held back because an
+    /// entry that it depends on is missing.
+    fn claims(&self) -> Vectors {
+        let mut vectors = self.replica.vectors();
+        if self.replica.store.is_early(None) {
+            vectors.entries.clear();
+        }
+        vectors
+    }
+
+    pub(crate) fn put_fetched(&mut self, wanted: &Advert<'_>, out: &mut Vec<u8>) {
+        if let Some(kept) = self.replica.store.find(wanted.keyspace, wanted.key) {
+            kept.entry.put(out, &self.env.key, self.env.now.mono);
+        }
+    }
+}
+
+/// Whether a node with the version vector `have` lacks this entry, or a write that was merged into
+/// it.
+pub(crate) fn lacks(have: &Pairs, entry: &Entry) -> bool {
+    match &entry.merged {
+        None => upto(have, entry.dot.origin) < entry.dot.seq,
+        Some(merged) => merged.context().dots().any(|dot| {
+            let at = have.partition_point(|(id, _)| id.short() < dot.writer);
+            let known = have.get(at).filter(|(id, _)| id.short() == dot.writer);
+            known.map_or(0, |&(_, upto)| upto) < dot.seq
+        }),
+    }
+}
+
+/// Looks an origin up. Pairs are sorted by origin unless the peer is malicious.
+fn upto(pairs: &Pairs, origin: NodeId) -> u64 {
+    pairs.binary_search_by_key(&origin, |&(id, _)| id).map_or(0, |at| pairs[at].1)
 }

@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::Alarm;
 use crate::limits::CURSORS_MAX;
-use crate::node::admission::STRANGER;
+use crate::node::gossip::admission::STRANGER;
 use crate::node::gossip::rates::Limit;
 use crate::node::replica::{Replica, ReplicaCx};
 

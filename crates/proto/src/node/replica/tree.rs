@@ -187,3 +187,23 @@ impl ReplicaCx<'_> {
         self.env.config.broadcast == Broadcast::Tree
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::alone::Alone;
+
+    #[test]
+    fn another_member_takes_over_a_broken_branch() {
+        let mut node = Alone::new(Config { broadcast: Broadcast::Tree, ..Config::lan() });
+        for number in 2..60 {
+            node.add_member(number);
+        }
+        node.replica().emit("deploy".to_owned(), Vec::new()).expect("it is accepted");
+        let branches = node.sent_to();
+        node.replica().on_tree_refusal(branches[0]);
+        node.replica().run_branches();
+        assert!(matches!(node.sent_to()[..], [other] if !branches.contains(&other)));
+    }
+}

@@ -477,13 +477,10 @@ impl ReplicaCx<'_> {
             return false;
         }
         let by_gossip = matches!(via, Source::Gossip(_));
-        if by_gossip && self.is_unknown_writer(entry.dot.origin) {
-            // The writer was dropped, or is not known yet. Only a sync can tell which.
-            self.env.stats.entries_ignored += 1;
-            return false;
-        }
-        if by_gossip && self.replica.store.without_collected(&entry).is_some() {
-            // The sender has missed a garbage collection. It removes the deleted parts when it resyncs.
+        // The writer may have been dropped, or the sender may have missed a garbage collection.
+        // Only a sync compares the GC epochs, so it has to deliver such entries.
+        let outdated = || self.replica.store.without_collected(&entry).is_some();
+        if by_gossip && (self.is_unknown_writer(entry.dot.origin) || outdated()) {
             self.env.stats.entries_ignored += 1;
             return false;
         }

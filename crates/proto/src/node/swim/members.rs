@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
+use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::Zones;
 use crate::detection::message::put_accusation;
 use crate::dissemination::queue::Topic;
@@ -19,7 +20,8 @@ use crate::limits::{
 };
 use crate::membership::facts::Facts;
 use crate::membership::record::{
-    Accusers, Cause, Precedence, Record, RecordHead, Standing, put_record, record_checksum,
+    Accusers, Cause, Precedence, Record, RecordHead, SPARE_INCARNATIONS, Standing, put_record,
+    record_checksum,
 };
 use crate::membership::table::{ME, Slot};
 use crate::node::env::Env;
@@ -617,6 +619,32 @@ impl SwimCx<'_> {
         let member = Arc::new(member);
         self.swim.partitions.note(change, &member, self.env.config.split_policy, self.env.now.mono);
         self.env.out.event(Event::Member { change, member });
+    }
+
+    /// Changes the tags of this node. Returns whether they differ from before.
+    pub(crate) fn set_tags(
+        &mut self,
+        set: Vec<(String, String)>,
+        unset: Vec<String>,
+    ) -> Result<bool, CommandError> {
+        check_tags(&set, &self.env.config.zones)?;
+        let me = self.swim.me().clone();
+        let mut tags = me.tags.clone();
+        for key in &unset {
+            tags.remove(key.as_str());
+        }
+        tags.extend(set.into_iter().map(|(k, v)| (k.into(), v.into())));
+        if tags == me.tags {
+            return Ok(false);
+        }
+        let corrects = tags.get(CORRECTIONS_TAG) != me.tags.get(CORRECTIONS_TAG);
+        let left = self.env.incarnations_after(self.swim.incarnation);
+        if left <= SPARE_INCARNATIONS && !corrects {
+            return Err(CommandError::DiskFailed);
+        }
+        self.change_own_facts(&tags, me.replaces)?;
+        self.member_event(MemberChange::Update, ME);
+        Ok(true)
     }
 }
 

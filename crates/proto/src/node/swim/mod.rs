@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `members` | applies records to the member table and drops old ones |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
-//! | `probing` | probes members directly, through helpers and over streams; contacts lost members and seeds |
+//! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members and seeds |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
 //! | `flapping` | announces members less often if they restart again and again |
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
 
+mod acks;
 pub(crate) mod detector;
 pub(crate) mod flapping;
 pub(crate) mod members;
@@ -44,7 +45,7 @@ use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::Env;
 use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx};
-use crate::node::joining::Joins;
+use crate::node::lifecycle::joining::Joins;
 use crate::node::packets::{BytesFor, Source};
 use crate::node::replica::Replica;
 use crate::node::swim::detector::HeartbeatState;
@@ -52,6 +53,7 @@ use crate::node::swim::partitions::Partitions;
 use crate::node::swim::sync::DISPUTE_DURATION;
 use crate::node::swim::verdicts::FailureRecord;
 use crate::node::{RetiredIds, Seed, SeedTurn};
+use crate::wire::packet::HEADER_BYTES;
 
 /// The state of membership and failure detection.
 pub(crate) struct Swim {
@@ -230,6 +232,34 @@ impl Swim {
     pub(crate) fn schedule_comparison(&mut self, config: &Config, now: Time) {
         let at = now + self.spread_time(config);
         self.next_comparison = self.next_comparison.min(at);
+    }
+
+    /// The member that has sent a packet, if the driver authenticated it or the packet comes from
+    /// its address. This runs before the packet is verified, so only rate limits may rely on it.
+    pub(crate) fn identify_sender(
+        &mut self,
+        from: SocketAddr,
+        sealed_by: Option<NodeId>,
+        bytes: &[u8],
+        is_datagram: bool,
+    ) -> Option<Slot> {
+        let claimed = bytes
+            .get(HEADER_BYTES - 16..HEADER_BYTES)
+            .map(|id| NodeId(id.try_into().expect("16 bytes")));
+        let slot = sealed_by.or(claimed).and_then(|id| self.table.find(id));
+        let lives_there = |&slot: &Slot| {
+            let known = self.table.addr(slot);
+            // A stream comes from an ephemeral port, so only the IP address is compared.
+            sealed_by.is_some() || known == from || !is_datagram && known.ip() == from.ip()
+        };
+        self.sender = slot.filter(|&slot| slot != ME).filter(lives_there)?;
+        Some(self.sender)
+    }
+
+    /// The estimated one-way delay from this member: half of the round trip.
+    pub(crate) fn one_way_delay(&self, sender: NodeId) -> Duration {
+        let rtt = self.slot_of(sender).and_then(|slot| self.table.rtt(slot));
+        rtt.map_or(self.mean_rtt, |(mean, _)| mean) / 2
     }
 }
 

@@ -134,4 +134,32 @@ impl SwimCx<'_> {
         let asked = PendingRequest { ask: RequestKind::Push, peer: Some(peer), addr };
         self.gossip().ask(start, asked, SYNC_TIMEOUT);
     }
+
+    /// Writes one page of members from the buckets that differ, starting at the digest's cursor.
+    pub(crate) fn put_members_page(&mut self, digest: &MemberDigest, out: &mut Vec<u8>) {
+        let buckets = digest.fingerprints.len();
+        let all = buckets == 1 && digest.fingerprints[0] == 0;
+        let ours = self.swim.table.bucket_fingerprints(buckets);
+        let mut differing = vec![0u8; buckets.div_ceil(8)];
+        for bucket in (0..buckets).filter(|&b| all || ours[b] != digest.fingerprints[b]) {
+            differing[bucket / 8] |= 1 << (bucket % 8);
+        }
+        let upto = u64::from(self.swim.table.slots_end());
+        let mut end = MembersEnd { next: None, upto, differing };
+        let first = digest.cursor.min(u64::from(u32::MAX)) as Slot;
+        for slot in first..self.swim.table.slots_end() {
+            if !self.swim.table.in_use(slot)
+                || !end.differs(bucket_of(self.swim.table.id(slot), buckets))
+            {
+                continue;
+            }
+            if out.len() >= PAGE_BYTES {
+                end.next = Some(u64::from(slot));
+                break;
+            }
+            self.swim.put_member(slot, out);
+            self.env.stats.sync_records_sent += 1;
+        }
+        end.put(out);
+    }
 }

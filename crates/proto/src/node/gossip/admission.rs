@@ -4,13 +4,12 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::Node;
-use super::gossip::rates::Limit;
-use crate::base::id::NodeId;
+use super::GossipCx;
+use super::rates::Limit;
 use crate::base::time::Time;
 use crate::flow::buckets::{Allowance, Buckets};
 use crate::limits::UNKNOWN_SENDERS_MAX;
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::Slot;
 use crate::wire::frame::kind;
 use crate::wire::packet::HEADER_BYTES;
 
@@ -38,11 +37,11 @@ const LIVENESS_BYTES: usize = 256;
 const SCANS_PER_REQUEST: f32 = 10_000.0;
 
 /// Bucket keys of unknown senders start here. Those below belong to members.
-pub(super) const STRANGER: u32 = 1 << 31;
+pub(crate) const STRANGER: u32 = 1 << 31;
 
 /// What senders of packets have used, and what this node sends itself.
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(crate) struct Admission {
     packets: Buckets,
     own_rate: OwnRate,
     /// The rate limits of a member and of an unknown sender, computed once per second.
@@ -61,47 +60,26 @@ struct OwnRate {
 
 /// The bucket that pays for a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RateLimitKey(u32);
+pub(crate) struct RateLimitKey(u32);
+
+impl RateLimitKey {
+    /// Each member has its own bucket. Other senders share buckets by the hash of their address.
+    pub(crate) fn of(member: Option<Slot>, from: SocketAddr, salt: u64) -> RateLimitKey {
+        RateLimitKey(member.unwrap_or_else(|| STRANGER | unknown_sender_key(from, salt)))
+    }
+}
 
 /// Whether a packet contained new information.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Usefulness {
+pub(crate) enum Usefulness {
     Useful,
     /// Garbage, only duplicates, or a bare probe.
     Nothing,
 }
 
-impl Node {
-    /// Returns the bucket of a member if the driver authenticated it or the packet comes from its
-    /// address. All other senders share buckets by the hash of their address. This runs before the
-    /// packet is verified, so the result must not be used for anything else.
-    pub(super) fn rate_limit_key(
-        &mut self,
-        from: SocketAddr,
-        sealed_by: Option<NodeId>,
-        bytes: &[u8],
-        is_datagram: bool,
-    ) -> RateLimitKey {
-        let claimed = bytes
-            .get(HEADER_BYTES - 16..HEADER_BYTES)
-            .map(|id| NodeId(id.try_into().expect("16 bytes")));
-        let slot = sealed_by.or(claimed).and_then(|id| self.swim.table.find(id));
-        let lives_there = |&slot: &Slot| {
-            let known = self.swim.table.addr(slot);
-            // A stream comes from an ephemeral port, so only the IP address is compared.
-            sealed_by.is_some() || known == from || !is_datagram && known.ip() == from.ip()
-        };
-        match slot.filter(|&slot| slot != ME).filter(lives_there) {
-            Some(slot) => {
-                self.swim.sender = slot;
-                RateLimitKey(slot)
-            }
-            None => RateLimitKey(STRANGER | unknown_sender_key(from, self.env.boot)),
-        }
-    }
-
+impl GossipCx<'_> {
     /// Charges for a datagram and returns whether to read it.
-    pub(super) fn admits_packet(
+    pub(crate) fn admits_packet(
         &mut self,
         payer: RateLimitKey,
         bytes: &[u8],
@@ -113,13 +91,13 @@ impl Node {
     }
 
     /// Returns most of what a datagram cost, because it was useful.
-    pub(super) fn refund(&mut self, payer: RateLimitKey, bytes: usize, terms: Allowance) {
+    pub(crate) fn refund(&mut self, payer: RateLimitKey, bytes: usize, terms: Allowance) {
         let refund = (PACKET_COST + bytes as f32) * (1.0 - USEFUL_PRICE);
         self.gossip.admission.packets.take(payer.0, -refund, terms, self.env.now.mono);
     }
 
     /// The rate limit of a sender.
-    pub(super) fn packet_limit(&mut self, payer: RateLimitKey) -> Allowance {
+    pub(crate) fn packet_limit(&mut self, payer: RateLimitKey) -> Allowance {
         let now = self.env.now.mono;
         if now >= self.gossip.admission.limits_until {
             self.measure_own_rate();
@@ -157,12 +135,12 @@ impl Node {
     }
 
     /// Whether to serve a request.
-    pub(super) fn admits_request(&mut self, payer: RateLimitKey) -> bool {
+    pub(crate) fn admits_request(&mut self, payer: RateLimitKey) -> bool {
         self.gossip.limits.try_take(Limit::Requests, payer.0, &self.env.config, self.env.now.mono)
     }
 
     /// Charges for the work of a request, because a short request can cause a lot of it.
-    pub(super) fn charge_request(&mut self, payer: RateLimitKey, looked_at: u64) {
+    pub(crate) fn charge_request(&mut self, payer: RateLimitKey, looked_at: u64) {
         if looked_at > 0 {
             let price = looked_at as f32 / SCANS_PER_REQUEST;
             let (config, now) = (&self.env.config, self.env.now.mono);
@@ -181,7 +159,7 @@ fn is_liveness(bytes: &[u8]) -> bool {
 }
 
 /// Whether the frame carries an update that can be a duplicate.
-pub(super) fn is_update(frame: u8) -> bool {
+pub(crate) fn is_update(frame: u8) -> bool {
     use kind::{ACCUSATION, ADVERT, ENTRY, ENTRY_DELTA, EVENT, MEMBER, REFUTATION, VERDICT};
     matches!(
         frame,

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Node;
-use super::joining::{PARALLEL_MAX, SEARCH};
-use super::requests::{RequestKind, SyncPurpose};
 use crate::anti_entropy::digest::InSync;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, Event, JoinFailure, Reply};
 use crate::membership::table::Slot;
+use crate::node::Node;
+use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
+use crate::node::requests::{RequestKind, SyncPurpose};
 
 /// The first rounds are fast so that nodes that start together find each other soon. Later rounds
 /// are slower to spare the network.
@@ -31,7 +31,7 @@ const SILENCE: Duration = Duration::from_secs(30);
 const STARTING: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct SeedSearch {
+pub(crate) struct SeedSearch {
     candidates: Vec<Candidate>,
     /// Index at which the next round continues.
     turn: usize,
@@ -75,7 +75,7 @@ enum SeedState {
 }
 
 impl SeedSearch {
-    pub(super) fn new(now: Time) -> SeedSearch {
+    pub(crate) fn new(now: Time) -> SeedSearch {
         SeedSearch {
             candidates: Vec::new(),
             turn: 0,
@@ -91,7 +91,7 @@ impl SeedSearch {
 
     /// Adds addresses to contact. Seeds come before remembered members, because there may be many
     /// of those.
-    pub(super) fn add(&mut self, addrs: &[SocketAddr], remembered: bool) {
+    pub(crate) fn add(&mut self, addrs: &[SocketAddr], remembered: bool) {
         if !remembered {
             self.candidates.retain(|candidate| !addrs.contains(&candidate.addr));
             self.turn = 0;
@@ -114,12 +114,12 @@ impl SeedSearch {
     }
 
     /// Drops an address that turned out to be our own.
-    pub(super) fn remove(&mut self, addr: SocketAddr) {
+    pub(crate) fn remove(&mut self, addr: SocketAddr) {
         self.is_seed |= self.candidate(addr).is_some_and(|candidate| !candidate.remembered);
         self.candidates.retain(|candidate| candidate.addr != addr);
     }
 
-    pub(super) fn failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
+    pub(crate) fn failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
         if let Some(candidate) = self.candidate(addr) {
             (candidate.pending, candidate.last_result) = (false, SeedState::Failure(reason));
         }
@@ -128,7 +128,7 @@ impl SeedSearch {
     /// Records that a member admitted this node. That member knows all others, so remembered
     /// addresses that were not contacted yet are dropped. Returns whether this is the first
     /// admission.
-    pub(super) fn on_admitted(&mut self, addr: SocketAddr, id: NodeId) -> bool {
+    pub(crate) fn on_admitted(&mut self, addr: SocketAddr, id: NodeId) -> bool {
         let first =
             !self.candidates.iter().any(|p| matches!(p.last_result, SeedState::Member { .. }));
         if let Some(candidate) = self.candidate(addr) {
@@ -141,7 +141,7 @@ impl SeedSearch {
     }
 
     /// Why the cluster refuses to admit this node, if it does.
-    pub(super) fn refused(&self) -> Option<JoinFailure> {
+    pub(crate) fn refused(&self) -> Option<JoinFailure> {
         self.candidates.iter().find_map(|candidate| match candidate.last_result {
             SeedState::Failure(reason @ (JoinFailure::NameTaken | JoinFailure::IdentityTaken)) => {
                 Some(reason)
@@ -151,7 +151,7 @@ impl SeedSearch {
     }
 
     /// The first address and why it does not answer, if none does.
-    pub(super) fn no_answer(&self) -> Option<(Option<SocketAddr>, JoinFailure)> {
+    pub(crate) fn no_answer(&self) -> Option<(Option<SocketAddr>, JoinFailure)> {
         let mut first = None;
         for candidate in &self.candidates {
             match candidate.last_result {
@@ -246,7 +246,7 @@ impl Candidate {
 impl Node {
     /// Looks for the cluster at these addresses. The node does not count as synced until it is
     /// found.
-    pub(super) fn search(&mut self, addrs: &[SocketAddr], remembered: bool) {
+    pub(crate) fn search(&mut self, addrs: &[SocketAddr], remembered: bool) {
         let (now, own) = (self.env.now.mono, self.swim.me().addr);
         let is_seed = !remembered && addrs.contains(&own);
         // Several remembered identities can share one address.
@@ -264,7 +264,7 @@ impl Node {
     }
 
     /// Replaces the seeds. A node that is still looking for its cluster looks there from now on.
-    pub(super) fn set_seeds(&mut self, addrs: Vec<SocketAddr>) -> Result<Reply, CommandError> {
+    pub(crate) fn set_seeds(&mut self, addrs: Vec<SocketAddr>) -> Result<Reply, CommandError> {
         let synced = self.swim.synced;
         if let Some(search) = self.swim.joins.search.as_mut().filter(|_| !synced) {
             search.drop_seeds();
@@ -274,7 +274,7 @@ impl Node {
     }
 
     /// Begins the search before the names of the seeds have addresses.
-    pub(super) fn await_seeds(&mut self) -> Result<Reply, CommandError> {
+    pub(crate) fn await_seeds(&mut self) -> Result<Reply, CommandError> {
         let now = self.env.now.mono;
         self.swim.synced &= !self.swim.table.live().is_empty();
         // The addresses that are known come next, with `Join`.
@@ -283,7 +283,7 @@ impl Node {
         Ok(Reply::Done)
     }
 
-    pub(super) fn run_search(&mut self) {
+    pub(crate) fn run_search(&mut self) {
         let now = self.env.now.mono;
         let Some(search) = self.swim.joins.search.as_mut().filter(|search| search.at <= now) else {
             return;
@@ -314,7 +314,7 @@ impl Node {
     }
 
     /// Requests the state from one member at a time, so that it is not transferred twice.
-    pub(super) fn ask_for_state(&mut self) {
+    pub(crate) fn ask_for_state(&mut self) {
         let joining = |ask: &RequestKind| matches!(ask, RequestKind::Delta(p) if p.exchange == SyncPurpose::Joining);
         let taking = self.env.asked.values().any(|asked| joining(&asked.ask));
         let lowest = self.lowest_peer().filter(|&(id, _)| id < self.env.id);
@@ -328,7 +328,7 @@ impl Node {
     }
 
     /// A member has sent all of its state and said whether it is in sync itself.
-    pub(super) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) {
+    pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) {
         self.swim.synced |= in_sync == InSync::Yes;
         if self.swim.synced {
             return;
@@ -346,7 +346,7 @@ impl Node {
     /// If the disk is an old copy, members that this node remembers but has not met may know writes
     /// of this identity that the disk lacks. The node then raises an alarm, and the driver restarts
     /// it under a new identity.
-    pub(super) fn start_cluster_if_alone(&mut self) {
+    pub(crate) fn start_cluster_if_alone(&mut self) {
         let is_lowest = self.lowest_peer().is_none_or(|(id, _)| self.env.id < id);
         let may_find = |candidate: &Candidate| candidate.may_find_others();
         let search = self.swim.joins.search.as_ref();
@@ -380,7 +380,7 @@ impl Node {
     }
 
     /// What this node reports about its own progress to a peer that syncs with it.
-    pub(super) fn in_sync(&self) -> InSync {
+    pub(crate) fn in_sync(&self) -> InSync {
         let has_state = !self.replica.store.vector().is_empty();
         match &self.swim.joins.search {
             Some(search) if !self.swim.synced => {

@@ -5,11 +5,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::arriving::Arrival;
-use super::packets::{BytesFor, Source};
-use super::requests::{PendingRequest, RequestKind, SyncPurpose};
-use super::searching::SeedSearch;
-use super::{Node, Phase, Seed, reply};
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -20,6 +15,11 @@ use crate::limits::SEEDS_MAX;
 use crate::membership::facts::Facts;
 use crate::membership::record::{Record, Standing, put_record};
 use crate::membership::table::{ME, Slot, Table};
+use crate::node::lifecycle::arriving::Arrival;
+use crate::node::lifecycle::searching::SeedSearch;
+use crate::node::packets::{BytesFor, Source};
+use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose};
+use crate::node::{Node, Phase, Seed, reply};
 use crate::state::disk;
 use crate::wire::codec::{DecodeError, Reader, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -32,14 +32,14 @@ const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
 /// periods, which is enough for a dead holder to be declared failed, and then ends.
 const NAME_PERIODS: u32 = 60;
 /// Addresses contacted at the same time.
-pub(super) const PARALLEL_MAX: usize = 8;
+pub(crate) const PARALLEL_MAX: usize = 8;
 /// The limit on pending join commands.
-pub(super) const ATTEMPTS_MAX: usize = 32;
+pub(crate) const ATTEMPTS_MAX: usize = 32;
 /// The attempt id that stands for the search at startup.
-pub(super) const SEARCH: u64 = 0;
+pub(crate) const SEARCH: u64 = 0;
 
 #[derive(Debug, Default)]
-pub(super) struct Joins {
+pub(crate) struct Joins {
     /// `None` once this node has found its cluster.
     pub search: Option<SeedSearch>,
     attempts: Vec<PendingJoin>,
@@ -86,17 +86,17 @@ enum Refusal {
 
 impl Joins {
     /// Stores the members that were known before a restart.
-    pub(super) fn remember(&mut self, others: impl Iterator<Item = NodeId>, now: Time) {
+    pub(crate) fn remember(&mut self, others: impl Iterator<Item = NodeId>, now: Time) {
         self.remembered = (now, others.collect());
     }
 
     /// Whether there were such members and this process has met none of them.
-    pub(super) fn has_met_nobody(&self, table: &Table) -> bool {
+    pub(crate) fn has_met_nobody(&self, table: &Table) -> bool {
         let (_, remembered) = &self.remembered;
         !remembered.is_empty() && !remembered.iter().any(|&id| table.find(id).is_some())
     }
 
-    pub(super) fn remembers_members(&self) -> bool {
+    pub(crate) fn remembers_members(&self) -> bool {
         !self.remembered.1.is_empty()
     }
 
@@ -119,24 +119,24 @@ impl Joins {
         restated.is_some_and(|restated| !std::mem::replace(restated, true))
     }
 
-    pub(super) fn next_deadline(&self) -> Time {
+    pub(crate) fn next_deadline(&self) -> Time {
         let attempts = self.attempts.iter().map(|attempt| attempt.deadline);
         let search = self.search.as_ref().map_or(Time::NEVER, |search| search.at);
         let arrival = self.arrival.as_ref().map_or(Time::NEVER, Arrival::next_deadline);
         attempts.fold(search.min(arrival), Time::min)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.attempts.len()
     }
 
     /// Why a member refuses to admit this node. Until it is admitted, the node is no member and
     /// accepts no writes.
-    pub(super) fn refused(&self) -> Option<JoinFailure> {
+    pub(crate) fn refused(&self) -> Option<JoinFailure> {
         self.search.as_ref().and_then(SeedSearch::refused)
     }
 
-    pub(super) fn not_synced_error(&self) -> CommandError {
+    pub(crate) fn not_synced_error(&self) -> CommandError {
         let search = self.search.as_ref();
         let no_seed = |(addr, reason)| CommandError::NoSeed { addr, reason };
         let refused = self.refused().map(CommandError::NotAdmitted);
@@ -145,13 +145,13 @@ impl Joins {
     }
 
     /// Whether this node is still looking for its cluster.
-    pub(super) fn is_joining(&self) -> bool {
+    pub(crate) fn is_joining(&self) -> bool {
         self.search.is_some()
     }
 }
 
 impl Node {
-    pub(super) fn join(&mut self, command: Option<CommandId>, addrs: Vec<SocketAddr>, retry: bool) {
+    pub(crate) fn join(&mut self, command: Option<CommandId>, addrs: Vec<SocketAddr>, retry: bool) {
         if retry {
             self.remember_seeds(&addrs);
             self.search(&addrs, false);
@@ -184,7 +184,7 @@ impl Node {
         }
     }
 
-    pub(super) fn remember_seeds(&mut self, addrs: &[SocketAddr]) {
+    pub(crate) fn remember_seeds(&mut self, addrs: &[SocketAddr]) {
         for &addr in addrs {
             if self.swim.seeds.len() < SEEDS_MAX && !self.swim.seeds.iter().any(|s| s.addr == addr)
             {
@@ -193,7 +193,7 @@ impl Node {
         }
     }
 
-    pub(super) fn run_joins(&mut self) {
+    pub(crate) fn run_joins(&mut self) {
         let now = self.env.now.mono;
         if self.swim.synced && self.env.phase == Phase::Running {
             // A member has admitted this node since, perhaps at another address.
@@ -212,7 +212,7 @@ impl Node {
 
     /// Deletes members from the disk that this process has not met within `member_retention`, so that
     /// the next start does not contact them.
-    pub(super) fn remove_unmet(&mut self) {
+    pub(crate) fn remove_unmet(&mut self) {
         let (since, _) = self.swim.joins.remembered;
         if self.env.now.mono.since(since) < self.env.config.member_retention
             || self.swim.joins.is_joining()
@@ -227,7 +227,7 @@ impl Node {
         }
     }
 
-    pub(super) fn send_join(&mut self, id: u64, addr: SocketAddr) {
+    pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::JOIN, |_| {});
         self.swim.put_member(ME, &mut self.env.out.bytes);
@@ -243,7 +243,7 @@ impl Node {
 
     /// Records that joining at one address failed. A join command ends with its first success or
     /// its last failure.
-    pub(super) fn on_join_failed(&mut self, id: u64, addr: SocketAddr, reason: JoinFailure) {
+    pub(crate) fn on_join_failed(&mut self, id: u64, addr: SocketAddr, reason: JoinFailure) {
         if id == SEARCH {
             if let Some(search) = &mut self.swim.joins.search {
                 search.failed(addr, reason);
@@ -258,7 +258,7 @@ impl Node {
         }
     }
 
-    pub(super) fn join_error(error: RequestError) -> JoinFailure {
+    pub(crate) fn join_error(error: RequestError) -> JoinFailure {
         match error {
             RequestError::Refused => JoinFailure::Refused,
             RequestError::Timeout => JoinFailure::Timeout,
@@ -288,7 +288,7 @@ impl Node {
 
     /// All members were received. Requests the state next, and schedules another comparison for
     /// when this join has spread, to catch updates that were on their way meanwhile.
-    pub(super) fn on_joined(&mut self, id: u64, peer: NodeId, addr: SocketAddr, upto: u64) {
+    pub(crate) fn on_joined(&mut self, id: u64, peer: NodeId, addr: SocketAddr, upto: u64) {
         self.swim.joins.name_conflict = None;
         for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
             seed.id = Some(peer);
@@ -311,7 +311,7 @@ impl Node {
     }
 
     /// Handles the answer to a join request: a refusal, or a page of members.
-    pub(super) fn on_join_response(
+    pub(crate) fn on_join_response(
         &mut self,
         attempt: u64,
         cursor: u64,
@@ -390,7 +390,7 @@ impl Node {
     /// Handles a join request. If the node is admitted, its record is broadcast and the response
     /// contains the first page of members. A node that is itself refused is no member, so it admits
     /// nobody: the joiner gets an empty response and tries again later.
-    pub(super) fn serve_join(
+    pub(crate) fn serve_join(
         &mut self,
         record: &Record<'_>,
         joiner: NodeId,
@@ -411,13 +411,13 @@ impl Node {
             return Ok(());
         }
         self.swim().apply_record(record, Source::Gossip(joiner));
-        self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
+        self.swim().put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
         Ok(())
     }
 
     /// Answers a join request that carries our own id. Either this node contacted itself, or
     /// another process uses our identity; the boot number tells which.
-    pub(super) fn answer_own_request(&mut self, id: RequestId, body: &[u8], start: usize) {
+    pub(crate) fn answer_own_request(&mut self, id: RequestId, body: &[u8], start: usize) {
         let mut frames = Frames::new(body).flatten();
         let joins = frames.next().is_some_and(|(kind, _)| kind == kind::JOIN);
         let record = frames.next().filter(|&(kind, _)| joins && kind == kind::MEMBER);
@@ -487,7 +487,7 @@ impl Node {
     }
 
     /// Notifies the holder of a name that another node was refused it.
-    pub(super) fn notify_name_holder(&mut self, record: &Record<'_>) {
+    pub(crate) fn notify_name_holder(&mut self, record: &Record<'_>) {
         let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
         let Some(slot) = self.swim.table.find_name(&facts.name) else { return };
         let alarm = Alarm::NameConflict {

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use super::requests::{PendingRequest, RequestKind, SyncPurpose};
-use super::serving::lacks;
-use super::{INTERNAL, Node, Phase, reply};
 use crate::anti_entropy::digest::Vectors;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
+use crate::node::replica::answering::lacks;
+use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose};
+use crate::node::{INTERNAL, Node, Phase, reply};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 
@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Leaving {
+pub(crate) struct Leaving {
     command: CommandId,
     /// The earliest end: by then all members know that this node is leaving.
     announced_at: Time,
@@ -37,21 +37,21 @@ pub(super) struct Leaving {
 }
 
 impl Leaving {
-    pub(super) fn next_deadline(&self) -> Time {
+    pub(crate) fn next_deadline(&self) -> Time {
         let done = if self.lacking == Some(0) { self.announced_at } else { self.ask_at };
         done.min(self.deadline)
     }
 
     /// Extends the deadlines after this process was paused, because no member could fetch data from
     /// it meanwhile.
-    pub(super) fn paused(&mut self, lasted: Duration) {
+    pub(crate) fn paused(&mut self, lasted: Duration) {
         self.announced_at += lasted;
         self.deadline += lasted;
     }
 }
 
 impl Node {
-    pub(super) fn leave(&mut self, command: CommandId) {
+    pub(crate) fn leave(&mut self, command: CommandId) {
         let now = self.env.now.mono;
         self.swim().announce(Standing::Leaving);
         self.env.phase = Phase::Leaving(Leaving {
@@ -64,7 +64,7 @@ impl Node {
         });
     }
 
-    pub(super) fn run_leaving(&mut self, mut leaving: Leaving) {
+    pub(crate) fn run_leaving(&mut self, mut leaving: Leaving) {
         let now = self.env.now.mono;
         let successors = self.successors();
         let (announced, done) = (leaving.announced_at <= now, leaving.lacking == Some(0));
@@ -109,7 +109,7 @@ impl Node {
 
     /// Handles the successor's answer: its version vectors. If it did not answer, or is leaving as well,
     /// another successor is chosen.
-    pub(super) fn on_handover_response(&mut self, body: Option<&[u8]>) -> Result<(), DecodeError> {
+    pub(crate) fn on_handover_response(&mut self, body: Option<&[u8]>) -> Result<(), DecodeError> {
         let Phase::Leaving(mut leaving) = self.env.phase else { return Ok(()) };
         leaving.ask_at = self.env.now.mono + AGAIN;
         match body.and_then(|body| Frames::new(body).next()).transpose()? {
@@ -145,7 +145,7 @@ impl Node {
 
     /// Answers a request for our version vectors. A leaving member sends its own vectors along; if
     /// it has data that this node lacks, this node fetches it at once, unless it is leaving too.
-    pub(super) fn put_vectors(
+    pub(crate) fn put_vectors(
         &mut self,
         body: &[u8],
         peer: NodeId,
@@ -169,7 +169,7 @@ impl Node {
 
 impl Node {
     /// Leaves because another node won the conflict over our name.
-    pub(super) fn leave_after_conflict(&mut self, holder: NodeId) {
+    pub(crate) fn leave_after_conflict(&mut self, holder: NodeId) {
         if self.env.phase == Phase::Running {
             self.swim.joins.name_conflict = Some((self.env.now.mono, holder));
             self.leave(INTERNAL);
@@ -178,7 +178,7 @@ impl Node {
 
     /// Ends the node with an alarm that names the conflict. After a restart it tries to get the
     /// name again.
-    pub(super) fn end_after_conflict(&mut self) {
+    pub(crate) fn end_after_conflict(&mut self) {
         let Some((_, holder)) = self.swim.joins.name_conflict else { return };
         self.env.phase = Phase::Left;
         let name = self.swim.me().name.to_string();

@@ -5,13 +5,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Node;
-use super::packets::Source;
-use super::requests::{PendingRequest, RequestKind};
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
+use crate::node::Node;
+use crate::node::packets::Source;
+use crate::node::requests::{PendingRequest, RequestKind};
 use crate::wire::codec::DecodeError;
 
 /// The delay before the first request. It doubles each time.
@@ -22,8 +22,8 @@ const ATTEMPTS: u32 = 3;
 
 /// How far this node has read the member table of the member that admitted it.
 #[derive(Debug)]
-pub(super) struct Arrival {
-    pub(super) through: NodeId,
+pub(crate) struct Arrival {
+    pub(crate) through: NodeId,
     addr: SocketAddr,
     /// The position in that table up to which all members are known.
     upto: u64,
@@ -33,19 +33,19 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub(super) fn next_deadline(&self) -> Time {
+    pub(crate) fn next_deadline(&self) -> Time {
         self.at
     }
 }
 
 impl Node {
     /// Starts the search after this node was admitted and has read the table up to `upto`.
-    pub(super) fn start_arrival(&mut self, through: NodeId, addr: SocketAddr, upto: u64) {
+    pub(crate) fn start_arrival(&mut self, through: NodeId, addr: SocketAddr, upto: u64) {
         let at = self.env.now.mono + FIRST_DELAY;
         self.swim.joins.arrival = Some(Arrival { through, addr, upto, asked: 0, at });
     }
 
-    pub(super) fn run_arrival(&mut self) {
+    pub(crate) fn run_arrival(&mut self) {
         let Some(arrival) =
             self.swim.joins.arrival.as_mut().filter(|arrival| arrival.at <= self.env.now.mono)
         else {
@@ -67,7 +67,7 @@ impl Node {
     }
 
     /// Handles a page of members that follow position `from` of the peer's table.
-    pub(super) fn on_newcomers(
+    pub(crate) fn on_newcomers(
         &mut self,
         peer: NodeId,
         addr: SocketAddr,

@@ -1,0 +1,14 @@
+//! Joins and leaves a cluster. Both involve members and data, so the router coordinates `swim` and
+//! `replica` here.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `searching` | contacts seeds until one answers, or starts a new cluster |
+//! | `joining` | sends join requests, and answers those of other nodes |
+//! | `arriving` | learns of nodes that have joined at the same time |
+//! | `leaving` | hands data over before the node leaves |
+
+pub(super) mod arriving;
+pub(super) mod joining;
+pub(super) mod leaving;
+pub(super) mod searching;

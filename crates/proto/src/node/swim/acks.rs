@@ -1,0 +1,114 @@
+//! Acknowledges pings, and ends the probes that a member has answered.
+
+use std::net::SocketAddr;
+
+use crate::base::id::NodeId;
+use crate::detection::message::{Ack, Ping, STATE_SUMMARY_BYTES, StateSummary};
+use crate::detection::probe::{Probe, Purpose};
+use crate::io::{RequestError, RequestId};
+use crate::membership::record::Cause;
+use crate::node::packets::BytesFor;
+use crate::node::swim::SwimCx;
+use crate::wire::frame::{Frames, kind};
+
+impl SwimCx<'_> {
+    /// Answers the ping of a member. With a summary, the ack asks the member to start a sync.
+    pub(crate) fn send_ack(
+        &mut self,
+        ping: &Ping,
+        summary: Option<StateSummary>,
+        sender: NodeId,
+        from: SocketAddr,
+    ) {
+        let start = self.env.begin();
+        // The coordinate must precede the ack, because the receiver measures the round trip when it
+        // reads the ack.
+        self.swim.coordinates.put_sometimes(&mut self.env.out.bytes);
+        let mut bytes = std::mem::take(&mut self.env.out.bytes);
+        self.answer_ping(ping, summary, sender, &mut bytes);
+        self.env.out.bytes = bytes;
+        self.send_probe(BytesFor::Probe, start, (sender, from));
+        if summary.is_some() {
+            // These bytes start a sync, so they are counted as such.
+            self.gossip().recount_bytes(BytesFor::Probe, BytesFor::Sketch, STATE_SUMMARY_BYTES);
+        }
+    }
+
+    /// Ends the probe that this ack answers, and returns it.
+    pub(crate) fn on_ack(&mut self, seq: u16, sender: NodeId, from: SocketAddr) -> Option<Probe> {
+        let now = self.env.now.mono;
+        let anyone = NodeId::default();
+        let expected = self
+            .swim
+            .probes
+            .get_mut(seq)
+            .is_some_and(|p| p.target == sender || p.target == anyone && p.addr == from);
+        if !expected {
+            // The ack is late or belongs to no probe of ours, so it says nothing about the member
+            // now.
+            self.swim.health.late_ack(sender);
+            return None;
+        }
+        let probe = self.swim.probes.end(seq).expect("looked up above");
+        self.env.stats.probes_acked += 1;
+        // After a repeated ping it is unclear which of the two was answered (Karn and Partridge
+        // 1987).
+        if let (Some(slot), false) = (self.swim.table.find(sender), probe.repeated) {
+            self.swim.table.measured(slot, now.since(probe.sent));
+            self.swim.note_rtt(now.since(probe.sent));
+            // The coordinate follows the smoothed round trip, so a single late ack does not move
+            // it.
+            let rtt = self.swim.table.rtt(slot).map(|(mean, _)| mean);
+            if rtt.is_some_and(|rtt| !self.swim.coordinates.measured(slot, rtt)) {
+                self.env.stats.coordinates_refused += 1;
+            }
+        }
+        if probe.target == anyone {
+            self.on_seed_answered(from, sender);
+        }
+        self.probe_succeeded(&probe);
+        Some(probe)
+    }
+
+    /// Handles the result of a probe over a stream. Returns the probe if the member has answered.
+    pub(crate) fn on_stream_probe_response(
+        &mut self,
+        id: RequestId,
+        result: Result<&[u8], RequestError>,
+    ) -> Option<(Probe, Ack)> {
+        let seq = self.swim.probes.by_stream(id)?;
+        let addr = self.swim.probes.get_mut(seq)?.addr;
+        if result == Err(RequestError::Refused) {
+            self.on_target_gone(seq, Cause::Refused);
+        }
+        for (kind, body) in Frames::new(result.ok()?).flatten() {
+            if kind == kind::NOT_ME {
+                self.on_not_me(seq, addr);
+            } else if kind == kind::ACK
+                && let Ok(ack) = Ack::decode(body)
+            {
+                return Some((self.on_stream_ack(seq)?, ack));
+            }
+        }
+        None
+    }
+
+    /// The member answered over a stream but not by datagram, so it is alive. Datagrams may have been
+    /// lost before a partition healed, so more pings decide whether something blocks them.
+    fn on_stream_ack(&mut self, seq: u16) -> Option<Probe> {
+        let probe = self.swim.probes.end(seq)?;
+        self.env.stats.stream_probes_acked += 1;
+        if let Some(slot) = self.swim.table.find(probe.target) {
+            self.probe(slot, Purpose::Datagrams, self.env.config.probe_period);
+        }
+        self.probe_succeeded(&probe);
+        Some(probe)
+    }
+
+    /// No process listens at this address, so a probe of it will get no ack.
+    pub(crate) fn on_unreachable(&mut self, to: SocketAddr) {
+        if let Some(seq) = self.swim.probes.by_addr(to) {
+            self.on_target_gone(seq, Cause::Refused);
+        }
+    }
+}
