@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::departure::{Departure, DepartureWatch};
 use crate::disk::{Disk, Recovered};
-use crate::driver::{Driver, Order, Parts};
+use crate::driver::{Driver, DriverRequest, Parts};
 use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
 use crate::laws;
@@ -28,7 +28,7 @@ use crate::seeds;
 use crate::services::{Catalog, Follower, Link, Publisher};
 #[cfg(feature = "testing")]
 use crate::testing::Network;
-use crate::watch::{Audience, Indexes, Registry};
+use crate::watch::{Indexes, Registry, Subscribers};
 
 /// The configuration of a node, made by [`Node::builder`].
 ///
@@ -203,8 +203,8 @@ impl Builder {
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let identity = self.identity(&host, &keyring, addr, &recovered, fresh_id)?;
         let Recovered { pairs, last_key, .. } = recovered;
-        let (orders, orders_in) = mpsc::channel(ORDERS_WAITING_MAX);
-        let (registry, bell) = Registry::new();
+        let (driver_requests, orders_in) = mpsc::channel(REQUESTS_WAITING_MAX);
+        let (registry, wakeup) = Registry::new();
         let (indexes_out, indexes) = watch::channel(Indexes { members: 1, entries: 1, events: 1 });
         let (id_out, id) = watch::channel(identity.id);
         let (ended_out, ended) = watch::channel(None);
@@ -224,9 +224,9 @@ impl Builder {
             bound,
             ready: disk.is_some().then_some(ready),
             disk,
-            orders: orders_in,
-            audience: Audience::new(registry.clone()),
-            bell,
+            driver_requests: orders_in,
+            subscribers: Subscribers::new(registry.clone()),
+            wakeup,
             losses: losses.clone(),
             indexes: indexes_out,
             synced: synced_out,
@@ -236,16 +236,16 @@ impl Builder {
         })
         .map_err(StartError::Refused)?;
         driver.expect(self.keyspaces.clone());
-        self.find_cluster(&host, &mut driver, seeds, &orders);
-        let publisher = self.publisher(links, leaving.subscribe(), &orders, &id);
+        self.find_cluster(&host, &mut driver, seeds, &driver_requests);
+        let publisher = self.publisher(links, leaving.subscribe(), &driver_requests, &id);
         let (services, mirror) = (publisher.start(driver.offers()), driver.mirror());
-        host.runs(tokio::spawn(driver.run(ended_out)).abort_handle(), orders.downgrade());
+        host.runs(tokio::spawn(driver.run(ended_out)).abort_handle(), driver_requests.downgrade());
         let node = Node::from_shared(Shared {
             name: self.name.clone(),
             addr,
             host,
             id,
-            orders,
+            driver_requests,
             mirror,
             registry,
             watch_buffer: self.watch_buffer,
@@ -295,10 +295,10 @@ impl Builder {
         &self,
         (catalog, disturbed): (Arc<Catalog>, watch::Receiver<u64>),
         leaving: DepartureWatch,
-        orders: &mpsc::Sender<Order>,
+        driver_requests: &mpsc::Sender<DriverRequest>,
         id: &watch::Receiver<NodeId>,
     ) -> Publisher {
-        let (link, id) = (Link(orders.downgrade()), id.clone());
+        let (link, id) = (Link(driver_requests.downgrade()), id.clone());
         Publisher { catalog, disturbed, leaving, link, id, durable: self.data_dir.is_some() }
     }
 
@@ -326,12 +326,13 @@ impl Builder {
         host: &Host,
         driver: &mut Driver,
         (addrs, complete): (Vec<SocketAddr>, bool),
-        orders: &mpsc::Sender<Order>,
+        driver_requests: &mpsc::Sender<DriverRequest>,
     ) {
         if self.seeds.iter().any(|seed| seeds::is_name(seed)) {
             let known = (addrs.clone(), complete);
-            let (host, seeds, orders) = (host.clone(), self.seeds.clone(), orders.downgrade());
-            let resolving = seeds::keep_resolving(host, seeds, known, orders);
+            let (host, seeds, driver_requests) =
+                (host.clone(), self.seeds.clone(), driver_requests.downgrade());
+            let resolving = seeds::keep_resolving(host, seeds, known, driver_requests);
             driver.adopt_seed_task(tokio::spawn(resolving).abort_handle());
         }
         driver.join(addrs, complete);
@@ -454,7 +455,7 @@ fn advertised(wanted: Option<Advertised>, bound: SocketAddr) -> SocketAddr {
     match wanted {
         Some(a) => SocketAddr::new(a.ip, a.port.unwrap_or(bound.port())),
         None if bound.ip().is_unspecified() => {
-            let ip = net::outward_ip(bound).unwrap_or(Ipv4Addr::LOCALHOST.into());
+            let ip = net::outbound_ip(bound).unwrap_or(Ipv4Addr::LOCALHOST.into());
             SocketAddr::new(ip, bound.port())
         }
         None => bound,
@@ -483,4 +484,4 @@ fn random<const N: usize>(host: &Host) -> Result<[u8; N], StartError> {
 
 const WATCH_BUFFER: usize = 16_384;
 /// Commands and queries that wait for the loop. If the queue is full, callers wait.
-const ORDERS_WAITING_MAX: usize = 256;
+const REQUESTS_WAITING_MAX: usize = 256;

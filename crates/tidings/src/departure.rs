@@ -9,18 +9,18 @@ pub(crate) struct Departure {
     begun: watch::Sender<bool>,
     /// Wakes the tasks in the order in which they wait. A watch alone would wake them in a random
     /// order, so runs on a test network would differ.
-    bell: Arc<Notify>,
+    wakeup: Arc<Notify>,
 }
 
 impl Departure {
     pub(crate) fn subscribe(&self) -> DepartureWatch {
-        DepartureWatch { begun: self.begun.subscribe(), bell: self.bell.clone() }
+        DepartureWatch { begun: self.begun.subscribe(), wakeup: self.wakeup.clone() }
     }
 
     /// Completes when all subscribers are gone.
     pub(crate) async fn announce(&self) {
         self.begun.send_replace(true);
-        self.bell.notify_waiters();
+        self.wakeup.notify_waiters();
         self.begun.closed().await;
     }
 }
@@ -28,13 +28,13 @@ impl Departure {
 #[derive(Debug)]
 pub(crate) struct DepartureWatch {
     begun: watch::Receiver<bool>,
-    bell: Arc<Notify>,
+    wakeup: Arc<Notify>,
 }
 
 impl DepartureWatch {
     /// Completes when the node leaves.
     pub(crate) async fn begun(&self) {
-        let mut rung = std::pin::pin!(self.bell.notified());
+        let mut rung = std::pin::pin!(self.wakeup.notified());
         rung.as_mut().enable();
         if !*self.begun.borrow() {
             rung.await;

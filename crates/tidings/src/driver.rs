@@ -25,7 +25,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use self::connections::Connections;
-use self::keys::{KeyOrder, KeyWatch};
+use self::keys::{KeyRequest, KeyWatch};
 use self::renewal::{Renewal, identity_taken};
 use crate::alarms::AlarmLog;
 use crate::disk::{Disk, DiskEvent};
@@ -42,10 +42,10 @@ use crate::secure::packet::Dropped;
 use crate::secure::{LastKey, Security};
 use crate::services::{Follower, Offers};
 use crate::timer::Timer;
-use crate::watch::{Audience, Indexes};
+use crate::watch::{Indexes, Subscribers};
 
 /// Requests of handles to the loop.
-pub(crate) enum Order {
+pub(crate) enum DriverRequest {
     Command {
         command: Command,
         reply: oneshot::Sender<Result<Reply, CommandError>>,
@@ -60,7 +60,7 @@ pub(crate) enum Order {
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
     /// Reports an alarm from outside the core.
     Report(Alarm),
-    Keys(KeyOrder),
+    Keys(KeyRequest),
     /// Asks the program on another node. Without an answer, `reply` is dropped.
     Ask {
         to: SocketAddr,
@@ -93,9 +93,9 @@ pub(crate) struct Parts {
     pub(crate) disk: Option<Box<dyn Disk>>,
     /// Signalled when the first reserved numbers are on disk, or with the error.
     pub(crate) ready: Option<oneshot::Sender<Result<(), DataDirFault>>>,
-    pub(crate) orders: mpsc::Receiver<Order>,
-    pub(crate) audience: Audience,
-    pub(crate) bell: mpsc::Receiver<()>,
+    pub(crate) driver_requests: mpsc::Receiver<DriverRequest>,
+    pub(crate) subscribers: Subscribers,
+    pub(crate) wakeup: mpsc::Receiver<()>,
     pub(crate) losses: Arc<Losses>,
     pub(crate) indexes: watch::Sender<Indexes>,
     pub(crate) synced: watch::Sender<bool>,
@@ -120,7 +120,7 @@ pub(crate) struct Driver {
     accept_after: Option<Instant>,
     connections: Connections,
     incoming: mpsc::Receiver<Incoming>,
-    hand_in: mpsc::Sender<Incoming>,
+    incoming_tx: mpsc::Sender<Incoming>,
     answers: BTreeMap<RequestId, oneshot::Sender<Vec<u8>>>,
     requests: JoinSet<(RequestId, Result<Received, Unanswered>)>,
     /// Questions to the programs on other nodes. They end with this node.
@@ -133,7 +133,7 @@ pub(crate) struct Driver {
     forgotten: Option<u64>,
     renewal: Renewal,
 
-    orders: mpsc::Receiver<Order>,
+    driver_requests: mpsc::Receiver<DriverRequest>,
     /// The users have used up their time, so the sockets come first.
     overran: bool,
     replies: BTreeMap<CommandId, Waiting>,
@@ -146,8 +146,8 @@ pub(crate) struct Driver {
     left: Option<Result<Reply, CommandError>>,
 
     alarms: AlarmLog,
-    audience: Audience,
-    bell: mpsc::Receiver<()>,
+    subscribers: Subscribers,
+    wakeup: mpsc::Receiver<()>,
     mirror: MirrorWriter,
     events_seen: u64,
     indexes: watch::Sender<Indexes>,
@@ -179,7 +179,7 @@ impl Driver {
             FactStore::default(),
             now,
         )?;
-        let (hand_in, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
+        let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
         let mut driver = Driver {
             host,
@@ -196,7 +196,7 @@ impl Driver {
             accept_after: None,
             connections: Connections::default(),
             incoming,
-            hand_in,
+            incoming_tx,
             answers: BTreeMap::new(),
             requests: JoinSet::new(),
             asking: JoinSet::new(),
@@ -205,7 +205,7 @@ impl Driver {
             ready: parts.ready,
             forgotten: None,
             renewal: Renewal::None { last: None },
-            orders: parts.orders,
+            driver_requests: parts.driver_requests,
             overran: false,
             replies: BTreeMap::new(),
             next_number: 0,
@@ -214,8 +214,8 @@ impl Driver {
             seed_task: None,
             left: None,
             alarms: AlarmLog::default(),
-            audience: parts.audience,
-            bell: parts.bell,
+            subscribers: parts.subscribers,
+            wakeup: parts.wakeup,
             mirror: MirrorWriter::default(),
             events_seen: 0,
             indexes: parts.indexes,
@@ -279,8 +279,8 @@ impl Driver {
     }
 
     async fn release(mut self) {
-        self.audience.close();
-        self.orders.close();
+        self.subscribers.close();
+        self.driver_requests.close();
         if let Some(task) = self.seed_task.take() {
             task.abort();
         }
@@ -307,8 +307,8 @@ impl Driver {
             busy |= self.poll_accept(cx);
             busy |= self.choose_key();
         }
-        busy |= self.poll_orders(cx);
-        busy |= self.poll_bell(cx);
+        busy |= self.poll_driver_requests(cx);
+        busy |= self.poll_wakeup(cx);
         if self.services.is_behind() {
             self.services.refresh(&self.core.view(), self.clock.now().wall_ms);
         }
@@ -380,7 +380,7 @@ impl Driver {
         for _ in 0..STREAMS_PER_TURN {
             let Poll::Ready(Some(incoming)) = self.incoming.poll_recv(cx) else { break };
             busy = true;
-            let Some(incoming) = self.pass_question(incoming) else { continue };
+            let Some(incoming) = self.route_question(incoming) else { continue };
             let id = RequestId(self.number());
             if self.answers.len() >= ANSWERS_MAX {
                 self.answers.retain(|_, answer| !answer.is_closed());
@@ -396,7 +396,7 @@ impl Driver {
     }
 
     /// Gives a question to the program; returns requests to the core.
-    fn pass_question(&self, incoming: Incoming) -> Option<Incoming> {
+    fn route_question(&self, incoming: Incoming) -> Option<Incoming> {
         let cluster = &self.core.view().settings().cluster;
         let Some(text) = questions::open(&incoming.message.bytes, cluster) else {
             return Some(incoming);
@@ -440,16 +440,16 @@ impl Driver {
             return busy;
         }
         self.accept_after = None;
-        if !self.connections.has_place() {
+        if !self.connections.has_capacity() {
             return busy;
         }
         match self.listener.poll_accept(cx) {
             Poll::Pending => return busy,
             Poll::Ready(Ok((stream, from))) => {
-                let (hand_in, losses) = (self.hand_in.clone(), self.losses.clone());
+                let (incoming_tx, losses) = (self.incoming_tx.clone(), self.losses.clone());
                 let (host, keys) = (self.host.clone(), self.security.streams.clone());
                 let replaced = self.connections.add(from, |progress| {
-                    stream::serve(stream, from, host, keys, hand_in, losses, progress)
+                    stream::serve(stream, from, host, keys, incoming_tx, losses, progress)
                 });
                 if let Some(from) = replaced {
                     self.on_dropped(Dropped::Unproven, from);
@@ -476,54 +476,58 @@ impl Driver {
             Some(_) if self.renewal == Renewal::Storing => {}
             Some(DiskEvent::Persisted { upto }) => {
                 self.feed(Input::Persisted { upto });
-                self.say_ready(Ok(()));
+                self.report_ready(Ok(()));
             }
             Some(DiskEvent::Failed { seq, fault }) => {
                 self.feed(Input::PersistFailed { seq });
-                self.say_ready(Err(fault));
+                self.report_ready(Err(fault));
             }
             None => self.end(Some("the disk writer ended unexpectedly".to_owned())),
         }
         true
     }
 
-    fn say_ready(&mut self, outcome: Result<(), DataDirFault>) {
+    fn report_ready(&mut self, outcome: Result<(), DataDirFault>) {
         if let Some(ready) = self.ready.take() {
             let _ = ready.send(outcome); // the start was given up
         }
     }
 
-    fn poll_orders(&mut self, cx: &mut Context<'_>) -> bool {
+    fn poll_driver_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let (mut busy, mut began) = (false, None);
-        for _ in 0..ORDERS_PER_TURN {
-            if began.is_some_and(|began: Instant| began.elapsed() > ORDERS_TIME_PER_TURN) {
+        for _ in 0..REQUESTS_PER_TURN {
+            if began.is_some_and(|began: Instant| began.elapsed() > REQUEST_TIME_PER_TURN) {
                 self.overran = true;
                 break;
             }
-            let Poll::Ready(order) = self.orders.poll_recv(cx) else { break };
+            let Poll::Ready(request) = self.driver_requests.poll_recv(cx) else { break };
             began.get_or_insert_with(Instant::now);
             busy = true;
-            match order {
-                Some(Order::Command { reply, .. } | Order::CommandIf { reply, .. })
-                    if self.renewal == Renewal::Storing =>
-                {
+            match request {
+                Some(
+                    DriverRequest::Command { reply, .. } | DriverRequest::CommandIf { reply, .. },
+                ) if self.renewal == Renewal::Storing => {
                     let _ = reply.send(Err(identity_taken()));
                 }
-                Some(Order::Command { command, reply }) => self.submit(command, Some(reply)),
-                Some(Order::CommandIf { condition, command, reply }) => {
+                Some(DriverRequest::Command { command, reply }) => {
+                    self.submit(command, Some(reply))
+                }
+                Some(DriverRequest::CommandIf { condition, command, reply }) => {
                     match condition(&self.core.view()) {
                         true => self.submit(command, Some(reply)),
                         false => drop(reply.send(Ok(Reply::Done))),
                     }
                 }
-                Some(Order::Query(question)) => self.answer(question),
-                Some(Order::Report(alarm)) => {
+                Some(DriverRequest::Query(question)) => self.answer(question),
+                Some(DriverRequest::Report(alarm)) => {
                     let now = self.clock.now();
                     self.publish(Event::Alarm(alarm), now);
                 }
-                Some(Order::Keys(order)) => self.answer_keys(order),
-                Some(Order::Ask { to, text, limit, reply }) => self.ask(to, &text, limit, reply),
-                Some(Order::Stop) | None => {
+                Some(DriverRequest::Keys(request)) => self.answer_keys(request),
+                Some(DriverRequest::Ask { to, text, limit, reply }) => {
+                    self.ask(to, &text, limit, reply)
+                }
+                Some(DriverRequest::Stop) | None => {
                     self.end(None);
                     break;
                 }
@@ -532,11 +536,11 @@ impl Driver {
         busy
     }
 
-    fn poll_bell(&mut self, cx: &mut Context<'_>) -> bool {
-        if !matches!(self.bell.poll_recv(cx), Poll::Ready(Some(()))) {
+    fn poll_wakeup(&mut self, cx: &mut Context<'_>) -> bool {
+        if !matches!(self.wakeup.poll_recv(cx), Poll::Ready(Some(()))) {
             return false;
         }
-        self.show_members();
+        self.send_member_snapshots();
         true
     }
 
@@ -555,7 +559,7 @@ impl Driver {
 
     // ---- the core ----
 
-    /// Gives one input to the core and carries out its output.
+    /// Gives one input to the core and dispatches its output.
     fn feed(&mut self, input: Input<'_>) {
         let now = self.clock.now();
         self.core.handle(now, input, &mut self.outbox);
@@ -564,7 +568,7 @@ impl Driver {
         self.mirror.update(&self.core.view(), &outbox.items, self.identity.id);
         self.security.next_outbox();
         for output in outbox.items.drain(..) {
-            self.carry_out(output, &outbox.bytes, now);
+            self.dispatch_output(output, &outbox.bytes, now);
         }
         outbox.clear();
         if outbox.bytes.capacity() > OUTBOX_BYTES_KEPT {
@@ -573,7 +577,7 @@ impl Driver {
         self.outbox = outbox;
     }
 
-    fn carry_out(&mut self, output: Output, bytes: &[u8], now: Now) {
+    fn dispatch_output(&mut self, output: Output, bytes: &[u8], now: Now) {
         match output {
             Output::Datagram { to, bytes: range } => self.send(to, bytes, range),
             Output::Request { to, id, bytes: range, timeout } => {
@@ -648,7 +652,7 @@ impl Driver {
             }
             _ => {}
         }
-        self.audience.publish(event, now.wall_ms);
+        self.subscribers.publish(event, now.wall_ms);
     }
 
     /// Handles alarms that need an action outside the core.
@@ -744,9 +748,9 @@ impl Driver {
     // ---- readers ----
 
     /// Gives a snapshot to the readers that wait for one.
-    fn show_members(&mut self) {
-        if self.audience.attend() {
-            self.audience.synchronise(&self.mirror.shared.members(), self.host.wall_ms());
+    fn send_member_snapshots(&mut self) {
+        if self.subscribers.attend() {
+            self.subscribers.synchronise(&self.mirror.shared.members(), self.host.wall_ms());
         }
     }
 
@@ -789,9 +793,9 @@ const ORIGIN: Time = Time::from_secs(1);
 const FAR: Duration = Duration::from_secs(365 * 86_400);
 const DATAGRAMS_PER_TURN: usize = 64;
 const STREAMS_PER_TURN: usize = 16;
-const ORDERS_PER_TURN: usize = 32;
+const REQUESTS_PER_TURN: usize = 32;
 /// Time for work of users in one turn, however many of them wait.
-const ORDERS_TIME_PER_TURN: Duration = Duration::from_millis(5);
+const REQUEST_TIME_PER_TURN: Duration = Duration::from_millis(5);
 const TURNS_BEFORE_YIELD: u32 = 32;
 /// Requests that were read and wait for the loop.
 const INCOMING_WAITING_MAX: usize = 32;

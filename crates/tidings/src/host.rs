@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::disk::{Disk, Recovered};
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::StartError;
 use crate::net::{self, stream, udp};
 #[cfg(feature = "testing")]
@@ -154,7 +154,7 @@ impl Host {
     }
 
     /// A test ends this task when it crashes the machine.
-    pub(crate) fn runs(&self, _node: AbortHandle, _handles: WeakSender<Order>) {
+    pub(crate) fn runs(&self, _node: AbortHandle, _handles: WeakSender<DriverRequest>) {
         match self {
             Host::Real { .. } => {}
             #[cfg(feature = "testing")]

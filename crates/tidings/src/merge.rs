@@ -38,7 +38,7 @@ use tidings_proto::io::{Alarm, Command};
 use tidings_proto::limits::VALUE_BYTES_MAX;
 pub use tidings_proto::state::crdt::Merged;
 
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::Error;
 use crate::kv::{Keyspace, Token};
 pub use crate::laws::{Broken, Law, check};
@@ -132,7 +132,7 @@ impl Keyspace {
             key: key.into(),
             reason: reason.as_str().into(),
         };
-        self.node.order(Order::Report(alarm)).await?;
+        self.node.send_request(DriverRequest::Report(alarm)).await?;
         Err(Error::Merge { keyspace: self.name.clone(), key: key.to_vec(), reason })
     }
 }

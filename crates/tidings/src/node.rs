@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::aggregate::Aggregate;
 use crate::builder::Builder;
 use crate::departure::{Departure, DepartureWatch};
-use crate::driver::keys::KeyOrder;
-use crate::driver::{Ended, Order};
+use crate::driver::keys::KeyRequest;
+use crate::driver::{DriverRequest, Ended};
 use crate::errors::{Error, JoinError, RekeyError, Stopped};
 use crate::flags::Flags;
 use crate::host::Host;
@@ -68,7 +68,7 @@ pub(crate) struct Shared {
     pub(crate) addr: SocketAddr,
     pub(crate) host: Host,
     pub(crate) id: watch::Receiver<NodeId>,
-    pub(crate) orders: mpsc::Sender<Order>,
+    pub(crate) driver_requests: mpsc::Sender<DriverRequest>,
     pub(crate) mirror: Arc<Mirror>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) watch_buffer: usize,
@@ -140,7 +140,7 @@ impl Node {
                 let result = catch_unwind(AssertUnwindSafe(|| question(view, stats)));
                 let _ = answer.send(result); // the caller gave up
             });
-        self.shared.orders.send(Order::Query(boxed)).await.map_err(|_| Stopped)?;
+        self.shared.driver_requests.send(DriverRequest::Query(boxed)).await.map_err(|_| Stopped)?;
         let result = answered.await.map_err(|_| Stopped)?;
         Ok(result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
@@ -158,7 +158,7 @@ impl Node {
     /// two probes per probe period, and the others are dropped.
     pub fn report_unreachable(&self, member: NodeId) {
         let (command, (reply, _)) = (Command::Probe { member }, oneshot::channel());
-        let _ = self.shared.orders.try_send(Order::Command { command, reply });
+        let _ = self.shared.driver_requests.try_send(DriverRequest::Command { command, reply });
     }
 
     /// The counters of this node since its start.
@@ -356,7 +356,8 @@ impl Node {
             Err(fault) => return Err(RekeyError::Keyring { path, fault }),
         };
         let (reply, replied) = oneshot::channel();
-        self.order(Order::Keys(KeyOrder::Replace { keyring, force, reply })).await?;
+        self.send_request(DriverRequest::Keys(KeyRequest::Replace { keyring, force, reply }))
+            .await?;
         let replaced = replied.await.map_err(|_| Stopped)?;
         replaced.map_err(|member| RekeyError::CutsOff { path, member })
     }
@@ -365,7 +366,7 @@ impl Node {
     /// their keys, the last one is the newest key of a member.
     pub async fn keys(&self) -> Result<Vec<KeyStatus>, Stopped> {
         let (reply, replied) = oneshot::channel();
-        self.order(Order::Keys(KeyOrder::Status(reply))).await?;
+        self.send_request(DriverRequest::Keys(KeyRequest::Status(reply))).await?;
         replied.await.map_err(|_| Stopped)
     }
 
@@ -423,14 +424,14 @@ impl Node {
         &self.shared.hooks
     }
 
-    pub(crate) async fn order(&self, order: Order) -> Result<(), Stopped> {
-        self.shared.orders.send(order).await.map_err(|_| Stopped)
+    pub(crate) async fn send_request(&self, request: DriverRequest) -> Result<(), Stopped> {
+        self.shared.driver_requests.send(request).await.map_err(|_| Stopped)
     }
 
     /// Stops the node without leaving the cluster. Afterwards, its sockets are closed and its data
     /// directory is free.
     pub async fn stop(&self) {
-        let _ = self.shared.orders.send(Order::Stop).await; // refused: it has ended
+        let _ = self.shared.driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
         self.stopped().await;
     }
 
@@ -469,8 +470,8 @@ impl Node {
 
     pub(crate) async fn command(&self, command: Command) -> Result<Reply, Error> {
         let (reply, replied) = oneshot::channel();
-        let order = Order::Command { command, reply };
-        self.shared.orders.send(order).await.map_err(|_| Error::Stopped)?;
+        let request = DriverRequest::Command { command, reply };
+        self.shared.driver_requests.send(request).await.map_err(|_| Error::Stopped)?;
         replied.await.map_err(|_| Error::Stopped)?.map_err(Error::Refused)
     }
 }

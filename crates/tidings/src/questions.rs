@@ -25,7 +25,7 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::Error;
 use crate::node::Node;
 
@@ -59,7 +59,7 @@ impl Node {
         let no_answer = || Error::NoAnswer { name };
         let Some(to) = found.map(|member| member.addr) else { return Err(no_answer()) };
         let (reply, replied) = oneshot::channel();
-        self.order(Order::Ask { to, text, limit, reply }).await?;
+        self.send_request(DriverRequest::Ask { to, text, limit, reply }).await?;
         replied.await.map_err(|_| no_answer())
     }
 

@@ -9,7 +9,7 @@ use tidings_proto::io::{Command, Stats};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::StartError;
 use crate::host::Host;
 
@@ -67,13 +67,13 @@ pub(crate) async fn keep_resolving(
     host: Host,
     seeds: Vec<String>,
     (mut known, mut complete): (Vec<SocketAddr>, bool),
-    orders: mpsc::WeakSender<Order>,
+    driver_requests: mpsc::WeakSender<DriverRequest>,
 ) {
     let mut pause = PAUSE_MIN;
     loop {
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
-        let Some((synced, has_peers)) = progress(&orders).await else { return };
+        let Some((synced, has_peers)) = progress(&driver_requests).await else { return };
         if has_peers && complete {
             return;
         }
@@ -87,8 +87,8 @@ pub(crate) async fn keep_resolving(
         let join = Command::Join { addrs: addrs.clone(), retry: !synced };
         for command in [Command::SetSeeds { addrs }, join] {
             let (reply, replied) = oneshot::channel();
-            let Some(orders) = orders.upgrade() else { return };
-            if orders.send(Order::Command { command, reply }).await.is_err() {
+            let Some(driver_requests) = driver_requests.upgrade() else { return };
+            if driver_requests.send(DriverRequest::Command { command, reply }).await.is_err() {
                 return;
             }
             let _ = replied.await; // the core contacts the seeds again by itself
@@ -97,12 +97,12 @@ pub(crate) async fn keep_resolving(
 }
 
 /// Whether the node is synced and has live peers; `None`: it has ended.
-async fn progress(orders: &mpsc::WeakSender<Order>) -> Option<(bool, bool)> {
+async fn progress(driver_requests: &mpsc::WeakSender<DriverRequest>) -> Option<(bool, bool)> {
     let (reply, replied) = oneshot::channel();
     let look = move |view: &View<'_>, _: &Stats| {
         let _ = reply.send((view.synced(), view.counts().0 > 1));
     };
-    orders.upgrade()?.send(Order::Query(Box::new(look))).await.ok()?;
+    driver_requests.upgrade()?.send(DriverRequest::Query(Box::new(look))).await.ok()?;
     replied.await.ok()
 }
 

@@ -76,7 +76,7 @@ pub struct Indexes {
 #[derive(Debug)]
 pub struct Watch {
     mailbox: Arc<Mailbox>,
-    bell: mpsc::Sender<()>,
+    wakeup: mpsc::Sender<()>,
 }
 
 impl Watch {
@@ -101,7 +101,7 @@ impl Watch {
         if let Phase::Lagging { missed } = inbox.phase {
             inbox.phase = Phase::Waiting { missed: Some(missed) };
             drop(inbox);
-            let _ = self.bell.try_send(()); // full: it rings already
+            let _ = self.wakeup.try_send(()); // full: it rings already
         }
         Poll::Pending
     }
@@ -126,12 +126,12 @@ impl Drop for Watch {
 /// New watches that the loop has not seen yet. The lock is held only for a push or a take.
 #[derive(Debug)]
 pub(crate) struct Registry {
-    newcomers: Mutex<Newcomers>,
-    bell: mpsc::Sender<()>,
+    new_subscribers: Mutex<NewSubscribers>,
+    wakeup: mpsc::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct Newcomers {
+struct NewSubscribers {
     mailboxes: Vec<Arc<Mailbox>>,
     closed: bool,
 }
@@ -139,41 +139,41 @@ struct Newcomers {
 impl Registry {
     /// The registry, and the channel that wakes the loop.
     pub(crate) fn new() -> (Arc<Registry>, mpsc::Receiver<()>) {
-        let (bell, rings) = mpsc::channel(1);
-        (Arc::new(Registry { newcomers: Mutex::default(), bell }), rings)
+        let (wakeup, rings) = mpsc::channel(1);
+        (Arc::new(Registry { new_subscribers: Mutex::default(), wakeup }), rings)
     }
 
     pub(crate) fn watch(&self, members_only: bool, capacity: usize) -> Watch {
         let mailbox = Arc::new(Mailbox { members_only, capacity, inbox: Mutex::default() });
-        let mut newcomers = locked(&self.newcomers);
-        if newcomers.closed {
+        let mut new_subscribers = locked(&self.new_subscribers);
+        if new_subscribers.closed {
             mailbox.inbox().closed = true;
         } else {
-            newcomers.mailboxes.push(mailbox.clone());
+            new_subscribers.mailboxes.push(mailbox.clone());
         }
-        drop(newcomers);
-        let _ = self.bell.try_send(());
-        Watch { mailbox, bell: self.bell.clone() }
+        drop(new_subscribers);
+        let _ = self.wakeup.try_send(());
+        Watch { mailbox, wakeup: self.wakeup.clone() }
     }
 
     fn close(&self) -> Vec<Arc<Mailbox>> {
-        let mut newcomers = locked(&self.newcomers);
-        newcomers.closed = true;
-        std::mem::take(&mut newcomers.mailboxes)
+        let mut new_subscribers = locked(&self.new_subscribers);
+        new_subscribers.closed = true;
+        std::mem::take(&mut new_subscribers.mailboxes)
     }
 }
 
 /// The loop's side: all readers of a node, and the number of the last event.
 #[derive(Debug)]
-pub(crate) struct Audience {
+pub(crate) struct Subscribers {
     registry: Arc<Registry>,
     mailboxes: Vec<Arc<Mailbox>>,
     seq: u64,
 }
 
-impl Audience {
-    pub(crate) fn new(registry: Arc<Registry>) -> Audience {
-        Audience { registry, mailboxes: Vec::new(), seq: 0 }
+impl Subscribers {
+    pub(crate) fn new(registry: Arc<Registry>) -> Subscribers {
+        Subscribers { registry, mailboxes: Vec::new(), seq: 0 }
     }
 
     /// Numbers an event and gives it to every reader that is not full.
@@ -189,7 +189,7 @@ impl Audience {
 
     /// Adds new readers. Returns whether any reader waits for a snapshot.
     pub(crate) fn attend(&mut self) -> bool {
-        self.mailboxes.append(&mut locked(&self.registry.newcomers).mailboxes);
+        self.mailboxes.append(&mut locked(&self.registry.new_subscribers).mailboxes);
         self.mailboxes.retain(|m| !m.inbox().closed);
         self.mailboxes.iter().any(|m| matches!(m.inbox().phase, Phase::Waiting { .. }))
     }
@@ -216,8 +216,8 @@ impl Audience {
 
     /// Ends the stream: readers end when they have read the remaining changes.
     pub(crate) fn close(&mut self) {
-        let newcomers = self.registry.close();
-        for mailbox in self.mailboxes.drain(..).chain(newcomers) {
+        let new_subscribers = self.registry.close();
+        for mailbox in self.mailboxes.drain(..).chain(new_subscribers) {
             let waker = {
                 let mut inbox = mailbox.inbox();
                 inbox.closed = true;
@@ -228,7 +228,7 @@ impl Audience {
     }
 }
 
-impl Drop for Audience {
+impl Drop for Subscribers {
     /// Readers end even if the task of the node was cancelled or panicked.
     fn drop(&mut self) {
         self.close();
@@ -367,10 +367,10 @@ mod tests {
         }
     }
 
-    fn synchronise(audience: &mut Audience) -> bool {
-        let wanted = audience.attend();
+    fn synchronise(subscribers: &mut Subscribers) -> bool {
+        let wanted = subscribers.attend();
         if wanted {
-            audience.synchronise(&Members::default(), 0);
+            subscribers.synchronise(&Members::default(), 0);
         }
         wanted
     }
@@ -378,29 +378,29 @@ mod tests {
     #[test]
     fn a_reader_that_falls_behind_is_told_what_it_missed_when_it_reads_on() {
         let (registry, _bell) = Registry::new();
-        let mut audience = Audience::new(registry.clone());
+        let mut subscribers = Subscribers::new(registry.clone());
         let mut watch = registry.watch(false, 4);
-        audience.publish(event(), 0);
+        subscribers.publish(event(), 0);
         assert_eq!(drain(&mut watch), "");
-        assert!(synchronise(&mut audience));
+        assert!(synchronise(&mut subscribers));
         assert_eq!(drain(&mut watch), "S1 ");
-        (0..3).for_each(|_| audience.publish(event(), 0));
+        (0..3).for_each(|_| subscribers.publish(event(), 0));
         assert_eq!(drain(&mut watch), "2 3 4 ");
-        (0..9).for_each(|_| audience.publish(event(), 0));
-        assert!(!synchronise(&mut audience), "it has not asked yet");
+        (0..9).for_each(|_| subscribers.publish(event(), 0));
+        assert!(!synchronise(&mut subscribers), "it has not asked yet");
         assert_eq!(drain(&mut watch), "5 6 7 8 ");
-        audience.publish(event(), 0);
-        assert!(synchronise(&mut audience));
-        audience.publish(event(), 0);
+        subscribers.publish(event(), 0);
+        assert!(synchronise(&mut subscribers));
+        subscribers.publish(event(), 0);
         assert_eq!(drain(&mut watch), "L6 S14 15 ");
     }
 
     #[test]
     fn large_values_do_not_gather_for_a_reader_that_does_not_read() {
         let (registry, _bell) = Registry::new();
-        let mut audience = Audience::new(registry.clone());
+        let mut subscribers = Subscribers::new(registry.clone());
         let mut watch = registry.watch(false, 1000);
-        synchronise(&mut audience);
+        synchronise(&mut subscribers);
         let value: Arc<[u8]> = vec![0; QUEUE_BYTES_MAX / 4].into();
         let event = || Event::Key {
             kind: None,
@@ -410,30 +410,30 @@ mod tests {
             dot: Dot { origin: NodeId([0; 16]), seq: 1 },
             timestamp: Hlc(0),
         };
-        (0..9).for_each(|_| audience.publish(event(), 0));
+        (0..9).for_each(|_| subscribers.publish(event(), 0));
         assert_eq!(drain(&mut watch), "S0 1 2 3 4 ");
-        assert!(synchronise(&mut audience));
-        (0..2).for_each(|_| audience.publish(event(), 0));
+        assert!(synchronise(&mut subscribers));
+        (0..2).for_each(|_| subscribers.publish(event(), 0));
         assert_eq!(drain(&mut watch), "L5 S9 10 11 ");
     }
 
     #[test]
     fn filters_restarts_and_ends() {
         let (registry, _bell) = Registry::new();
-        let mut audience = Audience::new(registry.clone());
+        let mut subscribers = Subscribers::new(registry.clone());
         let (mut all, mut members) = (registry.watch(false, 4), registry.watch(true, 4));
-        synchronise(&mut audience);
-        audience.publish(event(), 0);
+        synchronise(&mut subscribers);
+        subscribers.publish(event(), 0);
         assert_eq!((drain(&mut all), drain(&mut members)), ("S0 1 ".into(), "S0 ".into()));
-        audience.restart();
+        subscribers.restart();
         let mut new = registry.watch(false, 4);
-        assert!(synchronise(&mut audience));
+        assert!(synchronise(&mut subscribers));
         assert_eq!((drain(&mut all), drain(&mut new)), ("L0 S1 ".into(), "S1 ".into()));
         drop(new);
-        audience.publish(event(), 0);
-        assert_eq!(audience.mailboxes.len(), 2);
+        subscribers.publish(event(), 0);
+        assert_eq!(subscribers.mailboxes.len(), 2);
         let mut late = registry.watch(false, 4);
-        audience.close();
+        subscribers.close();
         let mut later = registry.watch(false, 4);
         assert_eq!((drain(&mut all), drain(&mut late)), ("2 end".into(), "end".into()));
         assert_eq!(drain(&mut later), "end");

@@ -1,11 +1,11 @@
 //! What a program sees of a cluster: members, keys, events, over real sockets on loopback.
 
-mod scene;
+mod support;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use scene::{LIMIT, meet, next, node, pair, started, until};
+use support::{LIMIT, meet, next, node, pair, started, until};
 use tidings::errors::CommandError;
 use tidings::kv::Hlc;
 use tidings::members::MemberChange;
@@ -210,7 +210,7 @@ async fn a_token_is_confirmed_by_all_or_says_who_is_missing() {
     let own: Vec<_> = traced.have.iter().filter(|h| h.path == Some(Path::Own)).collect();
     assert_eq!((own.len(), own[0].name.as_str()), (1, "a"));
 
-    // Nobody has a disk, and nobody has a version from tomorrow.
+    // No node has a disk or a version from the future.
     let durable = token.receipt(Receipt::All).durable().timeout(Duration::from_millis(200)).await;
     let Err(Error::Refused(CommandError::NotEnough(receipted))) = durable else {
         panic!("{durable:?}")

@@ -1,5 +1,5 @@
 //! The committed corpus of `fuzz/` for keyrings, encrypted packets and handshakes, and mutations of
-//! it, through the same functions that cargo-fuzz calls. `WRITE_CORPUS=1` writes it anew; `SOAK=1`
+//! it, through the same functions that cargo-fuzz calls. `WRITE_CORPUS=1` regenerates it; `SOAK=1`
 //! mutates fifty times as much.
 
 use std::fs;

@@ -46,7 +46,7 @@ async fn corrects(node: &Node) -> bool {
 }
 
 /// A node with the healthy services `x`, `y` and `z`, and another node.
-async fn scene(seed: u64) -> (Network, Node, Node) {
+async fn fixture(seed: u64) -> (Network, Node, Node) {
     let network = Network::seeded(seed);
     let (owner, reader) = (start(&network, "owner").await, start(&network, "reader").await);
     ["x", "y", "z"].iter().for_each(|id| offer(&owner, id, Health::Passing));
@@ -71,7 +71,7 @@ async fn fill_state(node: &Node) {
 #[tokio::test(start_paused = true)]
 async fn only_healthy_services_stay_in_use_while_a_disk_is_full_or_hangs() {
     for fault in [Network::fill_disk, Network::stall_disk] {
-        let (network, owner, reader) = scene(1).await;
+        let (network, owner, reader) = fixture(1).await;
         fault(&network, "owner");
         offer(&owner, "x", Health::Critical);
         assert!(owner.services().withdraw("y"));
@@ -92,7 +92,7 @@ async fn only_healthy_services_stay_in_use_while_a_disk_is_full_or_hangs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_counts_as_published_only_if_others_can_see_it() {
-    let (network, owner, _reader) = scene(1).await;
+    let (network, owner, _reader) = fixture(1).await;
     network.fill_disk("owner");
     offer(&owner, "x", Health::Critical);
     offer(&owner, "n", Health::Passing);
@@ -105,7 +105,7 @@ async fn a_change_counts_as_published_only_if_others_can_see_it() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_service_is_never_healthy_while_the_disk_recovers() {
     for seed in 0..6 {
-        let (network, owner, reader) = scene(seed).await;
+        let (network, owner, reader) = fixture(seed).await;
         network.fill_disk("owner");
         // A large entry is fetched over a stream, so it is slower than the member's record.
         let mut failed = web("x", Health::Critical);
@@ -131,7 +131,7 @@ async fn a_failed_service_is_never_healthy_while_the_disk_recovers() {
 #[tokio::test(start_paused = true)]
 async fn maintenance_is_seen_although_the_owner_or_the_reader_is_at_its_limit() {
     for owner_is_full in [true, false] {
-        let (_network, owner, reader) = scene(1).await;
+        let (_network, owner, reader) = fixture(1).await;
         fill_state(if owner_is_full { &owner } else { &reader }).await;
         drop(owner.services().replace(web("x", Health::Passing).check("maintenance")));
         assert_eq!(passing(&reader).await, "yz", "{owner_is_full}");
@@ -145,7 +145,7 @@ async fn maintenance_is_seen_although_the_owner_or_the_reader_is_at_its_limit() 
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_restarted_on_a_full_disk_does_not_run_out_of_incarnations() {
-    let (network, _, reader) = scene(1).await;
+    let (network, _, reader) = fixture(1).await;
     network.fill_disk("owner");
     network.crash("owner");
     let owner = start(&network, "owner").await;
@@ -159,7 +159,7 @@ async fn a_node_that_restarted_on_a_full_disk_does_not_run_out_of_incarnations()
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_restarts_on_a_full_disk_and_finds_nobody_keeps_running() {
-    let (network, ..) = &scene(1).await;
+    let (network, ..) = &fixture(1).await;
     network.fill_disk("owner");
     ["owner", "reader"].iter().for_each(|name| network.crash(name));
     let owner = start(network, "owner").await;
@@ -174,7 +174,7 @@ async fn a_node_that_restarts_on_a_full_disk_and_finds_nobody_keeps_running() {
 
 #[tokio::test(start_paused = true)]
 async fn the_last_incarnations_take_services_out_of_use() {
-    let (network, owner, reader) = scene(1).await;
+    let (network, owner, reader) = fixture(1).await;
     network.stall_disk("owner");
     for health in [Health::Critical, Health::Passing].repeat(20) {
         offer(&owner, "x", health);
@@ -193,7 +193,7 @@ async fn the_last_incarnations_take_services_out_of_use() {
 
 #[tokio::test(start_paused = true)]
 async fn too_many_corrections_make_the_whole_node_critical() {
-    let (network, owner, reader) = scene(1).await;
+    let (network, owner, reader) = fixture(1).await;
     (0..200).for_each(|id| offer(&owner, &id.to_string(), Health::Passing));
     pass(10).await;
     network.fill_disk("owner");

@@ -1,11 +1,11 @@
-//! What survives in a data directory, and what is said when it cannot be used.
+//! What survives in a data directory, and the errors when it cannot be used.
 
-mod scene;
+mod support;
 
 use std::path::Path;
 use std::process::Command;
 
-use scene::{LIMIT, node, started, until};
+use support::{LIMIT, node, started, until};
 use tidings::errors::DataDirFault;
 use tidings::{Error, Node, StartError};
 use tokio::time::timeout;
@@ -39,7 +39,7 @@ async fn a_restart_keeps_identity_and_entries_and_raises_the_incarnation() {
     }
 }
 
-/// Nobody can tell a lone node that its directory is not an older copy.
+/// A node without peers cannot rule out that its directory is an older copy.
 #[tokio::test]
 async fn a_lone_node_keeps_its_entries_under_a_new_identity() {
     let dir = tempfile::tempdir().unwrap();

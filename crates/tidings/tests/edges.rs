@@ -1,11 +1,11 @@
-//! What the library refuses, survives and says: ports, addresses, streams, slow readers, the end.
+//! Edge cases and their errors: ports, addresses, streams, slow readers and shutdown.
 
-mod scene;
+mod support;
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use scene::{LIMIT, next, node, pair, started, until};
+use support::{LIMIT, next, node, pair, started, until};
 use tidings::watch::What;
 use tidings::{Config, Error, Event, Node, StartError, Stopped};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,6 +1,6 @@
-//! What a keyring gives: members understand each other, and nobody else gets in.
+//! Encryption: members with the keyring can communicate, and all others are rejected.
 
-mod scene;
+mod support;
 
 use std::collections::VecDeque;
 use std::collections::hash_map::{Entry, HashMap};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use scene::{meet, next, node, started, until};
+use support::{meet, next, node, started, until};
 use tidings::errors::RekeyError;
 use tidings::keyring::{KeyringFault, add_key};
 use tidings::watch::{Alarm, What};
@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, sleep, timeout};
 
-/// A keyring file of so many keys.
+/// Creates a keyring file with this number of keys.
 fn keyring(dir: &Path, name: &str, keys: usize) -> PathBuf {
     let path = dir.join(name);
     for _ in 0..keys {
@@ -31,7 +31,7 @@ fn keyring(dir: &Path, name: &str, keys: usize) -> PathBuf {
     path
 }
 
-/// The lines of one file in another one, by their place.
+/// Copies the lines with these indexes to another file.
 fn copy(from: &Path, to: &Path, lines: &[usize], before: &str) {
     let text = std::fs::read_to_string(from).unwrap();
     let all: Vec<&str> = text.lines().collect();
@@ -150,7 +150,7 @@ async fn no_version_makes_a_node_fall_back_to_plaintext() {
     assert!(a.members().iter().all(|member| member.tags.is_empty()), "key ids are not shown");
 }
 
-/// Stands between a node `a` and all others, and sends each datagram to `a` on `copies` times.
+/// A proxy in front of node `a` that forwards each datagram to it `copies` times.
 struct Tap {
     task: JoinHandle<()>,
     plaintext: Arc<AtomicBool>,
@@ -168,7 +168,7 @@ impl Tap {
         (started(a).await, Tap { task, plaintext })
     }
 
-    /// Each peer has a socket of its own, by which the answers find their way.
+    /// Each peer has its own socket, so that replies can be routed back.
     async fn carry(near: Arc<UdpSocket>, to: SocketAddr, copies: usize, plain: Arc<AtomicBool>) {
         let (mut ways, mut packet) = (HashMap::new(), vec![0; 2048]);
         loop {
@@ -238,7 +238,7 @@ async fn a_node_that_restarts_in_an_encrypted_cluster_sends_no_plaintext() {
             b.stop().await;
         }
     }
-    // Alone, only its directory can know.
+    // Without peers, it can only learn this from its data directory.
     let b = started(node("b").keyring(&both).data_dir(dir.path().join("home"))).await;
     assert_ne!(in_use(&b).await, "plain");
     for node in [a, b, c] {
@@ -340,7 +340,7 @@ async fn silent_connections_delay_no_join() {
     let b = started(node("b").keyring(&file).join([a.addr().to_string()])).await;
     meet(&b, "a").await;
     assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
-    // Who says nothing is cut off after two seconds.
+    // A silent connection is closed after two seconds.
     let last = idle.last_mut().unwrap();
     let closed = timeout(Duration::from_secs(4), last.read_u8()).await;
     assert!(closed.expect("closed in time").is_err());
@@ -491,7 +491,7 @@ async fn a_cluster_moves_from_plaintext_to_encryption_and_never_back() {
     for node in [&a, &b] {
         until("both encrypt", || async { in_use(node).await != "plain" }).await;
     }
-    // A member in plaintext that comes now does not make them go back.
+    // A plaintext member that joins now does not turn encryption off.
     let late = started(node("late").join([a.addr().to_string()])).await;
     let refused = late.join(vec![a.addr()]).await.unwrap_err().to_string();
     assert!(refused.contains("no key in common"), "{refused}");

@@ -1,11 +1,11 @@
 //! Services of real nodes: what others see when a service is registered, and when its node fails,
 //! returns or leaves.
 
-mod scene;
+mod support;
 
 use std::sync::Arc;
 
-use scene::{LIMIT, meet, node, pair, started, until};
+use support::{LIMIT, meet, node, pair, started, until};
 use tidings::services::{Health, Instance, InstanceWatch};
 use tidings::{Error, Node, Service};
 use tokio::time::timeout;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 #[path = "../examples/replay.rs"]
 mod replay;
 
-/// Lets the cluster work for this time, which passes at once.
+/// Runs the cluster for this much virtual time.
 async fn pass(seconds: f64) {
     sleep(Duration::from_secs_f64(seconds)).await;
 }

@@ -30,7 +30,7 @@ use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 use tokio::sync::{mpsc, oneshot};
 
-use super::ration::Ration;
+use super::quota::SectorQuota;
 use super::sector::Sector;
 use super::{Closing, Disk, DiskEvent, Recovered, last_key, private};
 use crate::errors::{DataDirFault, StartError};
@@ -53,7 +53,7 @@ impl DataDir {
         fresh_id: NodeId,
     ) -> Result<(Box<DataDir>, Recovered), StartError> {
         let mailbox = Arc::new(Mailbox::default());
-        let (tell, events) = mpsc::channel(EVENTS_WAITING_MAX);
+        let (events_tx, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let (opened, opening) = oneshot::channel();
         let (end, ended) = oneshot::channel();
         let (at, inbox) = (dir.clone(), mailbox.clone());
@@ -62,7 +62,14 @@ impl DataDir {
                 Err(fault) => return drop(opened.send(Err(fault))),
                 Ok((files, recovered)) => {
                     let _ = opened.send(Ok(recovered));
-                    Writer { files, inbox, tell, renewal: None, ration: Ration::default(), last: 0 }
+                    Writer {
+                        files,
+                        inbox,
+                        events_tx,
+                        renewal: None,
+                        quota: SectorQuota::default(),
+                        last: 0,
+                    }
                 }
             };
             writer.run();
@@ -168,15 +175,16 @@ impl Mailbox {
         self.filled.notify_one();
     }
 
-    /// Waits for work, for [`LOOK_EVERY`] at most. After a failure it pauses first, unless the node
-    /// is stopping.
+    /// Waits for work, for [`FILE_CHECK_INTERVAL`] at most. After a failure it pauses first, unless
+    /// the node is stopping.
     fn take(&self, pause: Option<Duration>) -> Batch {
         let mut batch = locked(&self.batch);
         if let Some(pause) = pause {
             let waited = self.filled.wait_timeout_while(batch, pause, |b| !b.closing);
             batch = waited.unwrap_or_else(PoisonError::into_inner).0;
         } else {
-            let waited = self.filled.wait_timeout_while(batch, LOOK_EVERY, |b| b.is_empty());
+            let waited =
+                self.filled.wait_timeout_while(batch, FILE_CHECK_INTERVAL, |b| b.is_empty());
             batch = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         batch.take()
@@ -187,10 +195,10 @@ impl Mailbox {
 struct Writer {
     files: Files,
     inbox: Arc<Mailbox>,
-    tell: mpsc::Sender<DiskEvent>,
+    events_tx: mpsc::Sender<DiskEvent>,
     /// A change of identity that failed and is retried until it succeeds.
     renewal: Option<(NodeId, NodeId)>,
-    ration: Ration,
+    quota: SectorQuota,
     /// The last transaction that was taken from the mailbox.
     last: u64,
 }
@@ -206,8 +214,8 @@ impl Writer {
             self.last = batch.span.map_or(self.last, |(_, last)| last);
             match self.files.commit(&batch).and_then(|()| self.report(&batch)) {
                 Ok(()) => {}
-                Err(DataDirFault::Full(e)) if self.keep_apart(&batch) => {
-                    self.kept_apart(&batch, DataDirFault::Full(e));
+                Err(DataDirFault::Full(e)) if self.store_in_sector(&batch) => {
+                    self.report_stored_in_sector(&batch, DataDirFault::Full(e));
                 }
                 Err(fault) => self.failed(&batch, fault),
             }
@@ -219,29 +227,29 @@ impl Writer {
 
     fn report(&self, done: &Batch) -> Result<(), DataDirFault> {
         if let Some((_, upto)) = done.span {
-            self.say(DiskEvent::Persisted { upto });
+            self.send_event(DiskEvent::Persisted { upto });
         }
         if let Some((id, replaces)) = done.renewal {
             let pairs = self.files.pairs()?;
             let recovered = Recovered { id, replaces: Some(replaces), pairs, last_key: None };
-            self.say(DiskEvent::Renewed(recovered));
+            self.send_event(DiskEvent::Renewed(recovered));
         }
         Ok(())
     }
 
     /// Stores a reservation of numbers outside the database. Returns false if the batch is anything
     /// else, or if that is impossible.
-    fn keep_apart(&mut self, batch: &Batch) -> bool {
-        self.ration.admits(batch.changes.keys()) && self.files.keep_apart(batch)
+    fn store_in_sector(&mut self, batch: &Batch) -> bool {
+        self.quota.admits(batch.changes.keys()) && self.files.store_in_sector(batch)
     }
 
     /// Reports that the numbers are reserved, and at once that nothing else can be written.
-    fn kept_apart(&self, batch: &Batch, fault: DataDirFault) {
+    fn report_stored_in_sector(&self, batch: &Batch, fault: DataDirFault) {
         let Some((_, upto)) = batch.span else { return };
         self.refuse();
-        self.say(DiskEvent::Persisted { upto });
+        self.send_event(DiskEvent::Persisted { upto });
         tracing::error!("{}: running without writing: {fault}", self.files.dir.display());
-        self.say(DiskEvent::Failed { seq: upto + 1, fault });
+        self.send_event(DiskEvent::Failed { seq: upto + 1, fault });
     }
 
     fn failed(&mut self, batch: &Batch, fault: DataDirFault) {
@@ -250,7 +258,7 @@ impl Writer {
         let idle = matches!(fault, DataDirFault::Gone).then_some(self.last + 1);
         let Some(seq) = batch.span.map(|(first, _)| first).or(idle) else { return };
         self.refuse();
-        self.say(DiskEvent::Failed { seq, fault });
+        self.send_event(DiskEvent::Failed { seq, fault });
     }
 
     /// Drops all pending transactions, and later ones until the core knows of the failure.
@@ -261,8 +269,8 @@ impl Writer {
         waiting.refused = true;
     }
 
-    fn say(&self, event: DiskEvent) {
-        let _ = self.tell.blocking_send(event); // the loop is gone: nobody wants to know
+    fn send_event(&self, event: DiskEvent) {
+        let _ = self.events_tx.blocking_send(event); // the loop is gone: nobody wants to know
     }
 }
 
@@ -376,7 +384,7 @@ impl Files {
     }
 
     /// Stores a transaction of one pair outside the database. Returns false if that is impossible.
-    fn keep_apart(&mut self, batch: &Batch) -> bool {
+    fn store_in_sector(&mut self, batch: &Batch) -> bool {
         let mut changes = batch.changes.iter();
         let (Some((key, Some(value))), None, None) =
             (changes.next(), changes.next(), batch.renewal)
@@ -425,7 +433,7 @@ fn write(database: &Database, batch: &Batch) -> Result<(), DataDirFault> {
 
 /// Creates the file under another name first, so a crash leaves either no file or a complete one.
 fn create(dir: &Path, path: &Path, id: NodeId) -> Result<(), DataDirFault> {
-    let draft = dir.join(DRAFT_FILE);
+    let draft = dir.join(TEMP_FILE);
     let made = write_fresh(&draft, id).and_then(|()| {
         fs::rename(&draft, path)?;
         sync_directory(dir)?;
@@ -487,12 +495,12 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const FORMAT: u32 = 1;
 pub(super) const LOCK_FILE: &str = "lock";
 pub(super) const DATA_FILE: &str = "tidings.redb";
-pub(super) const DRAFT_FILE: &str = "tidings.redb.new";
+pub(super) const TEMP_FILE: &str = "tidings.redb.new";
 /// Small, because the core has all state in memory and reads the file only once.
 const CACHE_BYTES: usize = 1024 * 1024;
 const EVENTS_WAITING_MAX: usize = 16;
 /// How often the writer checks that its files still exist while there is nothing to write.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause before a change of identity is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 

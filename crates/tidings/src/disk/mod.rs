@@ -7,7 +7,7 @@ mod last_key;
 #[cfg(feature = "disk")]
 mod private;
 #[cfg(any(feature = "disk", feature = "testing"))]
-pub(crate) mod ration;
+pub(crate) mod quota;
 #[cfg(feature = "disk")]
 mod sector;
 

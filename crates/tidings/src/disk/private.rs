@@ -6,12 +6,12 @@ use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use super::files::{DATA_FILE, DRAFT_FILE, LOCK_FILE};
+use super::files::{DATA_FILE, LOCK_FILE, TEMP_FILE};
 use super::{last_key, sector};
 
 /// The last one belongs to the agent.
 const FILES: [&str; 6] =
-    [LOCK_FILE, DATA_FILE, DRAFT_FILE, sector::FILE, last_key::FILE, "services.json"];
+    [LOCK_FILE, DATA_FILE, TEMP_FILE, sector::FILE, last_key::FILE, "services.json"];
 
 /// Options to open a file for reading and writing. A new file is private.
 pub(super) fn file() -> OpenOptions {

@@ -44,7 +44,7 @@ impl Connections {
     }
 
     /// Whether another connection can be served. Otherwise it waits in the system's backlog.
-    pub(super) fn has_place(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.served.len() < CONNECTIONS_MAX || self.served.iter().any(|it| !it.is_trusted())
     }
 
@@ -55,7 +55,7 @@ impl Connections {
         serve: impl FnOnce(Arc<Progress>) -> F,
     ) -> Option<SocketAddr> {
         let expendable = match self.served.len() >= CONNECTIONS_MAX {
-            true => self.most_expendable().and_then(|at| self.served.remove(at)),
+            true => self.eviction_candidate().and_then(|at| self.served.remove(at)),
             false => None,
         };
         let progress = Arc::new(Progress::default());
@@ -69,7 +69,7 @@ impl Connections {
 
     /// The oldest silent connection, or else the oldest without a proof, of the address that has
     /// most of the latter.
-    fn most_expendable(&self) -> Option<usize> {
+    fn eviction_candidate(&self) -> Option<usize> {
         let mut counts: HashMap<IpAddr, usize> = HashMap::new();
         for connection in self.served.iter().filter(|it| !it.is_trusted()) {
             *counts.entry(connection.network()).or_default() += 1;
@@ -125,6 +125,6 @@ mod tests {
         for connection in &connections.served {
             connection.progress.trusted.store(true, Ordering::Relaxed);
         }
-        assert!(!connections.has_place());
+        assert!(!connections.has_capacity());
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses the key that encrypts, reports strangers, and answers questions about the keyring.
+//! Chooses the key that encrypts, reports unknown senders, and answers queries about the keyring.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::secure::packet::Dropped;
 use crate::secure::{KEYS_TAG, KeyStatus, LastKey, Rekeyed};
 
 /// Requests of handles about keys.
-pub(crate) enum KeyOrder {
+pub(crate) enum KeyRequest {
     Status(oneshot::Sender<Vec<KeyStatus>>),
     /// Replaces the keyring, or returns the name of a live member that has none of its keys.
     Replace {
@@ -33,11 +33,11 @@ pub(super) struct KeyWatch {
     /// The newest key of the last peer that had none in common with this node.
     foreign: Option<KeyId>,
     /// Senders of packets and requests with an unknown key, or in plaintext.
-    keyless: Strangers,
+    keyless: UnknownSenders,
     /// Senders of forged or damaged packets.
-    broken: Strangers,
+    broken: UnknownSenders,
     /// Peers whose connections were closed without a proof.
-    unproven: Strangers,
+    unproven: UnknownSenders,
 }
 
 impl KeyWatch {
@@ -56,10 +56,10 @@ impl KeyWatch {
 
 /// Addresses that send what this node refuses, to report the busiest ones.
 #[derive(Debug, Default)]
-struct Strangers(Vec<Stranger>);
+struct UnknownSenders(Vec<UnknownSender>);
 
 #[derive(Debug)]
-struct Stranger {
+struct UnknownSender {
     ip: IpAddr,
     packets: u64,
     /// When `packets` was 0: at the last alarm, or at the first packet.
@@ -67,19 +67,20 @@ struct Stranger {
     reported: bool,
 }
 
-impl Strangers {
+impl UnknownSenders {
     /// Counts a packet or connection. If an alarm is due for its address, returns how many it is
     /// about. An address is reported if it sends at least `least` within the interval.
     fn count(&mut self, ip: IpAddr, least: u64, now: Instant) -> Option<u64> {
-        let is_recent = |it: &Stranger| now - it.since < STRANGER_INTERVAL;
-        let was_reported = |it: &Stranger| it.reported && is_recent(it);
+        let is_recent = |it: &UnknownSender| now - it.since < UNKNOWN_SENDER_INTERVAL;
+        let was_reported = |it: &UnknownSender| it.reported && is_recent(it);
         let at = self.0.iter().position(|it| it.ip == ip).unwrap_or_else(|| {
-            if self.0.len() == STRANGERS_MAX {
-                let rank = |(_, it): &(usize, &Stranger)| (is_recent(it), it.reported, it.packets);
+            if self.0.len() == UNKNOWN_SENDERS_MAX {
+                let rank =
+                    |(_, it): &(usize, &UnknownSender)| (is_recent(it), it.reported, it.packets);
                 let quietest = self.0.iter().enumerate().min_by_key(rank);
                 quietest.map(|(at, _)| at).map(|at| self.0.swap_remove(at));
             }
-            self.0.push(Stranger { ip, packets: 0, since: now, reported: false });
+            self.0.push(UnknownSender { ip, packets: 0, since: now, reported: false });
             self.0.len() - 1
         });
         let stranger = &mut self.0[at];
@@ -91,12 +92,12 @@ impl Strangers {
         if packets < least || was_reported(stranger) {
             return None;
         }
-        let is_busier = |it: &Stranger| is_recent(it) && !it.reported && it.packets > packets;
+        let is_busier = |it: &UnknownSender| is_recent(it) && !it.reported && it.packets > packets;
         let reported = self.0.iter().filter(|it| was_reported(it)).count();
         if reported >= REPORTED_MAX || self.0.iter().any(is_busier) {
             return None;
         }
-        self.0[at] = Stranger { ip, packets: 0, since: now, reported: true };
+        self.0[at] = UnknownSender { ip, packets: 0, since: now, reported: true };
         Some(packets)
     }
 }
@@ -168,17 +169,17 @@ impl Driver {
         }
     }
 
-    pub(super) fn answer_keys(&mut self, order: KeyOrder) {
+    pub(super) fn answer_keys(&mut self, request: KeyRequest) {
         let view = self.core.view();
         // A node that no member reaches any more knows only old keys of the others.
         let patience = view.settings().probe_period * SILENT_PERIODS;
         let cut_off = self.security.silent_for() > patience;
-        match order {
-            KeyOrder::Status(reply) => {
+        match request {
+            KeyRequest::Status(reply) => {
                 let foreign = self.key_watch.foreign.filter(|_| cut_off);
                 let _ = reply.send(self.security.status(view.tag(KEYS_TAG), foreign)); // nobody waits
             }
-            KeyOrder::Replace { keyring, force, reply } => {
+            KeyRequest::Replace { keyring, force, reply } => {
                 let me = view.me().name;
                 let others = view.tag(KEYS_TAG).filter(|(name, ..)| *name != me);
                 let mut replaced = self.security.replace(keyring, force || cut_off, others);
@@ -212,11 +213,11 @@ const CHOICE_INTERVAL: Duration = Duration::from_millis(100);
 /// Probe periods without a packet after which a node counts as cut off.
 const SILENT_PERIODS: u32 = 5;
 /// Time between two alarms about the same address.
-const STRANGER_INTERVAL: Duration = Duration::from_secs(60);
+const UNKNOWN_SENDER_INTERVAL: Duration = Duration::from_secs(60);
 /// Addresses reported in this time.
 const REPORTED_MAX: usize = 8;
 /// Addresses whose packets are counted. If there are more, the quietest is dropped.
-const STRANGERS_MAX: usize = 32;
+const UNKNOWN_SENDERS_MAX: usize = 32;
 /// Broken packets or connections within a minute that are worth an alarm. A bad network causes some.
 const FAULTS_MIN: u64 = 10;
 
@@ -230,18 +231,18 @@ mod tests {
 
     #[test]
     fn an_address_is_reported_once_in_its_interval() {
-        let (mut strangers, start) = (Strangers::default(), Instant::now());
+        let (mut strangers, start) = (UnknownSenders::default(), Instant::now());
         let later = |ms| start + Duration::from_millis(ms);
         assert_eq!(strangers.count(host(0), 1, start), Some(1));
         for n in 0..100 {
             assert_eq!(strangers.count(host(0), 1, later(n)), None);
         }
-        assert_eq!(strangers.count(host(0), 1, start + STRANGER_INTERVAL), Some(101));
+        assert_eq!(strangers.count(host(0), 1, start + UNKNOWN_SENDER_INTERVAL), Some(101));
     }
 
     #[test]
     fn the_busiest_of_many_addresses_are_reported() {
-        let (mut strangers, start) = (Strangers::default(), Instant::now());
+        let (mut strangers, start) = (UnknownSenders::default(), Instant::now());
         let mut reported = Vec::new();
         for second in 0..62 {
             let now = start + Duration::from_secs(second);
@@ -258,7 +259,7 @@ mod tests {
 
     #[test]
     fn rare_faults_are_not_reported() {
-        let (mut strangers, start) = (Strangers::default(), Instant::now());
+        let (mut strangers, start) = (UnknownSenders::default(), Instant::now());
         let mut reported = (0..1000).filter_map(|n| {
             strangers.count(host(0), FAULTS_MIN, start + Duration::from_secs(10 * n))
         });

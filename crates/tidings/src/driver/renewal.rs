@@ -85,8 +85,8 @@ impl Driver {
         self.id.send_replace(recovered.id);
         self.services.restart(&self.core.view());
         self.mirror.restart(&self.core.view());
-        self.audience.restart();
-        self.show_members();
+        self.subscribers.restart();
+        self.send_member_snapshots();
         self.requests = JoinSet::new();
         self.feed(Input::Tick);
         self.join(self.seeds.clone(), true);

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::{Dot, Keyspace};
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::Error;
 
 /// Renewals in the lifetime of a key, so two may fail.
@@ -119,7 +119,10 @@ impl Renewer {
             view.last_write(&keyspace, &key).map_or(renews, |last| last == own)
         });
         let (reply, replied) = oneshot::channel();
-        self.space.node().order(Order::CommandIf { condition, command, reply }).await?;
+        self.space
+            .node()
+            .send_request(DriverRequest::CommandIf { condition, command, reply })
+            .await?;
         if let Reply::Written { dots, .. } = replied.await.map_err(|_| Error::Stopped)?? {
             self.last = dots[0];
         }

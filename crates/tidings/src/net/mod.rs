@@ -96,7 +96,7 @@ fn both_families(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
 }
 
 /// The address that other hosts would see, from the routing table. Sends nothing.
-pub(crate) fn outward_ip(bound: SocketAddr) -> Option<std::net::IpAddr> {
+pub(crate) fn outbound_ip(bound: SocketAddr) -> Option<std::net::IpAddr> {
     let (any, probe) = match bound {
         SocketAddr::V4(_) => ("0.0.0.0:0", "192.0.2.1:9"),
         SocketAddr::V6(_) => ("[::]:0", "[2001:db8::1]:9"),

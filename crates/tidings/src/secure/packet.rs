@@ -124,7 +124,7 @@ pub(crate) fn decrypt<'a>(
 }
 
 /// The packet numbers received from each sender, to drop replays. Only authenticated packets are
-/// counted, so strangers cost no memory.
+/// counted, so unknown senders cost no memory.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
     recent: HashMap<NodeId, Window>,

@@ -15,7 +15,7 @@ use super::packet;
 
 const CLUSTER: &str = "trials";
 
-/// One thing to fuzz: `run` panics if the bytes break a promise.
+/// A fuzz target. `run` panics if the input violates an invariant.
 pub struct Target {
     pub name: &'static str,
     pub run: fn(&[u8]),
@@ -35,7 +35,7 @@ pub fn run(name: &str, data: &[u8]) {
     (target.expect("the name of a target").run)(data);
 }
 
-/// A file is read or refused, and neither shows a secret.
+/// Neither a parsed keyring nor a parse error reveals a secret.
 fn keyring(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let shown = match Keyring::parse(&text, CLUSTER) {
@@ -49,7 +49,7 @@ fn keyring(data: &[u8]) {
     secrets.for_each(|secret| assert!(!shown.contains(secret), "{shown}"));
 }
 
-/// Only what encryption makes is accepted: the same packet, encrypted again, gives the same bytes.
+/// Encrypting an accepted packet again must give the same bytes.
 fn encrypted_packet(data: &[u8]) {
     let (ring, cluster) = (ring(), HashKey::for_cluster(CLUSTER));
     let mut datagram = data.to_vec();
@@ -61,7 +61,7 @@ fn encrypted_packet(data: &[u8]) {
     assert_eq!(again, data);
 }
 
-/// As a challenge, and as the answer to one.
+/// Parses the input both as a challenge and as a response.
 fn handshake(data: &[u8]) {
     let ring = ring();
     if let Some(first) = data.first_chunk::<CHALLENGE_BYTES>() {
@@ -130,7 +130,7 @@ fn plain(frame_bytes: usize) -> Vec<u8> {
     out
 }
 
-/// Encrypts packets as a member does whose key was stolen.
+/// An attacker that encrypts packets with a stolen key.
 pub struct Thief {
     ring: Keyring,
     number: u64,

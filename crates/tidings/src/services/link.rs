@@ -4,11 +4,11 @@ use tidings_proto::View;
 use tidings_proto::io::Command;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::{Error, Stopped};
 
 #[derive(Clone)]
-pub(crate) struct Link(pub(crate) mpsc::WeakSender<Order>);
+pub(crate) struct Link(pub(crate) mpsc::WeakSender<DriverRequest>);
 
 impl Link {
     pub(super) async fn query<R: Send + 'static>(
@@ -16,7 +16,7 @@ impl Link {
         question: impl FnOnce(&View<'_>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
         let (answer, answered) = oneshot::channel();
-        self.order(Order::Query(Box::new(move |view, _| {
+        self.send_request(DriverRequest::Query(Box::new(move |view, _| {
             let _ = answer.send(question(view)); // the task has ended
         })))
         .await?;
@@ -29,12 +29,12 @@ impl Link {
         command: Command,
     ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Stopped> {
         let (reply, replied) = oneshot::channel();
-        self.order(Order::Command { command, reply }).await?;
+        self.send_request(DriverRequest::Command { command, reply }).await?;
         Ok(async { replied.await.map_err(|_| Error::Stopped)?.map(drop).map_err(Error::Refused) })
     }
 
-    async fn order(&self, order: Order) -> Result<(), Stopped> {
-        let orders = self.0.upgrade().ok_or(Stopped)?;
-        orders.send(order).await.map_err(|_| Stopped)
+    async fn send_request(&self, order: DriverRequest) -> Result<(), Stopped> {
+        let driver_requests = self.0.upgrade().ok_or(Stopped)?;
+        driver_requests.send(order).await.map_err(|_| Stopped)
     }
 }

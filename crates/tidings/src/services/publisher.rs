@@ -130,7 +130,7 @@ impl Publisher {
             };
             match written {
                 Err(Error::Stopped) => return,
-                Err(Error::Refused(refused)) if will_pass(&refused) => {}
+                Err(Error::Refused(refused)) if is_transient(&refused) => {}
                 written => {
                     let written = Written { upto: offers.revision, error: written.err() };
                     progress.iter().for_each(|to| drop(to.send_replace(written.clone())));
@@ -239,7 +239,7 @@ impl Publisher {
     /// Tries all writes, because one that is refused must not hold up the others.
     async fn offer(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<(), Error> {
         let mut outcome = Ok(());
-        for batch in writes.chunks(WRITES_UNDER_WAY_MAX) {
+        for batch in writes.chunks(WRITES_IN_FLIGHT_MAX) {
             let mut replies = Vec::new();
             for write in batch {
                 let command = Command::Offer { writes: vec![write.clone()] };
@@ -254,7 +254,7 @@ impl Publisher {
 }
 
 /// Whether the same write will succeed soon.
-fn will_pass(refused: &CommandError) -> bool {
+fn is_transient(refused: &CommandError) -> bool {
     matches!(
         refused,
         CommandError::NotSynced
@@ -269,4 +269,4 @@ fn will_pass(refused: &CommandError) -> bool {
 const FORMER_WAIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-const WRITES_UNDER_WAY_MAX: usize = 64;
+const WRITES_IN_FLIGHT_MAX: usize = 64;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 
-use crate::disk::ration::Ration;
+use crate::disk::quota::SectorQuota;
 use crate::disk::{Closing, Disk, DiskEvent, Recovered};
 use crate::errors::DataDirFault;
 use crate::secure::LastKey;
@@ -63,8 +63,8 @@ pub(super) fn open(
     let id = *content.id.get_or_insert(fresh_id);
     let (recovered, opened) = (content.recovered(id), content.opened);
     drop(content);
-    let (files, ration) = (Arc::clone(files), Ration::default());
-    Ok((MemoryDisk { files, condition, ration, opened, queue: VecDeque::new() }, recovered))
+    let (files, quota) = (Arc::clone(files), SectorQuota::default());
+    Ok((MemoryDisk { files, condition, quota, opened, queue: VecDeque::new() }, recovered))
 }
 
 /// A data directory that a node has opened.
@@ -72,7 +72,7 @@ pub(super) fn open(
 pub(crate) struct MemoryDisk {
     files: Arc<Mutex<Files>>,
     condition: Arc<Mutex<Condition>>,
-    ration: Ration,
+    quota: SectorQuota,
     opened: u64,
     queue: VecDeque<Work>,
 }
@@ -119,7 +119,7 @@ impl MemoryDisk {
         let Some(work) = self.queue.pop_front_if(|work| !waits(work)) else { return Poll::Pending };
         Poll::Ready(match work {
             Work::Persist(persist) if condition == Condition::Working => self.store(persist),
-            Work::Persist(persist) if self.ration.admits(persist.changes.iter().map(|c| &c.0)) => {
+            Work::Persist(persist) if self.quota.admits(persist.changes.iter().map(|c| &c.0)) => {
                 self.queue.push_front(Work::Fail { seq: persist.seq + 1 });
                 self.store(persist)
             }

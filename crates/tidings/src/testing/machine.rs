@@ -18,7 +18,7 @@ use super::disk::open;
 use super::pipe::{Pipe, connect};
 use super::{MachineState, Network, address};
 use crate::disk::Recovered;
-use crate::driver::Order;
+use crate::driver::DriverRequest;
 use crate::errors::StartError;
 
 use super::disk::MemoryDisk;
@@ -47,7 +47,7 @@ pub(super) struct Running {
     backlog: VecDeque<(Pipe, SocketAddr)>,
     waker: Option<Waker>,
     /// The task of the node, and the channel that its handles hold.
-    task: Option<(AbortHandle, WeakSender<Order>)>,
+    task: Option<(AbortHandle, WeakSender<DriverRequest>)>,
 }
 
 struct Packet {
@@ -97,7 +97,7 @@ impl Machine {
             if let Some(outcome) = self.reach(to) {
                 return outcome.ok_or_else(|| io::ErrorKind::ConnectionRefused.into());
             }
-            sleep(CONNECT_AGAIN).await;
+            sleep(CONNECT_RETRY).await;
         }
     }
 
@@ -173,7 +173,7 @@ impl Machine {
         Poll::Pending
     }
 
-    pub(crate) fn runs(&self, node: AbortHandle, handles: WeakSender<Order>) {
+    pub(crate) fn runs(&self, node: AbortHandle, handles: WeakSender<DriverRequest>) {
         if let Some(running) = &mut self.network.lock().machines[self.at].running {
             running.task = Some((node, handles));
         }
@@ -331,6 +331,6 @@ const DEFAULT_PORT: u16 = 7946;
 /// The port of all outgoing connections.
 const CLIENT_PORT: u16 = 40_000;
 /// Pause before a connection is tried again across a partition.
-const CONNECT_AGAIN: Duration = Duration::from_secs(1);
+const CONNECT_RETRY: Duration = Duration::from_secs(1);
 /// The wall clock of all machines when the first node starts: 2030-01-01.
 const FIRST_WALL_MS: u64 = 1_893_456_000_000;

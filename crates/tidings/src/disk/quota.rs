@@ -9,11 +9,11 @@ use tokio::time::Instant;
 const USE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(crate) struct Ration {
+pub(crate) struct SectorQuota {
     used: Option<Instant>,
 }
 
-impl Ration {
+impl SectorQuota {
     /// Admits a transaction with these keys if it only reserves numbers, once per interval.
     pub(crate) fn admits<'a>(&mut self, keys: impl Iterator<Item = &'a Vec<u8>>) -> bool {
         let admitted = keys.eq([&reserved_change(Reserved::default()).0])
