@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use tidings_attest::{Claim, Offered, Roots, Verdict};
+use tidings_attest::{Claim, OfferOutcome, Roots, Verdict};
 use tidings_proto::anti_entropy::merkle::MerkleTree;
 use tidings_proto::wire::codec::Reader;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| claim(data));
 
-/// A claim that decodes is encoded again to the same value, and is judged: by nobody that knows its root.
+/// A decoded claim survives a round trip, and validating it leaves the state unchanged.
 fn claim(data: &[u8]) {
     let Ok(claim) = Claim::read(&mut Reader::new(data)) else { return };
     let mut again = Vec::new();
@@ -18,11 +18,11 @@ fn claim(data: &[u8]) {
     assert_eq!(Claim::read(&mut Reader::new(&again)).as_ref(), Ok(&claim));
     let mut roots = Roots::new([claim.base.root.authority], Duration::from_secs(60));
     let mut state = MerkleTree::new();
-    assert_eq!(roots.judge(&claim, &mut state), Verdict::Unverified);
-    if let Offered::Ask(question) = roots.offer(&claim.base, u64::MAX / 2) {
-        assert_eq!(roots.verified(question.id, true), Ok(()));
+    assert_eq!(roots.validate(&claim, &mut state), Verdict::Unverified);
+    if let OfferOutcome::Ask(check) = roots.offer(&claim.base, u64::MAX / 2) {
+        assert_eq!(roots.verified(check.id, true), Ok(()));
         let before = state.root();
-        roots.judge(&claim, &mut state);
+        roots.validate(&claim, &mut state);
         assert_eq!(state.root(), before);
     }
 }

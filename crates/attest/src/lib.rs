@@ -2,13 +2,14 @@
 //! to time. A replica's state is valid if it consists of a signed root and of writes that were made
 //! after it.
 //!
-//! A root names the writes that it holds by a version vector, not by a time. So a write that was made
-//! before the root and reached the authority after it is still "after the root", and nobody is rejected
-//! for being late: a replica claims the newest root that it has all of ([`Claim`]), however old.
-//! What is rejected is a state that no signed root and no later write explains.
+//! A root identifies the writes that it includes by a version vector, not by a time. A write that
+//! reaches the authority after the root was signed therefore counts as later than the root, and lag
+//! never causes a rejection: a replica bases its [`Claim`] on the newest root whose writes it has
+//! applied, however old. A state is rejected only if it cannot be derived from a signed root and
+//! later writes.
 //!
-//! Signatures are opaque: [`Roots::offer`] hands out a [`Question`], whoever holds keys answers it
-//! with [`Roots::verified`]. Who wrote an entry is not decided here (signed records do that).
+//! Signatures are opaque: [`Roots::offer`] returns a [`SignatureCheck`], and the caller reports its
+//! result with [`Roots::verified`]. This crate does not authenticate the writer of an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,17 +24,17 @@ use tidings_proto::wire::codec::{
     DecodeError, Decoded, Reader, put_bytes, put_dot, put_id, put_u64, put_varint,
 };
 
-/// Keys that a claim names as written since its root. More: the claim is malformed; a replica that far
-/// ahead waits for a newer root.
+/// The maximum number of changed keys in a claim. A replica with more waits for a newer root.
 pub const CLAIM_CHANGES_MAX: usize = 100_000;
-/// Verified roots of one scope. More: the oldest is forgotten, and verified again when it is built on.
+/// The maximum number of verified roots per scope. The oldest is evicted, and verified again if a
+/// claim needs it.
 pub const ROOTS_KEPT_MAX: usize = 16;
-/// Signatures of roots being checked. More: the root is refused as busy.
+/// The maximum number of pending signature checks. Further roots are refused as busy.
 pub const ROOTS_ASKED_MAX: usize = 64;
-/// A signature. Longer: the root is malformed.
+/// The maximum size of a signature.
 pub const SIGNATURE_BYTES_MAX: usize = 128;
 
-/// What a root is over: a keyspace, or the part of it whose elements lie in a range.
+/// The data that a root covers: a keyspace, or a range of its elements.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
     pub keyspace: Arc<str>,
@@ -47,12 +48,12 @@ pub struct Root {
     /// Rises by one with each root of a scope.
     pub epoch: u64,
     pub hash: Hash,
-    /// Elements under it.
+    /// The number of elements in the tree.
     pub count: u64,
     /// When it was made.
     pub stamp: Hlc,
     pub authority: NodeId,
-    /// The writes that it holds, or that what it holds superseded; in the order of ids.
+    /// The version vector of the included and superseded writes, sorted by node id.
     pub seen: Vec<(NodeId, u64)>,
 }
 
@@ -62,7 +63,7 @@ impl Root {
         at.is_ok_and(|at| dot.seq <= self.seen[at].1)
     }
 
-    /// The bytes that are signed. They start like nothing else that is ever signed.
+    /// The bytes to sign. A unique prefix separates them from other signed messages.
     pub fn statement(&self) -> Vec<u8> {
         let mut out = b"tidings committed root 1\0".to_vec();
         self.put(&mut out);
@@ -120,28 +121,29 @@ impl Signed {
     }
 }
 
-/// The element of a committed tree that stands for a key's value. It binds the two, so that a write
-/// to one key never explains the absence of another.
-pub fn element(key: u128, print: u128) -> u128 {
+/// The tree element for a key and its value. It depends on both, so that a write to one key cannot
+/// hide the removal of another.
+pub fn element(key: u128, value_hash: u128) -> u128 {
     let mut bytes = [0; 32];
     bytes[..16].copy_from_slice(&key.to_le_bytes());
-    bytes[16..].copy_from_slice(&print.to_le_bytes());
+    bytes[16..].copy_from_slice(&value_hash.to_le_bytes());
     let hash = blake3::keyed_hash(b"tidings committed element, v. 01", &bytes);
     u128::from_le_bytes(hash.as_bytes()[..16].try_into().expect("32 bytes hold 16"))
 }
 
-/// A key that was written after a root. Prints are those of values; `None`: none, or deleted.
+/// A key that was written after a root, with the hashes of its old and new values. `None` means
+/// absent or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     /// Hash of keyspace and key.
     pub key: u128,
     pub old: Option<u128>,
     pub new: Option<u128>,
-    /// The write that stands now.
+    /// The winning write.
     pub dot: Dot,
 }
 
-/// "My state is what this root holds, with these changes": the proof by delta.
+/// A replica's claim that its state equals a signed root plus these changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     pub base: Signed,
@@ -179,45 +181,45 @@ impl Claim {
     }
 }
 
-/// A signature to be checked by whoever has the keys.
+/// A signature that the caller must verify.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Question {
+pub struct SignatureCheck {
     pub id: u64,
     pub authority: NodeId,
     pub statement: Vec<u8>,
     pub signature: Vec<u8>,
 }
 
-/// What becomes of a root that arrives.
+/// The result of [`Roots::offer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Offered {
+pub enum OfferOutcome {
     Known,
-    Ask(Question),
+    Ask(SignatureCheck),
     Refused(Refused),
 }
 
-/// Why a root is not taken. Each is counted and reported with the peer that sent it.
+/// Why a root was refused. The caller should report it with the peer that sent the root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// Its authority may not sign.
+    /// The signer is not a known authority.
     Stranger,
-    /// It was made later than now.
+    /// Its timestamp is in the future.
     Future,
     Signature,
-    /// The authority has signed another root for this epoch: an alarm about the authority.
+    /// The authority has signed a different root for the same epoch.
     Equivocation,
-    /// Too many signatures are being checked; offered again, it is looked at again.
+    /// Too many signature checks are pending. The root can be offered again later.
     Busy,
 }
 
-/// What a state turned out to be.
+/// The result of validating a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is what a signed root holds, with later writes. `lag`: newer roots known here.
+    /// The state is a signed root plus later writes. `lag` counts the newer roots known here.
     Holds { epoch: u64, lag: usize },
-    /// The root that it builds on is not verified here: offer it, then judge again.
+    /// The base root is not verified yet. Offer it, then validate again.
     Unverified,
-    /// No signed root explains it: reject and report the peer.
+    /// The state matches no signed root. Reject it and report the peer.
     Forged(Forgery),
 }
 
@@ -225,11 +227,11 @@ pub enum Verdict {
 pub enum Forgery {
     /// Not the root that was signed for the epoch.
     Base,
-    /// A change names a write that the root has seen.
+    /// A change names a write that the root already covers.
     OldWrite,
     /// A key is changed twice.
     Repeated,
-    /// The state with the changes undone is not what the root holds.
+    /// Undoing the changes does not reproduce the root.
     State,
 }
 
@@ -244,16 +246,16 @@ impl fmt::Display for Forgery {
     }
 }
 
-/// Whether roots still come.
+/// Whether the authority still publishes roots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// No root yet: every state is taken as it is.
+    /// There is no root yet, so every state is accepted.
     None,
     Fresh {
         epoch: u64,
     },
     /// The newest root is older than the window: the authority is down or cut off. States are
-    /// judged by it as before, the proofs grow, and an alarm is raised.
+    /// still validated against it, the proofs grow, and an alarm is raised.
     Degraded {
         epoch: u64,
         age: Duration,
@@ -267,8 +269,8 @@ pub struct Roots {
     /// How old the newest root of a scope may be, and how far ahead of the clock.
     window: Duration,
     known: BTreeMap<Scope, BTreeMap<u64, Root>>,
-    asked: BTreeMap<u64, Root>,
-    next_question: u64,
+    pending: BTreeMap<u64, Root>,
+    next_check_id: u64,
     alarmed: BTreeSet<Scope>,
 }
 
@@ -278,40 +280,40 @@ impl Roots {
             authorities: authorities.into_iter().collect(),
             window,
             known: BTreeMap::new(),
-            asked: BTreeMap::new(),
-            next_question: 0,
+            pending: BTreeMap::new(),
+            next_check_id: 0,
             alarmed: BTreeSet::new(),
         }
     }
 
-    /// A root arrived, from whomever. It counts once its signature is verified.
-    pub fn offer(&mut self, signed: &Signed, wall_ms: u64) -> Offered {
+    /// Receives a root from any peer. It takes effect once its signature is verified.
+    pub fn offer(&mut self, signed: &Signed, wall_ms: u64) -> OfferOutcome {
         let root = &signed.root;
         if !self.authorities.contains(&root.authority) {
-            return Offered::Refused(Refused::Stranger);
+            return OfferOutcome::Refused(Refused::Stranger);
         }
         if self.signed_for(root) == Some(root) {
-            return Offered::Known;
+            return OfferOutcome::Known;
         }
         if root.stamp.wall_ms() > wall_ms + self.window.as_millis() as u64 {
-            return Offered::Refused(Refused::Future);
+            return OfferOutcome::Refused(Refused::Future);
         }
-        if self.asked.len() >= ROOTS_ASKED_MAX {
-            return Offered::Refused(Refused::Busy);
+        if self.pending.len() >= ROOTS_ASKED_MAX {
+            return OfferOutcome::Refused(Refused::Busy);
         }
-        self.next_question += 1;
-        self.asked.insert(self.next_question, root.clone());
-        Offered::Ask(Question {
-            id: self.next_question,
+        self.next_check_id += 1;
+        self.pending.insert(self.next_check_id, root.clone());
+        OfferOutcome::Ask(SignatureCheck {
+            id: self.next_check_id,
             authority: root.authority,
             statement: root.statement(),
             signature: signed.signature.clone(),
         })
     }
 
-    /// The answer to a question; to one that was not asked, nothing.
+    /// Reports the result of a signature check. Unknown ids are ignored.
     pub fn verified(&mut self, id: u64, ok: bool) -> Result<(), Refused> {
-        let Some(root) = self.asked.remove(&id) else { return Ok(()) };
+        let Some(root) = self.pending.remove(&id) else { return Ok(()) };
         if !ok {
             return Err(Refused::Signature);
         }
@@ -322,7 +324,7 @@ impl Roots {
         let epoch = root.epoch;
         epochs.insert(epoch, root);
         if epochs.len() > ROOTS_KEPT_MAX {
-            // The one just verified stays: somebody builds on it.
+            // Keep the root that was just verified, because a claim is based on it.
             let oldest = epochs.keys().copied().find(|&e| e != epoch).expect("more than one");
             epochs.remove(&oldest);
         }
@@ -337,9 +339,10 @@ impl Roots {
         self.known.get(scope)?.values().next_back()
     }
 
-    /// Judges a peer's state, given as a tree of its [`element`]s; the tree is left as it was.
+    /// Validates a peer's state, given as a tree of its [`element`]s, and leaves the tree
+    /// unchanged.
     /// Costs O(changes * log n).
-    pub fn judge(&self, claim: &Claim, state: &mut MerkleTree) -> Verdict {
+    pub fn validate(&self, claim: &Claim, state: &mut MerkleTree) -> Verdict {
         let base = &claim.base.root;
         let Some(epochs) = self.known.get(&base.scope) else { return Verdict::Unverified };
         match epochs.get(&base.epoch) {
@@ -356,15 +359,15 @@ impl Roots {
                 return Verdict::Forged(Forgery::Repeated);
             }
         }
-        if !is_explained(state, base, &claim.changes) {
+        if !matches_root(state, base, &claim.changes) {
             return Verdict::Forged(Forgery::State);
         }
         Verdict::Holds { epoch: base.epoch, lag: epochs.range(base.epoch + 1..).count() }
     }
 
-    /// Whether an entry may be taken from a peer whose claim holds but lags. One that the newest root
-    /// has seen cannot win against what that root holds, unless it was made up. `own_holds`:
-    /// this node's own state was judged by the newest root; before that it cannot tell.
+    /// Whether to accept an entry from a peer with a valid claim on an older root. An entry that
+    /// the newest root covers can only win against that root's value if it is forged. This is only
+    /// detectable if `own_holds`: this node's state was validated against the newest root.
     pub fn admits(&self, scope: &Scope, dot: Dot, wins: bool, own_holds: bool) -> bool {
         let seen = self.newest(scope).is_some_and(|root| root.covers(dot));
         !(seen && wins && own_holds)
@@ -379,7 +382,7 @@ impl Roots {
         }
     }
 
-    /// Scopes whose authority has gone silent since this was last asked: one alarm each.
+    /// Returns the scopes whose roots became overdue since the last call, so each raises one alarm.
     pub fn overdue(&mut self, wall_ms: u64) -> Vec<Scope> {
         let silent =
             |scope: &&Scope| matches!(self.freshness(scope, wall_ms), Freshness::Degraded { .. });
@@ -390,10 +393,11 @@ impl Roots {
     }
 }
 
-/// Whether undoing the changes gives what the root holds.
-fn is_explained(state: &mut MerkleTree, base: &Root, changes: &[Change]) -> bool {
+/// Whether undoing the changes reproduces the root.
+fn matches_root(state: &mut MerkleTree, base: &Root, changes: &[Change]) -> bool {
     let elements = |change: &Change| {
-        [change.new, change.old].map(|print| print.map(|print| element(change.key, print)))
+        [change.new, change.old]
+            .map(|value_hash| value_hash.map(|value_hash| element(change.key, value_hash)))
     };
     let mut undone = Vec::new();
     let mut fits = true;
@@ -430,20 +434,20 @@ fn restore(state: &mut MerkleTree, element: u128, slot: Option<u32>) {
 /// One write to a key as a replica has seen it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// Which of two stands; of equal stamps, the larger dot.
+    /// The higher timestamp wins. The dot breaks ties.
     pub stamp: Hlc,
     pub dot: Dot,
     /// `None`: deleted.
-    pub print: Option<u128>,
+    pub value_hash: Option<u128>,
 }
 
-/// The version that stands: also a base's, against a write that is after the base only because it came late.
-fn standing(base: Option<Version>, since: &[Version]) -> Option<Version> {
+/// Returns the winning version. The base version can win against a write that arrived late.
+fn winning_version(base: Option<Version>, since: &[Version]) -> Option<Version> {
     base.iter().chain(since).copied().max_by_key(|v| (v.stamp, v.dot))
 }
 
-/// How a replica comes to its claims: the keys that were written since the root it builds on, each with
-/// the version then and what came since.
+/// Tracks what a replica needs for its claims: each key written since the base root, with its
+/// version in that root and all later ones.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     base: Signed,
@@ -460,7 +464,7 @@ impl Ledger {
         &self.base
     }
 
-    /// A write that was not here yet was applied, whether it won or lost. `before`: what stood until now.
+    /// Records a newly applied write, whether it won or lost. `before` is the previous winner.
     pub fn wrote(&mut self, key: u128, before: Option<Version>, version: Version) {
         let (_, versions) = self.since.entry(key).or_insert((before, Vec::new()));
         versions.push(version);
@@ -468,20 +472,19 @@ impl Ledger {
 
     pub fn claim(&self) -> Claim {
         let changes = self.since.iter().map(|(&key, (base, versions))| {
-            let now = standing(*base, versions).expect("a key was written");
-            Change { key, old: base.and_then(|v| v.print), new: now.print, dot: now.dot }
+            let now = winning_version(*base, versions).expect("a key was written");
+            Change { key, old: base.and_then(|v| v.value_hash), new: now.value_hash, dot: now.dot }
         });
-        // Written and deleted since, or lost to what the base holds: there is nothing to explain.
+        // Skip keys that were created and deleted again, or whose writes lost to the base.
         let changes = changes.filter(|change| change.old != change.new).collect();
         Claim { base: self.base.clone(), changes }
     }
 
-    /// A newer root was verified: builds on it if this replica has all that it holds, else keeps to
-    /// the older one. `state`: this replica's own. `upto`: its vector, up to which number it counts
-    /// all writes of an origin as applied.
+    /// Moves the base to a newer verified root if this replica has applied all of its writes.
+    /// `state` is the replica's tree, and `upto` returns its version vector's entry for a writer.
     ///
-    /// An equal state is not enough: of a key that the root holds deleted, this replica may have nothing
-    /// yet. A write before that delete, come later, would stand here and be one that the root has seen.
+    /// Equal states are not enough. The replica may not have heard of a key that is deleted in the
+    /// root. A delayed write from before the delete would then win here and invalidate the claim.
     pub fn rebase(
         &mut self,
         newer: &Signed,
@@ -500,10 +503,10 @@ impl Ledger {
             let (seen, after): (Vec<Version>, _) =
                 versions.iter().copied().partition(|v| root.covers(v.dot));
             if !after.is_empty() {
-                next.since.insert(key, (standing(*base, &seen), after));
+                next.since.insert(key, (winning_version(*base, &seen), after));
             }
         }
-        let fits = is_explained(state, root, &next.claim().changes);
+        let fits = matches_root(state, root, &next.claim().changes);
         if fits {
             *self = next;
         }
@@ -521,21 +524,21 @@ mod tests {
     const WINDOW: Duration = Duration::from_secs(60);
     const AUTHORITY: NodeId = NodeId::from_u128(1000);
 
-    /// Stands for real keys: a signature is a hash under a secret.
+    /// A fake signature: a hash with a secret.
     fn sign(root: Root, secret: u8) -> Signed {
         let signature = blake3::keyed_hash(&[secret; 32], &root.statement()).as_bytes().to_vec();
         Signed { root, signature }
     }
 
-    fn answer(roots: &mut Roots, question: &Question) -> Result<(), Refused> {
-        let real = blake3::keyed_hash(&[7; 32], &question.statement);
-        roots.verified(question.id, question.signature == real.as_bytes())
+    fn answer(roots: &mut Roots, check: &SignatureCheck) -> Result<(), Refused> {
+        let real = blake3::keyed_hash(&[7; 32], &check.statement);
+        roots.verified(check.id, check.signature == real.as_bytes())
     }
 
     fn take(roots: &mut Roots, signed: &Signed) {
         match roots.offer(signed, signed.root.stamp.wall_ms()) {
-            Offered::Ask(question) => answer(roots, &question).expect("a real signature"),
-            known => assert_eq!(known, Offered::Known),
+            OfferOutcome::Ask(check) => answer(roots, &check).expect("a real signature"),
+            known => assert_eq!(known, OfferOutcome::Known),
         }
     }
 
@@ -549,14 +552,14 @@ mod tests {
         version: Version,
     }
 
-    fn write(origin: u128, seq: u64, key: u128, print: Option<u128>, wall_ms: u64) -> Write {
+    fn write(origin: u128, seq: u64, key: u128, value_hash: Option<u128>, wall_ms: u64) -> Write {
         let dot = Dot { origin: NodeId::from_u128(origin), seq };
-        Write { key, version: Version { stamp: Hlc::new(wall_ms, 0), dot, print } }
+        Write { key, version: Version { stamp: Hlc::new(wall_ms, 0), dot, value_hash } }
     }
 
     /// A replica that applies writes in any order, last writer wins.
     struct Replica {
-        standing: BTreeMap<u128, Version>,
+        winning_version: BTreeMap<u128, Version>,
         seen: BTreeSet<(NodeId, u64)>,
         tree: MerkleTree,
         ledger: Ledger,
@@ -568,7 +571,7 @@ mod tests {
             let mut roots = Roots::new([AUTHORITY], WINDOW);
             take(&mut roots, first);
             Replica {
-                standing: BTreeMap::new(),
+                winning_version: BTreeMap::new(),
                 seen: BTreeSet::new(),
                 tree: MerkleTree::new(),
                 ledger: Ledger::new(first.clone()),
@@ -580,20 +583,20 @@ mod tests {
             if !self.seen.insert((version.dot.origin, version.dot.seq)) {
                 return;
             }
-            let before = self.standing.get(&key).copied();
+            let before = self.winning_version.get(&key).copied();
             self.ledger.wrote(key, before, version);
             if before.is_none_or(|b| (version.stamp, version.dot) > (b.stamp, b.dot)) {
-                if let Some(old) = before.and_then(|b| b.print) {
+                if let Some(old) = before.and_then(|b| b.value_hash) {
                     self.tree.remove(element(key, old));
                 }
-                if let Some(new) = version.print {
+                if let Some(new) = version.value_hash {
                     self.tree.insert(element(key, new), 1);
                 }
-                self.standing.insert(key, version);
+                self.winning_version.insert(key, version);
             }
         }
 
-        /// Hears of a root. Whether it builds on it from now on.
+        /// Receives a root. Returns whether it became the new base.
         fn hear(&mut self, signed: &Signed) -> bool {
             take(&mut self.roots, signed);
             let vector: BTreeMap<NodeId, u64> = self.vector().into_iter().collect();
@@ -601,7 +604,7 @@ mod tests {
             self.ledger.rebase(signed, &mut self.tree, upto)
         }
 
-        /// What this replica has contiguously of each origin.
+        /// The version vector, without writes beyond a gap.
         fn vector(&self) -> Vec<(NodeId, u64)> {
             let origins: BTreeSet<NodeId> = self.seen.iter().map(|&(origin, _)| origin).collect();
             let upto = |origin| (1..).find(|&seq| !self.seen.contains(&(origin, seq))).unwrap() - 1;
@@ -660,10 +663,10 @@ mod tests {
                     let origin = NodeId::from_u128(at as u128 + 1);
                     let own = |w: &&Write| w.version.dot.origin == origin;
                     let seq = self.writes.iter().filter(own).count() as u64;
-                    let print = self.rng.chance(0.8).then(|| self.rng.u64().into());
+                    let value_hash = self.rng.chance(0.8).then(|| self.rng.u64().into());
                     let (key, stamp) = (self.rng.below(12).into(), Hlc::new(wall_ms, at as u16));
                     let dot = Dot { origin, seq: seq + 1 };
-                    let write = Write { key, version: Version { stamp, dot, print } };
+                    let write = Write { key, version: Version { stamp, dot, value_hash } };
                     self.writes.push(write);
                     self.replicas[at].apply(write);
                 }
@@ -686,14 +689,14 @@ mod tests {
         }
     }
 
-    fn judged(judge: &mut Roots, claim: &Claim, tree: &mut MerkleTree) -> Verdict {
+    fn judged(validate: &mut Roots, claim: &Claim, tree: &mut MerkleTree) -> Verdict {
         let before = tree.root();
-        let mut verdict = judge.judge(claim, tree);
+        let mut verdict = validate.validate(claim, tree);
         if verdict == Verdict::Unverified
-            && let Offered::Ask(question) = judge.offer(&claim.base, u64::MAX / 2)
-            && answer(judge, &question).is_ok()
+            && let OfferOutcome::Ask(check) = validate.offer(&claim.base, u64::MAX / 2)
+            && answer(validate, &check).is_ok()
         {
-            verdict = judge.judge(claim, tree);
+            verdict = validate.validate(claim, tree);
         }
         assert_eq!(tree.root(), before, "the tree is left as it was");
         verdict
@@ -728,7 +731,7 @@ mod tests {
                 claim.changes.push(Change { key: 78, old: None, new: Some(6), dot });
             }
             8 => {
-                // Drops an element under the pretext of a write to another key.
+                // Removes an element and claims a write to another key instead.
                 let dot = Dot { origin: NodeId::from_u128(9), seq: 1 };
                 tree.remove(some?);
                 tree.insert(element(79, 6), 0);
@@ -747,7 +750,7 @@ mod tests {
 
     const FORGERIES: u64 = 13;
 
-    /// Row M5: whoever judges, an honest state holds however far behind it is; a forged one never does.
+    /// Every replica accepts an honest state, however far it lags, and rejects a forged one.
     fn judge_all(mut cluster: Cluster) {
         let rng = &mut cluster.rng;
         for at in 0..cluster.replicas.len() {
@@ -807,9 +810,9 @@ mod tests {
         }
     }
 
-    /// Inputs for which honest replicas were once rejected. The first two built on a root without a write
-    /// that it had seen: that came later, and lost (first) or stood for a while (second). The third
-    /// took a late write that lost to what its root held for the one that stands.
+    /// Inputs for which honest replicas were once rejected. In the first two, a replica adopted a
+    /// root before it had one of its writes, which later lost (first) or won for a while (second).
+    /// In the third, it treated a late write as the winner although it lost to the root's value.
     #[test]
     fn honest_lag_that_was_once_rejected_holds() {
         let rejected =
@@ -819,14 +822,14 @@ mod tests {
         }
     }
 
-    /// An authority and a replica, whose writes each test hands out.
+    /// An authority and a replica. Each test delivers their writes itself.
     fn pair() -> (Replica, Replica) {
         (Replica::new(&first()), Replica::new(&first()))
     }
 
-    fn holds(judge: &mut Replica, replica: &mut Replica, epoch: u64) -> bool {
+    fn holds(validate: &mut Replica, replica: &mut Replica, epoch: u64) -> bool {
         let claim = replica.ledger.claim();
-        let verdict = judged(&mut judge.roots, &claim, &mut replica.tree);
+        let verdict = judged(&mut validate.roots, &claim, &mut replica.tree);
         matches!(verdict, Verdict::Holds { epoch: built_on, .. } if built_on == epoch)
     }
 
@@ -865,7 +868,7 @@ mod tests {
 
     /// Replicas that have everything build on the newest root: claims do not grow for ever.
     #[test]
-    fn who_has_all_builds_on_the_newest_root() {
+    fn an_up_to_date_replica_builds_on_the_newest_root() {
         let mut cluster = Cluster::run(3, 400);
         for replica in &mut cluster.replicas {
             cluster.writes.iter().for_each(|&write| replica.apply(write));
@@ -887,9 +890,9 @@ mod tests {
             sign(root, secret)
         };
         let ask = |roots: &mut Roots, signed: &Signed| match roots.offer(signed, 1000) {
-            Offered::Ask(question) => answer(roots, &question),
-            Offered::Known => Ok(()),
-            Offered::Refused(why) => Err(why),
+            OfferOutcome::Ask(check) => answer(roots, &check),
+            OfferOutcome::Known => Ok(()),
+            OfferOutcome::Refused(why) => Err(why),
         };
         let mut stranger = at(1, 0, 1, 7);
         stranger.root.authority = NodeId::from_u128(5);
@@ -912,13 +915,13 @@ mod tests {
             roots.known[&scope()].contains_key(&3) && roots.newest(&scope()).unwrap().epoch == 99
         );
         for n in 0..ROOTS_ASKED_MAX as u64 {
-            assert!(matches!(roots.offer(&at(200 + n, 0, 900, 7), 1000), Offered::Ask(_)));
+            assert!(matches!(roots.offer(&at(200 + n, 0, 900, 7), 1000), OfferOutcome::Ask(_)));
         }
-        assert_eq!(roots.offer(&at(400, 0, 900, 7), 1000), Offered::Refused(Refused::Busy));
+        assert_eq!(roots.offer(&at(400, 0, 900, 7), 1000), OfferOutcome::Refused(Refused::Busy));
     }
 
     #[test]
-    fn a_silent_authority_is_an_alarm_and_no_more() {
+    fn a_silent_authority_only_raises_an_alarm() {
         let mut roots = Roots::new([AUTHORITY], WINDOW);
         assert_eq!(roots.freshness(&scope(), 0), Freshness::None);
         take(&mut roots, &first());
@@ -930,12 +933,12 @@ mod tests {
         assert_eq!(roots.overdue(71_000), [], "one alarm");
         let claim = Claim { base: first(), changes: Vec::new() };
         assert_eq!(
-            roots.judge(&claim, &mut MerkleTree::new()),
+            roots.validate(&claim, &mut MerkleTree::new()),
             Verdict::Holds { epoch: 0, lag: 0 }
         );
     }
 
-    /// A base so old that forged writes are uncovered by it: the newest root has seen them.
+    /// The base is too old to cover the forged write, but the newest root covers it.
     #[test]
     fn a_write_made_up_below_an_old_root_is_not_admitted() {
         let mut roots = Roots::new([AUTHORITY], WINDOW);
@@ -948,7 +951,7 @@ mod tests {
         state.insert(element(5, 6), 0);
         let made_up = Change { key: 5, old: None, new: Some(6), dot: Dot { origin, seq: 3 } };
         let claim = Claim { base: first(), changes: vec![made_up] };
-        assert_eq!(roots.judge(&claim, &mut state), Verdict::Holds { epoch: 0, lag: 1 });
+        assert_eq!(roots.validate(&claim, &mut state), Verdict::Holds { epoch: 0, lag: 1 });
         assert!(!roots.admits(&scope(), made_up.dot, true, true), "it would win");
         assert!(roots.admits(&scope(), made_up.dot, false, true), "it loses: late, not made up");
         assert!(roots.admits(&scope(), Dot { origin, seq: 11 }, true, true), "after the root");

@@ -12,7 +12,7 @@ const UNITS: [(&str, f64); 7] = [
     ("d", 86_400.0),
 ];
 
-/// Reads a duration; `None` where it is none.
+/// Parses a duration. Returns `None` if the text is invalid.
 pub fn parse(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);

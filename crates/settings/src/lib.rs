@@ -13,7 +13,7 @@ use tidings_proto::config::{
 /// One setting of [`Config`].
 pub struct Setting {
     pub name: &'static str,
-    /// In an agent's file, with its section.
+    /// The key in an agent's configuration file, including its section.
     pub key: &'static str,
     pub expected: &'static str,
     pub read: fn(&mut Config, &str) -> Option<()>,
