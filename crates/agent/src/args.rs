@@ -687,7 +687,7 @@ pub(crate) fn parse() -> Result<Args, ExitCode> {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let _ = error.print();
         }
-        _ => crate::complain(&one_line(&error.render().to_string())),
+        _ => crate::print_error(&one_line(&error.render().to_string())),
     }
     Err(ExitCode::from(2))
 }

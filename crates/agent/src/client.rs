@@ -69,7 +69,7 @@ impl Client {
     }
 
     /// The same agent, for a request that may take `timeout` longer.
-    pub(crate) fn patient(&self, timeout: Option<Duration>) -> Client {
+    pub(crate) fn with_extra_timeout(&self, timeout: Option<Duration>) -> Client {
         let answer_wait = ANSWER_WAIT + timeout.unwrap_or(ANSWER_WAIT);
         Client { answer_wait, ..self.clone() }
     }

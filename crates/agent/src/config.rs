@@ -89,7 +89,7 @@ pub(crate) struct Loaded {
 }
 
 /// A value from one source.
-struct Given {
+struct SourcedValue {
     key: String,
     text: String,
     origin: Origin,
@@ -104,7 +104,7 @@ pub(crate) fn load(flags: &Agent) -> Result<Loaded, Failure> {
     given.extend(from_environment()?);
     given.extend(from_flags(flags));
     let mut loaded = assemble(&given)?;
-    close_to_strangers(&mut loaded)?;
+    restrict_to_loopback(&mut loaded)?;
     Ok(loaded)
 }
 
@@ -177,7 +177,7 @@ impl Loaded {
 
 impl Loaded {
     /// Takes over the settings that can change at runtime; the others stay.
-    pub(crate) fn take_live(&mut self, newer: Loaded) {
+    pub(crate) fn apply_reloadable(&mut self, newer: Loaded) {
         let old = std::mem::replace(self, newer);
         self.settings.keyspaces = old.settings.keyspaces;
         (self.settings.name, self.settings.bind) = (old.settings.name, old.settings.bind);
@@ -224,7 +224,7 @@ impl Settings {
             Some(addr) => addr,
             None if self.bind.ip().is_unspecified() => {
                 let seeds = self.join.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok());
-                let ip = os::outward_address(seeds.map(|seed| seed.ip()), self.bind.is_ipv6());
+                let ip = os::outbound_address(seeds.map(|seed| seed.ip()), self.bind.is_ipv6());
                 SocketAddr::new(ip, self.bind.port())
             }
             None => self.bind,
@@ -233,7 +233,7 @@ impl Settings {
 }
 
 /// Applies the values to the defaults. The profile comes first because it changes the defaults.
-fn assemble(given: &[Given]) -> Result<Loaded, Failure> {
+fn assemble(given: &[SourcedValue]) -> Result<Loaded, Failure> {
     let table = settings();
     let mut loaded = Loaded { settings: Settings::defaults(), origins: BTreeMap::new() };
     let profile = given.iter().filter(|g| g.key == "profile");
@@ -267,7 +267,7 @@ fn assemble(given: &[Given]) -> Result<Loaded, Failure> {
 }
 
 /// Without a keyring, an agent listens only on loopback, unless `plaintext` is set.
-fn close_to_strangers(loaded: &mut Loaded) -> Result<(), Failure> {
+fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
     let settings = &mut loaded.settings;
     if settings.keyring.is_some() || settings.plaintext {
         return Ok(());
@@ -291,7 +291,7 @@ fn close_to_strangers(loaded: &mut Loaded) -> Result<(), Failure> {
 }
 
 /// Sets one property of a keyspace.
-fn declare(settings: &mut Settings, declared: &str, given: &Given) -> Result<(), Failure> {
+fn declare(settings: &mut Settings, declared: &str, given: &SourcedValue) -> Result<(), Failure> {
     let (name, word) = declared.rsplit_once('.').unwrap_or((declared, ""));
     let policy = settings.keyspaces.entry(name.to_owned()).or_default();
     let refused =
@@ -389,8 +389,8 @@ mod tests {
 
     use super::*;
 
-    fn given(key: &str, text: &str) -> Given {
-        Given { key: key.to_owned(), text: text.to_owned(), origin: Origin::Flag("--x") }
+    fn given(key: &str, text: &str) -> SourcedValue {
+        SourcedValue { key: key.to_owned(), text: text.to_owned(), origin: Origin::Flag("--x") }
     }
 
     #[test]
@@ -435,11 +435,11 @@ mod tests {
     #[test]
     fn a_zone_that_nobody_named_is_refused() {
         let zones = given("gossip.zones", "eu,us");
-        let refused = |zones: Given, zone: &str| match assemble(&[zones, given("tags.zone", zone)])
-        {
-            Err(Failure::Misuse(refused)) => refused,
-            other => panic!("{zone:?}: {:?}", other.is_ok()),
-        };
+        let refused =
+            |zones: SourcedValue, zone: &str| match assemble(&[zones, given("tags.zone", zone)]) {
+                Err(Failure::Misuse(refused)) => refused,
+                other => panic!("{zone:?}: {:?}", other.is_ok()),
+            };
         assert_eq!(refused(zones, "usa"), "--x \"usa\": expected one of eu,us (gossip.zones)");
         let empty = refused(given("gossip.zones", "eu,,us"), "eu");
         assert!(empty.contains("\"eu,,us\": expected names of zones"), "{empty}");

@@ -33,7 +33,7 @@ impl Connections {
                 }
                 accepted = listener.accept() => match accepted {
                     Ok(accepted) => return accepted,
-                    Err(error) if is_of_the_peer(&error) => {}
+                    Err(error) if is_peer_error(&error) => {}
                     Err(error) => {
                         tracing::warn!("{}: cannot accept a connection: {error}", self.server);
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -92,7 +92,7 @@ impl Activity {
     }
 }
 
-fn is_of_the_peer(error: &io::Error) -> bool {
+fn is_peer_error(error: &io::Error) -> bool {
     use io::ErrorKind::*;
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }

@@ -18,7 +18,7 @@ use crate::checks::{self, Defined, Registrar, Saved};
 use crate::config::{self, Loaded, Settings};
 #[cfg(feature = "dns")]
 use crate::dns::Dns;
-use crate::http::{self, About, App, Guard, ReloadOrder, Reloaded};
+use crate::http::{self, AgentInfo, App, Guard, ReloadRequest, Reloaded};
 use crate::log::{self, Log};
 use crate::{Failure, os, systemd};
 
@@ -41,12 +41,12 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     }
     let loaded = config::load(flags)?;
     let log = log::start(loaded.settings.log_level);
-    os::give_memory_back();
+    os::set_mmap_threshold();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::Failed(format!("no runtime: {error}")))?;
-    let result = runtime.block_on(live(flags, loaded, &log));
+    let result = runtime.block_on(run_until_stopped(flags, loaded, &log));
     log.flush();
     runtime.shutdown_background();
     result
@@ -57,7 +57,7 @@ const RELOADS_WAITING_MAX: usize = 4;
 
 /// What a signal asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wish {
+enum SignalAction {
     End,
     Reload,
 }
@@ -80,19 +80,19 @@ impl Signals {
 
     /// SIGTERM or SIGINT; hangups meanwhile are forgotten.
     async fn end(&mut self) {
-        while self.next().await == Wish::Reload {}
+        while self.next().await == SignalAction::Reload {}
     }
 
-    async fn next(&mut self) -> Wish {
+    async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.terminate.recv() => Wish::End,
-            _ = self.interrupt.recv() => Wish::End,
-            _ = self.hangup.recv() => Wish::Reload,
+            _ = self.terminate.recv() => SignalAction::End,
+            _ = self.interrupt.recv() => SignalAction::End,
+            _ = self.hangup.recv() => SignalAction::Reload,
         }
     }
 }
 
-async fn live(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
+async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let wanted = loaded.settings.http;
@@ -112,14 +112,14 @@ async fn live(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failur
     };
     let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
     let (reload_orders, mut reloads) = mpsc::channel(RELOADS_WAITING_MAX);
-    let about = About::new(&loaded.settings, http);
+    let about = AgentInfo::new(&loaded.settings, http);
     let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
         .map_err(|error| Failure::Failed(format!("services: {error}")))?;
     let app = App::new(node.clone(), about, registrar, guard, newest_ms, reload_orders);
     let app = Arc::new(app);
     let listener = listener.into_std();
     listener
-        .and_then(|listener| http::start(listener, Arc::clone(&app), os::lift_file_limit()))
+        .and_then(|listener| http::start(listener, Arc::clone(&app), os::raise_file_limit()))
         .map_err(|error| Failure::Failed(format!("http {http}: {error}")))?;
     #[cfg(feature = "dns")]
     if let Some(dns) = dns {
@@ -127,22 +127,22 @@ async fn live(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failur
         dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
     }
     tokio::spawn(sample(Arc::clone(&app)));
-    tokio::spawn(give_back_startup_code());
+    tokio::spawn(release_startup_code());
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded.settings, &node);
     loop {
         tokio::select! {
-            wish = signals.next() => match wish {
-                Wish::Reload => note_reload(&reload(flags, &mut loaded, &app, log, false).await),
-                Wish::End => {
+            action = signals.next() => match action {
+                SignalAction::Reload => note_reload(&reload(flags, &mut loaded, &app, log, false).await),
+                SignalAction::End => {
                     tracing::info!("leaving");
                     systemd::stopping();
                     leave(&node, &mut signals).await;
                     break;
                 }
             },
-            Some(ReloadOrder { force, answer }) = reloads.recv() => {
+            Some(ReloadRequest { force, answer }) = reloads.recv() => {
                 let result = reload(flags, &mut loaded, &app, log, force).await;
                 note_reload(&result);
                 let _ = answer.send(result); // who asked may have gone
@@ -281,14 +281,14 @@ async fn reload_settings(
         true => None,
         false => Some(addresses(&newer.settings.join).await?),
     };
-    take_over(&running.settings, &newer.settings, &app.node, seeds).await.map_err(|error| {
-        match error {
+    apply_settings(&running.settings, &newer.settings, &app.node, seeds).await.map_err(
+        |error| match error {
             tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
                 Failure::Misuse(error.to_string())
             }
             _ => Failure::Failed(error.to_string()),
-        }
-    })?;
+        },
+    )?;
     log.set_level(newer.settings.log_level);
     app.about.set_profile(&newer.settings.profile);
     if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
@@ -297,12 +297,12 @@ async fn reload_settings(
     if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
-    running.take_live(newer);
+    running.apply_reloadable(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new() })
 }
 
 /// Tags may be refused for their size, so they come first.
-async fn take_over(
+async fn apply_settings(
     old: &Settings,
     new: &Settings,
     node: &Node,
@@ -357,7 +357,7 @@ fn note_reload(result: &Result<Reloaded, Failure>) {
     }
 }
 
-async fn give_back_startup_code() {
+async fn release_startup_code() {
     tokio::time::sleep(SETTLED_AFTER).await;
     os::unmap_startup_code();
 }

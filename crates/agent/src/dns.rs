@@ -121,7 +121,7 @@ async fn serve_datagrams(socket: &UdpSocket, zone: &Zone) {
                 let accepted = query.edns.as_ref().map_or(PLAIN_BYTES, |edns| {
                     usize::from(edns.max_payload()).clamp(PLAIN_BYTES, DATAGRAM_BYTES_MAX)
                 });
-                fitting(zone.answer(&query).await, accepted)
+                encode_truncated(zone.answer(&query).await, accepted)
             }
             Ok(query) => {
                 let mut reply = reply_to(&query, ResponseCode::NoError);
@@ -159,7 +159,7 @@ async fn serve_stream(mut stream: TcpStream, zone: &Zone, activity: &Activity) -
         timeout(IDLE_MAX, stream.read_exact(&mut bytes)).await??;
         activity.moved();
         let reply = match read(&bytes) {
-            Some(Ok(query)) => fitting(zone.answer(&query).await, STREAM_BYTES_MAX),
+            Some(Ok(query)) => encode_truncated(zone.answer(&query).await, STREAM_BYTES_MAX),
             Some(Err(refusal)) => refusal.to_vec().ok(),
             None => return Ok(()),
         };
@@ -225,7 +225,7 @@ fn reply_to(query: &Message, code: ResponseCode) -> Message {
 
 /// Encodes a reply, without the last answers if it is too long. As in Consul, each part of the
 /// instances is a valid answer, so the reply is only marked as truncated if none fits.
-fn fitting(mut reply: Message, bytes_max: usize) -> Option<Vec<u8>> {
+fn encode_truncated(mut reply: Message, bytes_max: usize) -> Option<Vec<u8>> {
     loop {
         let bytes = reply.to_vec().ok()?;
         if bytes.len() <= bytes_max {
@@ -564,7 +564,7 @@ mod tests {
         reply.add_query(query);
         let record = |n: u32| Record::from_rdata(name.clone(), 0, address(IpAddr::V4(n.into())));
         reply.add_answers((0..200).map(record));
-        let bytes = fitting(reply, PLAIN_BYTES).unwrap();
+        let bytes = encode_truncated(reply, PLAIN_BYTES).unwrap();
         let kept = Message::from_vec(&bytes).unwrap();
         assert!(bytes.len() <= PLAIN_BYTES && kept.answers.len() > 20, "{}", kept.answers.len());
         assert!(!kept.metadata.truncation);

@@ -49,11 +49,11 @@ fn main() -> ExitCode {
     match run(args) {
         Ok(()) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,
         Err(Failure::Failed(text)) => {
-            complain(&text);
+            print_error(&text);
             ExitCode::from(1)
         }
         Err(Failure::Misuse(text)) => {
-            complain(&text);
+            print_error(&text);
             ExitCode::from(2)
         }
     }
@@ -105,7 +105,7 @@ fn run(args: args::Args) -> Result<(), Failure> {
 }
 
 /// Prints a text as one line on standard error.
-fn complain(text: &str) {
+fn print_error(text: &str) {
     use std::io::Write;
     let line: Vec<&str> = text.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
     let _ = writeln!(std::io::stderr(), "tidings: {}", line.join("; "));

@@ -23,7 +23,7 @@ pub(crate) fn host_name() -> Option<String> {
 
 /// The address that this host uses to reach one of `peers` or, without a route to any of them, the
 /// Internet: IPv4, or IPv6 if `ipv6` is set. Loopback if it has no route at all.
-pub(crate) fn outward_address(peers: impl Iterator<Item = IpAddr>, ipv6: bool) -> IpAddr {
+pub(crate) fn outbound_address(peers: impl Iterator<Item = IpAddr>, ipv6: bool) -> IpAddr {
     let from = |to: IpAddr| {
         let any: IpAddr = match to {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -43,7 +43,7 @@ pub(crate) fn outward_address(peers: impl Iterator<Item = IpAddr>, ipv6: bool) -
 
 /// Raises the soft limit of open files to the hard limit, because each connection needs a file.
 /// Returns the limit.
-pub(crate) fn lift_file_limit() -> usize {
+pub(crate) fn raise_file_limit() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         let lifted = Rlimit { current: limit.maximum, ..limit };
@@ -57,7 +57,7 @@ pub(crate) fn lift_file_limit() -> usize {
 /// Makes glibc return the memory of large values to the system when they are freed. By default it
 /// raises the threshold for this to the largest size ever freed, and keeps the memory of deleted
 /// keys.
-pub(crate) fn give_memory_back() {
+pub(crate) fn set_mmap_threshold() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if glibc::mallopt(glibc::M_MMAP_THRESHOLD, LARGE_BYTES) == 0 {
         tracing::warn!("the memory of deleted values may stay with this process: mallopt refused");

@@ -1,7 +1,7 @@
 //! Every question has an experiment that passes, and each number of an answer is in its rows.
 
 use tidings_lab::question::{QUESTIONS, Question, find};
-use tidings_lab::report::table::{Bar, Table};
+use tidings_lab::report::table::{Table, Tolerance};
 use tidings_sim::work::Work;
 
 #[test]
@@ -49,12 +49,12 @@ fn stands(number: &str, question: &Question, table: &Table) -> bool {
     let decimals = number.split_once('.').map_or(0, |(_, d)| d.len());
     let value: f64 = number.parse().expect("is a number");
     let close = |v: f64| (v - value).abs() <= 0.5f64.mul_add(10f64.powi(-(decimals as i32)), 1e-9);
-    let bars = |bar: Bar| match bar {
-        Bar::Near { of, tolerance } | Bar::Reference { of, tolerance } => {
+    let bars = |bar: Tolerance| match bar {
+        Tolerance::Near { of, tolerance } | Tolerance::Reference { of, tolerance } => {
             close(of) || close(of - tolerance) || close(of + tolerance)
         }
-        Bar::AtMost(bound) | Bar::AtLeast(bound) => close(bound),
-        Bar::None => false,
+        Tolerance::AtMost(bound) | Tolerance::AtLeast(bound) => close(bound),
+        Tolerance::None => false,
     };
     let said = |text: &str| numbers(text).any(|n| n == number);
     let described = table.notes.iter().any(|n| said(n)) || said(question.asked);

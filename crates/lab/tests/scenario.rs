@@ -234,7 +234,7 @@ fn an_agents_file_gives_the_settings_and_overrides_come_after() {
     let text =
         "nodes = 3\nduration = \"1s\"\nconfig = \"agent.toml\"\n[settings]\ntick = \"300ms\"\n";
     let scenario = scenario::read("s.toml", text, &load).expect("a good file");
-    let config = &scenario.cast.members[2].config;
+    let config = &scenario.node_specs.members[2].config;
     assert_eq!((config.fanout, config.tick.as_millis()), (7, 300));
     assert_eq!(config.probe_period, Config::wan().probe_period);
 }
@@ -562,7 +562,7 @@ fn the_examples_pass() {
             scenario::read(&file, &text, &no_files).unwrap_or_else(|refusal| panic!("{refusal}"));
         seen += 1;
         assert!(!scenario.expectations.is_empty(), "{file} expects nothing");
-        if scenario.cast.members.len() <= 100 {
+        if scenario.node_specs.members.len() <= 100 {
             for seed in scenario.seed..scenario.seed + 6 {
                 let outcome = scenario::run(&scenario, seed, &Work::quiet(1), &mut |_| {});
                 let s = outcome.summary;

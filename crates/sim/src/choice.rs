@@ -25,7 +25,7 @@ impl Choices {
             self.answers.push((0, options));
         }
         let (answer, of) = self.answers[self.asked];
-        assert_eq!(of, options, "equal answers lead to equal questions");
+        assert_eq!(of, options, "the same choices lead to the same choice points");
         self.asked += 1;
         answer
     }

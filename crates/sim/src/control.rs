@@ -153,7 +153,7 @@ impl World {
     }
 
     /// Whether the host handles an input at once instead of queueing it.
-    pub fn is_prompt(&self, host: usize) -> bool {
+    pub fn is_responsive(&self, host: usize) -> bool {
         let h = &self.hosts[host];
         h.node.is_some() && !h.queues_input()
     }
@@ -184,7 +184,7 @@ impl World {
     }
 
     /// What this host sent its bytes for, summed over all its processes.
-    pub fn spent(&self, host: usize) -> BytesSent {
+    pub fn bytes_by_cause(&self, host: usize) -> BytesSent {
         let h = &self.hosts[host];
         let mut spent = h.spent;
         if let Some(node) = &h.node {
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// Adds a line to the text of the trace.
-    pub fn say(&mut self, line: &str) {
+    pub fn annotate(&mut self, line: &str) {
         self.trace.note(self.now, format_args!("# {line}"));
     }
 
@@ -235,7 +235,7 @@ impl World {
 
     /// The violations of rules so far, one per line.
     pub fn violations(&self) -> &[String] {
-        self.watch.violations()
+        self.checker.violations()
     }
 
     /// The hosts whose process runs and has not left the cluster.
@@ -244,7 +244,7 @@ impl World {
     }
 
     /// Whether every running node lists as many live members as run in its cluster.
-    pub fn all_see_their_own(&self) -> bool {
+    pub fn all_see_own_cluster(&self) -> bool {
         let mut running: BTreeMap<&str, usize> = BTreeMap::new();
         for host in self.members() {
             *running.entry(self.cluster(host)).or_default() += 1;

@@ -33,7 +33,7 @@ impl World {
         let h = &mut self.hosts[host];
         let cluster = &h.config.cluster;
         let disk = kept.map(|pairs| stored(cluster, pairs));
-        self.watch.crashed(host, self.now, disk.as_ref(), &self.seen);
+        self.checker.crashed(host, self.now, disk.as_ref(), &self.seen);
         if let Some(node) = h.node.take() {
             h.spent += BytesSent::of(node.stats());
         }
@@ -57,7 +57,7 @@ impl World {
     pub fn lose_disk(&mut self, host: usize) {
         assert!(self.hosts[host].node.is_none(), "{} runs", self.hosts[host].name);
         self.hosts[host].disk.erase();
-        self.watch.destroyed(host);
+        self.checker.destroyed(host);
         self.new_identity(host, None);
     }
 
@@ -81,7 +81,11 @@ impl World {
 
     fn start_from(&mut self, host: usize, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
         self.boot(host, Snapshot { pairs, members: None });
-        self.watch.started(host, self.now, &self.hosts[host].node.as_ref().expect("booted").view());
+        self.checker.started(
+            host,
+            self.now,
+            &self.hosts[host].node.as_ref().expect("booted").view(),
+        );
         let addrs = self.hosts[host].join.clone();
         if !addrs.is_empty() {
             let command = tidings_proto::io::Command::Join { addrs, retry: true };
@@ -106,7 +110,7 @@ impl World {
     }
 
     /// Adds a host with the same name and a copy of the data directory.
-    pub fn place_copy(&mut self, of: usize) -> usize {
+    pub fn clone_host(&mut self, of: usize) -> usize {
         let h = &self.hosts[of];
         let (name, config, disk) = (h.name.clone(), h.config.clone(), h.disk.snapshot());
         let (id, replaces) = (h.id, h.replaces);
@@ -119,10 +123,10 @@ impl World {
 
     /// Replaces the data directory of a host without a process by an older copy.
     pub(crate) fn roll_back(&mut self, host: usize, copy: BTreeMap<Vec<u8>, Vec<u8>>) {
-        assert!(!self.is_up(host), "a directory is put back only while the host is down");
+        assert!(!self.is_up(host), "a directory is restored only while the host is down");
         let h = &mut self.hosts[host];
         h.disk.roll_back(copy);
-        self.watch.rolled_back(host, h.id, &stored(&h.config.cluster, &h.disk.pairs()));
+        self.checker.rolled_back(host, h.id, &stored(&h.config.cluster, &h.disk.pairs()));
     }
 
     /// The version vector of a host, in memory or on disk.

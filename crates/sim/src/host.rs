@@ -193,7 +193,7 @@ pub(crate) struct Host {
     pub(crate) wake_at: Time,
     /// How often the process was woken at the current instant. A large number means that its
     /// deadline does not advance.
-    pub(crate) wakes_here: (Time, u32),
+    pub(crate) wakes_at_instant: (Time, u32),
     pub(crate) traffic: Traffic,
     /// Counters of earlier processes.
     pub(crate) spent: BytesSent,

@@ -7,12 +7,12 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`world`] | runs the event queue and carries out what nodes output |
+//! | [`world`] | runs the event queue and dispatches the outputs of nodes |
 //! | `control` | how a test acts on a world and reads it |
 //! | [`network`] | delays, loses, duplicates, reorders and corrupts packets |
 //! | [`region`] | adds delay by distance |
-//! | [`wall`] | blocks packets between sets of hosts |
-//! | [`dialect`] | simulates other protocol versions |
+//! | [`firewall`] | blocks packets between sets of hosts |
+//! | [`wire_version`] | simulates other protocol versions |
 //! | [`disk`] | a disk that loses recent writes in a crash |
 //! | [`clock`] | clocks that are wrong, drift or step |
 //! | [`fault`] | crashes, restarts, pauses, slow nodes |
@@ -31,9 +31,9 @@ pub mod check;
 pub mod choice;
 pub mod clock;
 mod control;
-pub mod dialect;
 pub mod disk;
 pub mod fault;
+pub mod firewall;
 mod host;
 pub mod network;
 pub mod observe;
@@ -47,7 +47,7 @@ mod stream;
 pub mod swarm;
 mod tap;
 pub mod trace;
-pub mod wall;
+pub mod wire_version;
 pub mod work;
 pub mod world;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tidings_proto::base::rng::Rng;
 
 use crate::choice::Choices;
+use crate::firewall::{FirewallRule, FirewallRuleId};
 use crate::region::Regions;
-use crate::wall::{Wall, WallId};
 
 /// The distribution of the one-way delay.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -93,22 +93,22 @@ impl Conditions {
 
 /// The transport of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum Transport {
     Datagram,
     Stream,
 }
 
 /// The delays when a test chooses them. The late one is longer than a few round trips and a disk
 /// write.
-const PROMPT: Duration = Duration::from_millis(1);
+const SHORT_DELAY: Duration = Duration::from_millis(1);
 const LATE: Duration = Duration::from_millis(17);
 
 /// Up to this rate of lost and corrupted datagrams, a host that repeats its request gets an answer.
 const SMALL_LOSS: f64 = 0.05;
 
-/// The fate of one datagram: the delay of each copy that arrives.
+/// The outcome for one datagram: the delay of each copy that arrives.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Fate {
+pub(crate) struct Delivery {
     pub(crate) copies: [Option<Duration>; 2],
     pub(crate) corrupted: bool,
 }
@@ -124,8 +124,8 @@ pub struct Network {
     sides: Vec<u16>,
     /// Additional loss of what a host sends and receives.
     lossy: BTreeMap<usize, (f64, f64)>,
-    walls: Vec<(WallId, Wall)>,
-    walls_raised: WallId,
+    firewall_rules: Vec<(FirewallRuleId, FirewallRule)>,
+    last_rule_id: FirewallRuleId,
     /// The location of each host, if distance matters.
     pub regions: Option<Regions>,
     /// Set when a test chooses the fate of each datagram (prompt, late or lost) instead of drawing
@@ -144,8 +144,8 @@ impl Network {
             blocked: BTreeSet::new(),
             sides: Vec::new(),
             lossy: BTreeMap::new(),
-            walls: Vec::new(),
-            walls_raised: 0,
+            firewall_rules: Vec::new(),
+            last_rule_id: 0,
             regions: None,
             choices: None,
             changes: 0,
@@ -173,17 +173,17 @@ impl Network {
         }
     }
 
-    /// Blocks the packets that this wall stops, until it is lowered.
-    pub fn raise(&mut self, wall: Wall) -> WallId {
+    /// Blocks the packets that match this rule, until it is removed.
+    pub fn add_firewall_rule(&mut self, rule: FirewallRule) -> FirewallRuleId {
         self.changes += 1;
-        self.walls_raised += 1;
-        self.walls.push((self.walls_raised, wall));
-        self.walls_raised
+        self.last_rule_id += 1;
+        self.firewall_rules.push((self.last_rule_id, rule));
+        self.last_rule_id
     }
 
-    pub fn lower(&mut self, wall: WallId) {
+    pub fn remove_firewall_rule(&mut self, rule: FirewallRuleId) {
         self.changes += 1;
-        self.walls.retain(|(id, _)| *id != wall);
+        self.firewall_rules.retain(|(id, _)| *id != rule);
     }
 
     /// Cuts one direction for datagrams and streams.
@@ -204,9 +204,9 @@ impl Network {
     }
 
     /// Blocks only datagrams or only streams between two hosts, in both directions.
-    pub fn block(&mut self, a: usize, b: usize, shape: Shape) {
+    pub fn block(&mut self, a: usize, b: usize, transport: Transport) {
         self.changes += 1;
-        let stream = shape == Shape::Stream;
+        let stream = transport == Transport::Stream;
         self.blocked.insert((a, b, stream));
         self.blocked.insert((b, a, stream));
     }
@@ -218,17 +218,17 @@ impl Network {
         self.sides = sides;
     }
 
-    /// Removes all partitions, cuts, blocks and walls. Loss and latency stay.
+    /// Removes all partitions, cuts, blocks and firewall rules. Loss and latency stay.
     pub fn heal(&mut self) {
         self.changes += 1;
-        self.walls.clear();
+        self.firewall_rules.clear();
         self.sides.clear();
         self.cuts.clear();
         self.blocked.clear();
     }
 
     /// Removes all faults, including loss, duplication and corruption.
-    pub fn calm(&mut self) {
+    pub fn clear_faults(&mut self) {
         self.changes += 1;
         self.heal();
         self.links.clear();
@@ -240,24 +240,25 @@ impl Network {
     }
 
     /// Whether packets of this transport can pass in this direction.
-    pub fn open(&self, from: usize, to: usize, shape: Shape) -> bool {
+    pub fn open(&self, from: usize, to: usize, transport: Transport) -> bool {
         if !self.sides.is_empty() && self.side(from) != self.side(to) {
             return false;
         }
         if !self.cuts.is_empty() && self.cuts.contains(&(from, to)) {
             return false;
         }
-        if self.walls.iter().any(|(_, wall)| wall.stops(from, to, shape)) {
+        if self.firewall_rules.iter().any(|(_, rule)| rule.blocks(from, to, transport)) {
             return false;
         }
-        self.blocked.is_empty() || !self.blocked.contains(&(from, to, shape == Shape::Stream))
+        self.blocked.is_empty()
+            || !self.blocked.contains(&(from, to, transport == Transport::Stream))
     }
 
     /// Whether two hosts can exchange packets over at least one transport.
     pub fn connected(&self, a: usize, b: usize) -> bool {
-        [Shape::Datagram, Shape::Stream]
+        [Transport::Datagram, Transport::Stream]
             .into_iter()
-            .any(|shape| self.open(a, b, shape) && self.open(b, a, shape))
+            .any(|transport| self.open(a, b, transport) && self.open(b, a, transport))
     }
 
     /// Whether requests between two hosts get answers: datagrams and streams pass in both
@@ -268,10 +269,10 @@ impl Network {
         let lossy = [a, b].iter().any(|host| self.lossy.contains_key(host));
         few && !lossy
             && [(a, b), (b, a)].into_iter().all(|(from, to)| {
-                let passes = |shape| self.open(from, to, shape);
+                let passes = |transport| self.open(from, to, transport);
                 !self.links.contains_key(&(from, to))
-                    && passes(Shape::Datagram)
-                    && passes(Shape::Stream)
+                    && passes(Transport::Datagram)
+                    && passes(Transport::Stream)
             })
     }
 
@@ -280,13 +281,13 @@ impl Network {
         self.changes
     }
 
-    pub(crate) fn datagram(&mut self, from: usize, to: usize, rng: &mut Rng) -> Fate {
-        let mut fate = Fate::default();
-        if !self.open(from, to, Shape::Datagram) {
+    pub(crate) fn datagram(&mut self, from: usize, to: usize, rng: &mut Rng) -> Delivery {
+        let mut fate = Delivery::default();
+        if !self.open(from, to, Transport::Datagram) {
             return fate;
         }
         if let Some(choices) = &mut self.choices {
-            fate.copies[0] = [Some(PROMPT), Some(LATE), None][choices.choose(3)];
+            fate.copies[0] = [Some(SHORT_DELAY), Some(LATE), None][choices.choose(3)];
             return fate;
         }
         let on = self.link(from, to);
@@ -314,7 +315,7 @@ impl Network {
         bytes: usize,
         rng: &mut Rng,
     ) -> Option<Duration> {
-        if !self.open(from, to, Shape::Stream) {
+        if !self.open(from, to, Transport::Stream) {
             return None;
         }
         let on = self.link(from, to);
@@ -340,7 +341,7 @@ impl Network {
         let near = on.latency.sample(rng);
         match &self.regions {
             None => near,
-            Some(regions) => near + regions.way(from, to).sample(rng),
+            Some(regions) => near + regions.delay_between(from, to).sample(rng),
         }
     }
 
@@ -386,13 +387,13 @@ mod tests {
     fn a_cut_is_one_way_a_split_is_both_and_a_block_is_one_shape() {
         let mut net = Network::new(Conditions::lan());
         net.cut_one_way(0, 1);
-        assert!(!net.open(0, 1, Shape::Datagram) && net.open(1, 0, Shape::Datagram));
+        assert!(!net.open(0, 1, Transport::Datagram) && net.open(1, 0, Transport::Datagram));
         net.heal();
         net.split(vec![0, 1, 1]);
         assert!(!net.connected(0, 1) && net.connected(1, 2));
         net.heal();
-        net.block(0, 1, Shape::Datagram);
-        assert!(!net.open(1, 0, Shape::Datagram) && net.open(1, 0, Shape::Stream));
+        net.block(0, 1, Transport::Datagram);
+        assert!(!net.open(1, 0, Transport::Datagram) && net.open(1, 0, Transport::Stream));
         assert!(net.connected(0, 1));
     }
 }

@@ -122,7 +122,7 @@ impl Replicas {
         let every = Duration::from_millis(5);
         world.run_while(WITHIN, every, |w| {
             let open = BOTH.iter().any(|&host| w.calls_open(host) > 0);
-            state_print(w, 0) != state_print(w, 1) || open
+            state_fingerprint(w, 0) != state_fingerprint(w, 1) || open
         });
         equal(world)?;
         let sum = |count: fn(&Stats) -> u64| -> u64 {
@@ -161,7 +161,7 @@ fn requests(world: &World) -> [u64; 2] {
     BOTH.map(|host| world.traffic(host).requests_sent)
 }
 
-fn state_print(world: &World, host: usize) -> u128 {
+fn state_fingerprint(world: &World, host: usize) -> u128 {
     world.view(host).fingerprints().1
 }
 

@@ -15,24 +15,29 @@ pub struct Regions {
     /// The place of each host. Hosts beyond the list are in place 0.
     of: Vec<u16>,
     /// The one-way delay between places, one row per sender.
-    ways: Vec<Latency>,
+    delays: Vec<Latency>,
     places: usize,
 }
 
 impl Regions {
-    /// `way` returns the delay between two different places. Within a place there is none.
-    pub fn new(places: usize, of: Vec<u16>, way: impl Fn(usize, usize) -> Latency) -> Regions {
+    /// `delay_between` returns the delay between two different places. Within a place there is
+    /// none.
+    pub fn new(
+        places: usize,
+        of: Vec<u16>,
+        delay_between: impl Fn(usize, usize) -> Latency,
+    ) -> Regions {
         assert!(of.iter().all(|&p| usize::from(p) < places), "every host is in a place");
         let here = Latency::Constant(Duration::ZERO);
-        let ways = (0..places * places)
+        let delays = (0..places * places)
             .map(|i| (i / places, i % places))
-            .map(|(a, b)| if a == b { here } else { way(a, b) })
+            .map(|(a, b)| if a == b { here } else { delay_between(a, b) })
             .collect();
-        Regions { of, ways, places }
+        Regions { of, delays, places }
     }
 
-    pub(crate) fn way(&self, from: usize, to: usize) -> Latency {
-        self.ways[self.place(from) * self.places + self.place(to)]
+    pub(crate) fn delay_between(&self, from: usize, to: usize) -> Latency {
+        self.delays[self.place(from) * self.places + self.place(to)]
     }
 
     pub fn place(&self, host: usize) -> usize {
@@ -74,8 +79,8 @@ mod tests {
     fn within_a_place_nothing_is_added() {
         let far = Latency::Constant(Duration::from_millis(40));
         let regions = Regions::new(2, vec![0, 0, 1], |_, _| far);
-        assert_eq!(regions.way(0, 1), Latency::Constant(Duration::ZERO));
-        assert_eq!(regions.way(0, 2), far);
-        assert_eq!(regions.way(2, 7), far);
+        assert_eq!(regions.delay_between(0, 1), Latency::Constant(Duration::ZERO));
+        assert_eq!(regions.delay_between(0, 2), far);
+        assert_eq!(regions.delay_between(2, 7), far);
     }
 }

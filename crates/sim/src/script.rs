@@ -61,15 +61,15 @@ pub fn run_folder(folder: &Path) {
 
 /// The result of a script.
 #[derive(Debug)]
-pub struct Ran {
+pub struct ScriptResult {
     /// The script with its actual output.
     pub text: String,
     pub trace_hash: u128,
 }
 
 /// Runs one script. An error names the line, its text and what was expected.
-pub fn run(script: &str) -> Result<Ran, String> {
-    let mut stage = Stage {
+pub fn run(script: &str) -> Result<ScriptResult, String> {
+    let mut interpreter = Interpreter {
         seed: 1,
         settings: events_as_text(),
         world: World::new(1, events_as_text()),
@@ -81,7 +81,7 @@ pub fn run(script: &str) -> Result<Ran, String> {
     for (number, line) in numbered.chain([(0, "")]) {
         if line.is_empty() {
             if commands {
-                shown.extend(stage.world.trace_lines());
+                shown.extend(interpreter.world.trace_lines());
                 out.push_str("----\n");
                 for line in shown.drain(..) {
                     let _ = writeln!(out, "{line}");
@@ -97,7 +97,7 @@ pub fn run(script: &str) -> Result<Ran, String> {
             let _ = writeln!(out, "{line}");
             if !line.starts_with('#') && !line.trim().is_empty() {
                 commands = true;
-                stage
+                interpreter
                     .command(line, &mut shown)
                     .map_err(|why| format!("{number}: {}: {why}", line.trim()))?;
             }
@@ -105,14 +105,14 @@ pub fn run(script: &str) -> Result<Ran, String> {
     }
     out.truncate(out.trim_end_matches('\n').len());
     out.push('\n');
-    Ok(Ran { text: out, trace_hash: stage.world.trace_hash() })
+    Ok(ScriptResult { text: out, trace_hash: interpreter.world.trace_hash() })
 }
 
 fn events_as_text() -> WorldConfig {
     WorldConfig { text: Text::Events, ..WorldConfig::default() }
 }
 
-struct Stage {
+struct Interpreter {
     seed: u64,
     settings: WorldConfig,
     world: World,
@@ -122,7 +122,7 @@ struct Stage {
 /// The limit on nodes in one script.
 const NODES_MAX: usize = 10_000;
 
-impl Stage {
+impl Interpreter {
     fn command(&mut self, line: &str, shown: &mut Vec<String>) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let (verb, args) = (words[0], &words[1..]);

@@ -36,7 +36,7 @@ pub fn joined(seed: u64, world: WorldConfig, n: usize, config: &Config) -> World
 /// Creates a world in which a bit of everything happens, for tests that compare whole traces:
 /// twenty durable nodes lose packets, write, emit events, aggregate and wait for receipts, and one
 /// of them crashes and restarts.
-pub fn eventful(seed: u64) -> World {
+pub fn mixed_workload(seed: u64) -> World {
     let conditions =
         Conditions { loss: 0.05, duplication: 0.05, corruption: 0.02, ..Conditions::lan() };
     let config = WorldConfig { conditions, ..WorldConfig::default() };

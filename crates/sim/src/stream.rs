@@ -54,7 +54,7 @@ impl World {
         self.calls.open.insert(call, opened);
         self.queue.push(self.now + timeout, Scheduled::CallTimeout { call });
         let Some(target) = self.host_at(to) else { return };
-        self.count_far(from, target, sent);
+        self.count_cross_region_bytes(from, target, sent);
         if let Some(delay) = self.net.stream_leg(from, target, 0, &mut self.net_rng) {
             self.queue.push(self.now + delay, Scheduled::Connect { call });
         }
@@ -96,7 +96,7 @@ impl World {
         let Some(open) = self.calls.open.get(&call) else { return };
         assert_eq!(open.served_by.map(|s| s.0), Some(by), "only the requested node responds");
         let to = open.from;
-        self.count_far(by, to, bytes.len());
+        self.count_cross_region_bytes(by, to, bytes.len());
         let bytes = self.rewrite_sent(by, bytes, STREAM_BYTES_MAX);
         if let Some(delay) = self.net.stream_leg(by, to, bytes.len(), &mut self.net_rng) {
             self.queue.push(self.now + delay, Scheduled::Response { call, result: Ok(bytes) });
@@ -140,7 +140,13 @@ impl World {
         }
     }
 
-    pub(crate) fn hand_request(&mut self, host: usize, call: u64, from: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn deliver_request(
+        &mut self,
+        host: usize,
+        call: u64,
+        from: SocketAddr,
+        bytes: &[u8],
+    ) {
         let id = RequestId(call);
         self.handle(host, Input::Request { from, sender: None, id, bytes });
     }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::wall::Hosts;
+use crate::firewall::Hosts;
 use crate::world::World;
 
 /// The last packets that arrived at the chosen hosts.

@@ -1,4 +1,4 @@
-//! The simulated world: one event queue for all hosts. It delivers inputs to nodes and carries out
+//! The simulated world: one event queue for all hosts. It delivers inputs to nodes and dispatches
 //! their outputs.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,17 +17,17 @@ use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
 use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
-use crate::check::{Joining, Reach, Watch};
+use crate::check::{Checker, Joining, Reachability};
 use crate::clock::Clock;
-use crate::dialect::{Dialect, Dialects};
 use crate::disk::{Disk, Outcome};
 use crate::host::{BytesSent, Host, Inbox, Traffic, Waiting};
-use crate::network::{Conditions, Network, Shape};
+use crate::network::{Conditions, Network, Transport};
 use crate::observe::{Observed, RecordedEvent};
 use crate::queue::{Queue, Scheduled};
 use crate::stream::Calls;
 use crate::tap::{Packet, Tap};
 use crate::trace::{Text, Trace, describe_event};
+use crate::wire_version::{WireVersion, WireVersions};
 
 /// The settings of a world.
 #[derive(Clone, Debug)]
@@ -100,13 +100,13 @@ pub struct World {
     known: Option<Arc<[Arc<Facts>]>>,
     pub(crate) trace: Trace,
     pub(crate) seen: Observed,
-    pub(crate) watch: Watch,
-    pub(crate) reach: Reach,
+    pub(crate) checker: Checker,
+    pub(crate) reach: Reachability,
     pub(crate) joining: Joining,
     outbox: Outbox,
     /// The datagrams of the current call.
     sends: Vec<(SocketAddr, Arc<[u8]>)>,
-    dialects: Option<Dialects>,
+    wire_versions: Option<WireVersions>,
     /// Whether a packet was damaged or forged.
     pub(crate) damaged: bool,
     /// Events since the last [`World::take_events`].
@@ -149,12 +149,12 @@ impl World {
             known: None,
             trace: Trace::new(config.text),
             seen: Observed::default(),
-            watch: Watch::new(config.checks),
-            reach: Reach::new(config.conditions),
+            checker: Checker::new(config.checks),
+            reach: Reachability::new(config.conditions),
             joining: Joining::default(),
             outbox: Outbox::default(),
             sends: Vec::new(),
-            dialects: None,
+            wire_versions: None,
             damaged: false,
             recorded: Vec::new(),
             sender: None,
@@ -254,7 +254,7 @@ impl World {
             serving: false,
             tick_waiting: false,
             wake_at: Time::NEVER,
-            wakes_here: (Time::ZERO, 0),
+            wakes_at_instant: (Time::ZERO, 0),
             traffic: Traffic::default(),
             spent: BytesSent::default(),
             largest_datagram: 0,
@@ -295,7 +295,7 @@ impl World {
         h.wake_at = Time::NEVER;
         h.steady_since = now;
         self.by_id.insert(h.id, host);
-        self.watch.identity_started(h.id, &h.config.cluster);
+        self.checker.identity_started(h.id, &h.config.cluster);
         self.trace.note(now, format_args!("{} starts", self.hosts[host].name));
         self.handle(host, Input::Tick);
     }
@@ -447,7 +447,9 @@ impl World {
                 self.handle(host, Input::Datagram { from, sender: None, bytes: &bytes });
             }
             Waiting::Unreachable { to } => self.handle(host, Input::Unreachable { to }),
-            Waiting::Request { call, from, bytes } => self.hand_request(host, call, from, &bytes),
+            Waiting::Request { call, from, bytes } => {
+                self.deliver_request(host, call, from, &bytes)
+            }
             Waiting::Response { id, result, .. } => {
                 let result = result.as_deref().map_err(|e| *e);
                 self.handle(host, Input::Response { id: RequestId(id), result });
@@ -472,7 +474,7 @@ impl World {
         node.handle(now, input, &mut out);
         h.tuner.run(node, now.mono);
         self.trace.outputs(self.now, host, &h.name, &out);
-        self.carry_out(host, &mut out);
+        self.dispatch_outputs(host, &mut out);
         self.outbox = out;
         if self.joining.waits_for(host) {
             self.check_ready(host);
@@ -507,10 +509,10 @@ impl World {
             self.rearm(host);
             return;
         }
-        let (at, times) = h.wakes_here;
-        h.wakes_here = (self.now, if at == self.now { times + 1 } else { 1 });
+        let (at, times) = h.wakes_at_instant;
+        h.wakes_at_instant = (self.now, if at == self.now { times + 1 } else { 1 });
         assert!(
-            h.wakes_here.1 < WAKES_AT_ONE_INSTANT_MAX,
+            h.wakes_at_instant.1 < WAKES_AT_ONE_INSTANT_MAX,
             "the deadline of {} does not advance at {:?}",
             h.name,
             self.now
@@ -518,7 +520,7 @@ impl World {
         self.offer(host, Waiting::Tick);
     }
 
-    fn carry_out(&mut self, host: usize, out: &mut Outbox) {
+    fn dispatch_outputs(&mut self, host: usize, out: &mut Outbox) {
         let mut shared: Option<(Range<usize>, Arc<[u8]>)> = None;
         self.sends.clear();
         for item in out.items.drain(..) {
@@ -571,7 +573,7 @@ impl World {
         let from = self.hosts[host].addr;
         let Some(target) = self.host_at(to) else { return };
         self.hosts[target].first_sent_to.get_or_insert(self.now);
-        self.count_far(host, target, bytes.len());
+        self.count_cross_region_bytes(host, target, bytes.len());
         let fate = self.net.datagram(host, target, &mut self.net_rng);
         self.damaged |= fate.corrupted;
         let bytes = if fate.corrupted { self.flip_a_bit(&bytes) } else { bytes };
@@ -581,7 +583,7 @@ impl World {
         }
     }
 
-    pub(crate) fn count_far(&mut self, from: usize, to: usize, bytes: usize) {
+    pub(crate) fn count_cross_region_bytes(&mut self, from: usize, to: usize, bytes: usize) {
         let far = self.net.regions.as_ref().is_some_and(|r| r.place(from) != r.place(to));
         self.hosts[from].traffic.bytes_far += if far { bytes as u64 } else { 0 };
     }
@@ -609,7 +611,7 @@ impl World {
             return;
         }
         let Some(sender) = self.host_at(from) else { return };
-        if self.net.open(target, sender, Shape::Datagram) {
+        if self.net.open(target, sender, Transport::Datagram) {
             let back = self.net.latency(target, sender, &mut self.net_rng);
             let life = self.hosts[sender].life;
             self.queue.push(self.now + back, Scheduled::Unreachable { host: sender, life, to });
@@ -631,7 +633,7 @@ impl World {
         self.seen.reply(command, self.now, result.clone());
         if let Ok(Reply::Written { dots, .. }) = &result {
             let durable = self.hosts[host].config.durable;
-            self.watch.acknowledged(host, durable, dots, &self.seen);
+            self.checker.acknowledged(host, durable, dots, &self.seen);
         }
     }
 
@@ -656,8 +658,8 @@ impl World {
             let h = &self.hosts[host];
             let view = h.node.as_ref().expect("an event comes from a running node").view();
             let mono = h.clock.mono(self.now);
-            self.watch.event(host, h.life, self.now, mono, event, &view);
-            self.check_reach(host, event);
+            self.checker.event(host, h.life, self.now, mono, event, &view);
+            self.check_reachability(host, event);
         }
         if let Event::Alarm(Alarm::IdentityTaken { id } | Alarm::Alone { id }) = event
             && *id == self.hosts[host].id
@@ -706,12 +708,12 @@ impl World {
 
     /// Whether packets were damaged or forged, or nodes have different versions.
     pub(crate) fn has_damaged_packets(&self) -> bool {
-        self.damaged || self.dialects.is_some()
+        self.damaged || self.wire_versions.is_some()
     }
 
     /// Makes these hosts use other protocol versions. Hosts beyond the list use the current one.
-    pub fn set_dialects(&mut self, of: Vec<Option<Dialect>>) {
-        self.dialects = of.iter().any(Option::is_some).then(|| Dialects::new(of));
+    pub fn set_wire_versions(&mut self, of: Vec<Option<WireVersion>>) {
+        self.wire_versions = of.iter().any(Option::is_some).then(|| WireVersions::new(of));
     }
 
     pub(crate) fn rewrite_sent(
@@ -720,13 +722,13 @@ impl World {
         bytes: Arc<[u8]>,
         bytes_max: usize,
     ) -> Arc<[u8]> {
-        let Some(dialects) = &self.dialects else { return bytes };
-        dialects.rewrite_sent(host, &self.hosts[host].config.cluster, bytes, bytes_max)
+        let Some(wire_versions) = &self.wire_versions else { return bytes };
+        wire_versions.rewrite_sent(host, &self.hosts[host].config.cluster, bytes, bytes_max)
     }
 
     pub(crate) fn rewrite_received(&self, host: usize, bytes: Arc<[u8]>) -> Arc<[u8]> {
-        let Some(dialects) = &self.dialects else { return bytes };
-        dialects.rewrite_received(host, &self.hosts[host].config.cluster, bytes)
+        let Some(wire_versions) = &self.wire_versions else { return bytes };
+        wire_versions.rewrite_received(host, &self.hosts[host].config.cluster, bytes)
     }
 
     /// Returns the events since the last call, in order. Needs [`Record::InOrder`].
@@ -761,7 +763,7 @@ impl World {
         let (addr_a, addr_b) = (self.hosts[a].addr, self.hosts[b].addr);
         (self.hosts[a].addr, self.hosts[b].addr) = (addr_b, addr_a);
         for host in [a, b] {
-            let place = place_of(self.hosts[host].addr);
+            let place = host_index_of(self.hosts[host].addr);
             self.places[place] = Some(host);
         }
     }
@@ -790,7 +792,7 @@ fn address(host: usize) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::from(FIRST_ADDRESS + host as u32)), 7946)
 }
 
-fn place_of(addr: SocketAddr) -> usize {
+fn host_index_of(addr: SocketAddr) -> usize {
     let IpAddr::V4(ip) = addr.ip() else { unreachable!("a world's addresses are IPv4") };
     (u32::from(ip) - FIRST_ADDRESS) as usize
 }

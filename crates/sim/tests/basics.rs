@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::io::{Command, Reply};
-use tidings_sim::setup::{eventful, joined, settle};
+use tidings_sim::setup::{joined, mixed_workload, settle};
 use tidings_sim::{BytesSent, World, WorldConfig};
 
 fn secs(s: u64) -> Duration {
@@ -12,16 +12,16 @@ fn secs(s: u64) -> Duration {
 }
 
 fn eventful_hash(seed: u64) -> u128 {
-    eventful(seed).trace_hash()
+    mixed_workload(seed).trace_hash()
 }
 
 /// Every byte that a node sends is counted for some purpose.
 #[test]
 fn bytes_by_cause_sum_to_all_bytes() {
     let mut all = BytesSent::default();
-    for world in (3..30).map(eventful) {
+    for world in (3..30).map(mixed_workload) {
         for host in 0..world.len() {
-            let (spent, traffic) = (world.spent(host), world.traffic(host));
+            let (spent, traffic) = (world.bytes_by_cause(host), world.traffic(host));
             assert_eq!(spent.total(), traffic.bytes_sent + traffic.stream_bytes_sent);
             all += spent;
         }

@@ -243,9 +243,9 @@ fn schedule(seed: u64) -> (u64, u64, u64) {
     let durable = rng.chance(0.6);
     let config = Config { durable, gc_interval: ms(500), ..Config::local() };
     let conditions = Conditions { loss: 0.05, duplication: 0.05, ..Conditions::lan() };
-    let weather = WorldConfig { conditions, ..WorldConfig::default() };
+    let world_config = WorldConfig { conditions, ..WorldConfig::default() };
     let n = 6;
-    let mut world = joined(seed, weather, n, &config);
+    let mut world = joined(seed, world_config, n, &config);
     let mut apart = false;
     for step in 0..60 {
         for _ in 0..6 {
@@ -315,7 +315,7 @@ fn schedule(seed: u64) -> (u64, u64, u64) {
 
 fn calm(world: &mut World, n: usize) {
     world.net.heal();
-    world.net.calm();
+    world.net.clear_faults();
     for host in 0..n {
         if !world.is_up(host) {
             world.restart(host);

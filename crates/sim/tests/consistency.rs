@@ -11,7 +11,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::base::session::Session;
 use tidings_proto::io::{Command, CommandError, CommandId, Reply};
 use tidings_sim::check::consistency::{
-    Act, Did, History, Past, Version, causal_order, eventual, sessions_hold,
+    ClientOp, History, OpKind, SeenVersions, Version, causal_order, eventual, sessions_hold,
 };
 use tidings_sim::setup::{joined, settle, soak};
 use tidings_sim::{World, WorldConfig};
@@ -30,7 +30,7 @@ const FEED: &str = "feed";
 struct Client {
     session: Session,
     /// What the client has seen of the causal keyspace.
-    past: Past,
+    past: SeenVersions,
 }
 
 struct Run {
@@ -40,7 +40,7 @@ struct Run {
     /// The histories of `kv` and of the causal keyspace.
     histories: [History; 2],
     /// What the writer of each value had seen.
-    after: Vec<Past>,
+    after: Vec<SeenVersions>,
     served: usize,
     stale: usize,
     held: u64,
@@ -77,7 +77,7 @@ impl Run {
     }
 
     /// A client continues its session at some node and reads or writes.
-    fn act(&mut self) {
+    fn op(&mut self) {
         let (host, client) = (self.rng.index(HOSTS), self.rng.index(CLIENTS));
         let (causal, key) = (self.rng.chance(0.7), self.rng.below(KEYS));
         let keyspace = if causal { FEED } else { "kv" };
@@ -117,7 +117,7 @@ impl Run {
             }
         }
         let history = &mut self.histories[usize::from(keyspace == FEED)];
-        history.acts.push(Act { client, key, did: Did::Read, version });
+        history.ops.push(ClientOp { client, key, kind: OpKind::Read, version });
     }
 
     /// Writes one key, or two as a group.
@@ -144,7 +144,7 @@ impl Run {
             }
             let version = Some((timestamp, dot));
             let history = &mut self.histories[usize::from(keyspace == FEED)];
-            history.acts.push(Act { client, key, did: Did::Wrote, version });
+            history.ops.push(ClientOp { client, key, kind: OpKind::Wrote, version });
         }
     }
 
@@ -154,7 +154,7 @@ impl Run {
         match self.rng.below(9) {
             0 => self.world.split_off([host, other]),
             1 if host != other => self.world.net.cut(host, other),
-            2 => self.world.net.calm(),
+            2 => self.world.net.clear_faults(),
             3 | 4 => self.world.net.heal(),
             5 if self.usable(host) => self.world.pause(host),
             6 if up && self.world.is_paused(host) => self.world.resume(host),
@@ -168,7 +168,7 @@ impl Run {
         }
     }
 
-    fn shown(&self, host: usize) -> BTreeMap<u64, (Version, &Past)> {
+    fn shown(&self, host: usize) -> BTreeMap<u64, (Version, &SeenVersions)> {
         let entries = self.world.view(host).entries(FEED, b"");
         let shown = entries.map(|e| {
             let past = &self.after[written_as(e.value.as_deref().expect("live"))];
@@ -187,9 +187,9 @@ impl Run {
     }
 
     /// Ends all faults and waits until all nodes are equal.
-    fn calm(&mut self) {
+    fn clear_faults(&mut self) {
         self.world.net.heal();
-        self.world.net.calm();
+        self.world.net.clear_faults();
         for host in 0..HOSTS {
             if self.world.is_up(host) && self.world.is_paused(host) {
                 self.world.resume(host);
@@ -204,7 +204,7 @@ impl Run {
     }
 }
 
-fn newer(past: &mut Past, key: u64, version: Version) {
+fn newer(past: &mut SeenVersions, key: u64, version: Version) {
     let known = past.entry(key).or_insert(version);
     *known = version.max(*known);
 }
@@ -222,13 +222,13 @@ fn clients_get_their_guarantees_despite_faults() {
             if run.rng.chance(0.15) {
                 run.fault();
             } else {
-                run.act();
+                run.op();
             }
             let ms = run.rng.below(60);
             run.world.run_for(Duration::from_millis(ms));
             run.check_order(seed, step);
         }
-        run.calm();
+        run.clear_faults();
         run.check_order(seed, STEPS);
         for history in &run.histories {
             sessions_hold(history).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));

@@ -246,7 +246,7 @@ fn a_single_malicious_accuser_causes_no_failure() {
     assert!(world.all_see_alive(n));
     // This node hears nothing from its victims and needs no second accuser.
     for victim in 1..n {
-        world.net.block(victim, 0, tidings_sim::network::Shape::Stream);
+        world.net.block(victim, 0, tidings_sim::network::Transport::Stream);
         world.net.cut_one_way(victim, 0);
     }
     world.run_for(secs(120));

@@ -23,8 +23,8 @@ fn scenarios_that_failed_once_hold() {
     for file in files {
         let text = std::fs::read_to_string(&file).expect("a readable scenario");
         let scenario = Scenario::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
-        if let Err(broken) = run_scenario(&scenario, Text::Off, NO_RULE) {
-            panic!("{}: {}", file.display(), broken.rule);
+        if let Err(violation) = run_scenario(&scenario, Text::Off, NO_RULE) {
+            panic!("{}: {}", file.display(), violation.rule);
         }
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tidings_sim::setup::eventful;
+use tidings_sim::setup::mixed_workload;
 use tidings_sim::swarm::run;
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
@@ -34,7 +34,7 @@ impl Run {
                 Ok(passed) => passed.trace,
                 Err(broken) => panic!("{broken}"),
             },
-            Run::Eventful { seed } => eventful(seed).trace_hash(),
+            Run::Eventful { seed } => mixed_workload(seed).trace_hash(),
         }
     }
 }

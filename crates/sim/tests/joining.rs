@@ -195,7 +195,7 @@ fn a_node_on_an_old_copy_of_its_disk_is_not_ready_without_its_own_writes() {
     world.restart(0);
     world.run_while(secs(10), ms(1), |world| !world.view(0).synced());
     assert!(world.view(0).synced());
-    assert_eq!(world.ready_have_the_state(), Ok(()));
+    assert_eq!(world.ready_nodes_are_synced(), Ok(()));
     assert_eq!(world.get(0, "k").as_deref(), Some(&b"v"[..]));
 }
 

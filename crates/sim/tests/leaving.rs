@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::io::{Command, CommandError, CommandId, Reply};
-use tidings_sim::network::Shape;
+use tidings_sim::network::Transport;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
 
@@ -83,7 +83,7 @@ fn leaving_members_hand_over_to_the_one_that_stays() {
 fn a_member_that_cannot_hand_over_reports_it() {
     let mut world = joined(15, WorldConfig::default(), 2, &Config::lan());
     world.run_for(secs(5));
-    world.net.block(0, 1, Shape::Stream);
+    world.net.block(0, 1, Transport::Stream);
     assert_eq!(write(&mut world, 1, 10, 20_000), 10);
     assert_eq!(leave(&mut world, 1), Err(CommandError::NotHandedOver { entries: 10 }));
 }

@@ -127,8 +127,8 @@ fn lifetimes_converge_despite_faults() {
     for seed in 0..seeds {
         let mut rng = Rng::from_u64(seed);
         let conditions = Conditions { loss: 0.2, duplication: 0.1, ..Conditions::lan() };
-        let weather = WorldConfig { conditions, ..WorldConfig::default() };
-        let mut world = joined(100 + seed, weather, 5, &Config::local());
+        let world_config = WorldConfig { conditions, ..WorldConfig::default() };
+        let mut world = joined(100 + seed, world_config, 5, &Config::local());
         let mut lasting = [false; 6];
         for _ in 0..60 {
             let (host, key) = (rng.index(5), rng.index(6));
@@ -149,7 +149,7 @@ fn lifetimes_converge_despite_faults() {
             world.run_for(Duration::from_millis(rng.below(900)));
         }
         world.net.heal();
-        world.net.calm();
+        world.net.clear_faults();
         world.run_for(secs(15));
         settle(&mut world, secs(30));
         for host in 0..5 {

@@ -13,7 +13,7 @@ use tidings_proto::io::Command;
 use tidings_proto::limits::{KEYSPACES_MAX, Limits};
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
-use tidings_sim::network::Shape;
+use tidings_sim::network::Transport;
 use tidings_sim::setup::{joined, settle};
 use tidings_sim::{Record, World, WorldConfig};
 
@@ -419,7 +419,7 @@ fn expensive_requests_are_limited_more_strictly() {
 fn blocked_streams_are_reported_until_they_work() {
     let config = WorldConfig { record: Record::Events, ..WorldConfig::default() };
     let mut world = joined(8, config, 4, &Config::lan());
-    (0..3).for_each(|host| world.net.block(host, 3, Shape::Stream));
+    (0..3).for_each(|host| world.net.block(host, 3, Transport::Stream));
     let large = vec![b'v'; 100_000];
     let writes = vec![(b"large".to_vec(), Some(large))];
     world.command(0, Command::Write { keyspace: "kv".into(), writes });

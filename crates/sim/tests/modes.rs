@@ -78,7 +78,7 @@ fn each_mode_trades_time_for_copies_and_the_bytes_add_up() {
     assert!(push.2 > 5.0 * pull.2 && both.2 < 0.6 * push.2);
     assert!(by_mode.iter().all(|&bytes| bytes > 0.0));
     for host in world.up() {
-        let (spent, traffic) = (world.spent(host), world.traffic(host));
+        let (spent, traffic) = (world.bytes_by_cause(host), world.traffic(host));
         let sent = traffic.bytes_sent + world.node(host).stats().stream_bytes_sent;
         assert_eq!(spent.total(), sent, "{:?} do not add up", BytesSent::CAUSES);
     }

@@ -46,7 +46,7 @@ fn a_copy_with_the_same_name_does_not_displace_the_original() {
         if !running {
             world.crash(3);
         }
-        let copy = world.place_copy(3);
+        let copy = world.clone_host(3);
         if !running {
             world.restart(3);
         }
@@ -81,7 +81,7 @@ fn a_copy_under_another_name_gets_its_own_identity() {
         let mut world = joined(seed, recorded(), 4, &durable());
         world.set(3, "before", "v");
         world.run_for(secs(2));
-        let copy = world.place_copy(3);
+        let copy = world.clone_host(3);
         world.rename(copy, "twin");
         world.set_join(copy, &[0]);
         world.restart(copy);
@@ -108,7 +108,7 @@ fn a_copy_never_writes_under_the_identity_of_an_original_that_is_cut_off() {
     for (seed, cut_off_first) in [(1, true), (2, false)] {
         let mut world = joined(seed, WorldConfig::default(), 4, &durable());
         world.run_for(secs(2));
-        let copy = world.place_copy(3);
+        let copy = world.clone_host(3);
         world.set_join(copy, &[0]);
         if cut_off_first {
             world.split_off([3]);
@@ -144,7 +144,7 @@ fn the_copy_of_a_lone_node_shares_no_numbers_with_it() {
     let original = world.add_node("a", durable());
     world.set(original, "before", "v");
     world.run_for(secs(2));
-    let copy = world.place_copy(original);
+    let copy = world.clone_host(original);
     world.rename(copy, "b");
     world.restart(copy);
     world.run_for(secs(5));
@@ -174,7 +174,7 @@ fn a_copy_admitted_by_a_new_member_does_not_displace_the_original() {
     for seed in 0..10 {
         let mut world = joined(seed, recorded(), 4, &durable());
         world.run_for(secs(2));
-        let copy = world.place_copy(3);
+        let copy = world.clone_host(3);
         let newcomer = world.place("new", Config::lan());
         world.set_join(newcomer, &[0]);
         world.set_join(copy, &[newcomer]);
@@ -196,7 +196,7 @@ fn a_node_refused_its_name_does_not_join_as_a_seed() {
     for seed in 0..5 {
         let mut world = joined(seed, recorded(), 4, &durable());
         world.run_for(secs(2));
-        let copy = world.place_copy(3);
+        let copy = world.clone_host(3);
         let seeds = vec![world.addr(copy)];
         for host in 0..3 {
             world.command(host, Command::SetSeeds { addrs: seeds.clone() });

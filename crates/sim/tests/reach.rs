@@ -12,7 +12,7 @@ use tidings_proto::membership::record::{
     Accusers, Cause, Precedence, Standing, put_record, record_checksum,
 };
 use tidings_proto::wire::packet::{begin, seal};
-use tidings_sim::network::Shape;
+use tidings_sim::network::Transport;
 use tidings_sim::setup::{counts, joined, soak};
 use tidings_sim::{Record, World, WorldConfig};
 
@@ -46,7 +46,7 @@ fn a_partition_of_any_length_fails_no_reachable_member() {
             world.run_for(secs(15));
             let forged = |h| world.node(h).stats().accusations_forged;
             assert_eq!((0..60).map(forged).sum::<u64>(), 0, "seed {seed}: nobody lied");
-            if let Err(found) = world.nobody_failed_in_reach() {
+            if let Err(found) = world.no_reachable_member_failed() {
                 broken.push(format!("seed {seed}, {side} of 60 for {lasts:?}: {found}"));
                 break;
             }
@@ -77,7 +77,7 @@ fn a_member_retired_across_a_partition_stays_live_for_nodes_that_reach_it() {
         assert!(world.view(0).member("n3").is_none_or(|m| m.id != old), "seed {seed}");
         world.net.heal();
         world.run_for(secs(30));
-        assert_eq!(world.nobody_failed_in_reach(), Ok(()), "seed {seed}");
+        assert_eq!(world.no_reachable_member_failed(), Ok(()), "seed {seed}");
         let agree = [0, 1, 2, 4].iter().all(|&host| world.view(host).counts() == (5, 0, 0));
         assert!(agree, "seed {seed}: {:?}", counts(&world));
     }
@@ -122,7 +122,7 @@ fn only_datagrams_that_stay_blocked_raise_an_alarm() {
     for (seed, times, blocked_for, expected) in [(1, 20, ms(700), false), (2, 1, secs(15), true)] {
         let mut world = cluster(seed, 6);
         for _ in 0..times {
-            (0..5).for_each(|other| world.net.block(other, 5, Shape::Datagram));
+            (0..5).for_each(|other| world.net.block(other, 5, Transport::Datagram));
             world.run_for(blocked_for);
             world.net.heal();
             world.run_for(secs(3));

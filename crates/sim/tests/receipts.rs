@@ -476,12 +476,12 @@ fn the_reported_probability_of_convergence_holds_in_small_clusters() {
 }
 
 fn claims_of_convergence(n: usize, writes: usize) {
-    let weather = WorldConfig {
+    let world_config = WorldConfig {
         conditions: Conditions { loss: 0.1, ..Conditions::lan() },
         ..WorldConfig::default()
     };
     let config = Config::local();
-    let mut world = World::converged(13, weather, n, &config);
+    let mut world = World::converged(13, world_config, n, &config);
     world.run_for(secs(5));
     let (mut claims, mut wrong) = (0, 0);
     for i in 0..writes {

@@ -56,7 +56,7 @@ impl History {
             self.world.check_running()?;
         }
         self.world.net.heal();
-        self.world.net.calm();
+        self.world.net.clear_faults();
         self.world.run_for(Duration::from_secs(60));
         self.world.check_quiet()?;
         self.matches_model()

@@ -186,7 +186,7 @@ fn groups_are_seen_whole() {
             }
         }
     }
-    world.net.calm();
+    world.net.clear_faults();
     settle(&mut world, secs(20));
 }
 
@@ -448,7 +448,7 @@ fn kills_at_random_moments_lose_nothing_acknowledged() {
         world.run_for(ms(300));
         world.check_running().unwrap();
     }
-    world.net.calm();
+    world.net.clear_faults();
     world.run_for(secs(5));
     settle(&mut world, secs(30));
     println!("{kills} kills, {} acknowledged writes, none lost", world.seen().written.len());

@@ -6,7 +6,9 @@
 //! attempts instead. `SEEDS=n` sets the number of random scenarios.
 
 use tidings_sim::setup::soak;
-use tidings_sim::swarm::{NEWEST, NO_RULE, Options, Tally, hunt, run, shrink};
+use tidings_sim::swarm::{
+    BatchResults, DEFAULT_GENERATION, NO_RULE, Options, run, run_seeds, shrink,
+};
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
 
@@ -80,41 +82,42 @@ fn asked(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|s| s.parse().ok())
 }
 
-fn hunted(generation: u32, seeds: std::ops::Range<u64>) -> Tally {
+fn run_and_check(generation: u32, seeds: std::ops::Range<u64>) -> BatchResults {
     let work = Work::quiet(0);
-    let tally = hunt(&work, generation, seeds, Text::Off, &|broken| eprintln!("{broken}"));
-    let rules = tally.by_rule();
-    assert!(rules.is_empty(), "broken in {} scenarios: {rules:?}, see above", tally.run);
-    tally
+    let results =
+        run_seeds(&work, generation, seeds, Text::Off, &|violation| eprintln!("{violation}"));
+    let rules = results.by_rule();
+    assert!(rules.is_empty(), "broken in {} scenarios: {rules:?}, see above", results.run);
+    results
 }
 
 #[test]
 fn random_scenarios_break_no_rule_and_become_equal_within_the_bound() {
     let seeds = asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 500 });
-    let tally = hunted(NEWEST, 0..seeds);
-    let (served, stale) = (tally.served, tally.stale);
+    let results = run_and_check(DEFAULT_GENERATION, 0..seeds);
+    let (served, stale) = (results.served, results.stale);
     println!("{served} acts of clients with sessions served, {stale} refused as stale");
     assert!(served > seeds && stale > seeds / 10, "{served} served, {stale} stale");
 }
 
 #[test]
 fn seeds_of_the_first_generation_hold() {
-    hunted(1, 0..if soak() { 20_000 } else { 100 });
+    run_and_check(1, 0..if soak() { 20_000 } else { 100 });
 }
 
 /// `FROM=n` and `SEEDS=n` select the seeds.
 #[test]
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);
-    hunted(4, from..from + asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 400 }));
+    run_and_check(4, from..from + asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 400 }));
 }
 
 #[test]
 fn seeds_that_failed_once_do_not_fail_again() {
     for &(generation, seeds, fix) in SEEDS_THAT_FAILED {
         for &seed in seeds {
-            if let Err(broken) = run(generation, seed, Text::Off) {
-                panic!("{fix}: {broken}");
+            if let Err(violation) = run(generation, seed, Text::Off) {
+                panic!("{fix}: {violation}");
             }
         }
     }
@@ -123,19 +126,19 @@ fn seeds_that_failed_once_do_not_fail_again() {
 #[test]
 fn replay() {
     let Some(seed) = asked("SEED") else { return };
-    let generation = asked("GENERATION").unwrap_or(NEWEST.into()) as u32;
+    let generation = asked("GENERATION").unwrap_or(DEFAULT_GENERATION.into()) as u32;
     let text = if std::env::var_os("TEXT").is_some() { Text::All } else { Text::Events };
     println!("{:#?}", Options::draw(generation, seed));
     match run(generation, seed, text) {
         Ok(passed) => println!("seed {seed} breaks no rule: {passed:?}"),
-        Err(broken) => {
+        Err(violation) => {
             if let Some(tries) = asked("SHRINK") {
-                let smaller = shrink(&broken, tries as usize, NO_RULE, &|| false);
+                let smaller = shrink(&violation, tries as usize, NO_RULE, &|| false);
                 println!("{}# {}", smaller.scenario.to_text(), smaller.rule);
             } else {
-                println!("{}", broken.lines.join("\n"));
+                println!("{}", violation.lines.join("\n"));
             }
-            panic!("{broken}");
+            panic!("{violation}");
         }
     }
 }

@@ -19,7 +19,7 @@ fn tree(config: Config) -> Config {
     Config { broadcast: Broadcast::Tree, ..config }
 }
 
-fn weather(latency: Latency, loss: f64) -> WorldConfig {
+fn world_config(latency: Latency, loss: f64) -> WorldConfig {
     let conditions = Conditions { latency, loss, ..Conditions::lan() };
     WorldConfig { conditions, checks: false, ..WorldConfig::default() }
 }
@@ -104,7 +104,7 @@ fn row(name: &str, world: &World, costs: &Costs) {
 #[test]
 fn a_thousand_members_get_one_copy_each() {
     for (name, config) in [("tree", tree(Config::lan())), ("gossip", Config::lan())] {
-        let mut world = World::converged(1, weather(lan(), 0.0), 1000, &config);
+        let mut world = World::converged(1, world_config(lan(), 0.0), 1000, &config);
         world.run_for(ms(3000));
         let costs = measure(&mut world, 6, |event| event * 157 % 1000);
         row(name, &world, &costs);
@@ -119,7 +119,7 @@ fn a_thousand_members_get_one_copy_each() {
 #[test]
 fn lost_packets_are_sent_again_until_all_have_it() {
     for (loss, most) in [(0.1, 1.5), (0.3, 3.0)] {
-        let mut world = World::converged(2, weather(lan(), loss), 300, &tree(Config::lan()));
+        let mut world = World::converged(2, world_config(lan(), loss), 300, &tree(Config::lan()));
         world.run_for(ms(3000));
         let costs = measure(&mut world, 8, |event| event * 71 % 300);
         row(&format!("loss {loss}"), &world, &costs);
@@ -130,11 +130,11 @@ fn lost_packets_are_sent_again_until_all_have_it() {
 #[test]
 fn dead_members_are_bypassed_within_two_rounds() {
     let config = tree(Config::lan());
-    let silent = WorldConfig { unreachable: false, ..weather(lan(), 0.0) };
-    for (name, weather) in [("refused", weather(lan(), 0.0)), ("silent", silent)] {
+    let silent = WorldConfig { unreachable: false, ..world_config(lan(), 0.0) };
+    for (name, world_config) in [("refused", world_config(lan(), 0.0)), ("silent", silent)] {
         let (mut slowest, mut moved) = (0.0_f64, 0);
         for seed in 0..8 {
-            let mut world = World::converged(seed, weather.clone(), 100, &config);
+            let mut world = World::converged(seed, world_config.clone(), 100, &config);
             world.run_for(ms(2000));
             for dead in [20, 41, 62, 83, 99] {
                 world.crash(dead);
@@ -155,7 +155,7 @@ fn dead_members_are_bypassed_within_two_rounds() {
 #[test]
 fn at_most_what_iroh_gossip_takes_in_its_own_world() {
     let latency = Latency::Uniform(ms(10), ms(100));
-    let mut world = World::converged(3, weather(latency, 0.0), 1000, &tree(Config::wan()));
+    let mut world = World::converged(3, world_config(latency, 0.0), 1000, &tree(Config::wan()));
     world.run_for(ms(20_000));
     for (name, too_many, last, step) in [("random", 0.67, 840.0, 157), ("single", 0.08, 497.0, 0)] {
         let costs = measure(&mut world, 5, |event| event * step % 1000);
@@ -203,7 +203,7 @@ fn homes() -> Vec<u16> {
 fn far_and_wide(config: &Config, zones: bool) -> World {
     let homes = homes();
     let within = one_way(0, 0);
-    let mut world = World::new(4, weather(Latency::Constant(within), 0.0));
+    let mut world = World::new(4, world_config(Latency::Constant(within), 0.0));
     world.net.regions = Some(Regions::new(PLACES.len(), homes.clone(), |a, b| {
         let least = one_way(a, b) - within;
         Latency::Uniform(least, least.mul_f64(1.15))

@@ -73,7 +73,7 @@ fn loss_crashes_and_disks_lose_no_acknowledged_count() {
             world.restart(host);
         }
     }
-    world.net.calm();
+    world.net.clear_faults();
     for host in 0..5 {
         if !world.is_up(host) {
             world.restart(host);
@@ -239,7 +239,7 @@ fn deltas_that_are_lost_repeated_or_early_leave_nothing_wrong() {
                 _ => {}
             }
         }
-        world.net.calm();
+        world.net.clear_faults();
         settle(&mut world, SETTLED);
         let applied = summed(&world, |s| s.deltas_applied);
         let gapped = summed(&world, |s| s.deltas_gapped);

@@ -22,7 +22,7 @@ use crate::{Failure, args, os};
 /// Time for all steps together.
 const STEPS_WAIT: Duration = Duration::from_secs(58);
 /// Time between two checks of a condition.
-const LOOK_PERIOD: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Below the range from which systems assign ports, so nothing takes one in the meantime.
 const PORTS: std::ops::Range<u16> = 15_000..32_000;
 
@@ -86,10 +86,10 @@ async fn show(cluster: &mut Cluster) -> Result<(), Failure> {
 
     spread_key(cluster, &everyone, "demo/greeting", "hello").await?;
     let victim = count - 1;
-    lose_one(cluster, victim).await?;
+    kill_and_await_failure(cluster, victim).await?;
     let rest: Vec<usize> = (0..victim).collect();
     spread_key(cluster, &rest, "demo/news", "written while it was away").await?;
-    bring_back(cluster, victim, "demo/news", "written while it was away").await?;
+    restart_victim(cluster, victim, "demo/news", "written while it was away").await?;
     print_line("All steps passed.")
 }
 
@@ -118,7 +118,7 @@ async fn spread_key(
 }
 
 /// Kills one agent and waits until the others declare it failed.
-async fn lose_one(cluster: &mut Cluster, victim: usize) -> Result<(), Failure> {
+async fn kill_and_await_failure(cluster: &mut Cluster, victim: usize) -> Result<(), Failure> {
     let name = cluster.agents[victim].name.clone();
     cluster.agents[victim].kill();
     let killed = Instant::now();
@@ -137,7 +137,7 @@ async fn lose_one(cluster: &mut Cluster, victim: usize) -> Result<(), Failure> {
 }
 
 /// Restarts the killed agent with its data directory.
-async fn bring_back(
+async fn restart_victim(
     cluster: &mut Cluster,
     victim: usize,
     key: &str,
@@ -179,7 +179,7 @@ async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
         if let Some(found) = look().await {
             return found;
         }
-        tokio::time::sleep(LOOK_PERIOD).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -274,7 +274,7 @@ impl Cluster {
                 }
                 match status {
                     Some(status) if status["members"]["alive"] == alive => break status,
-                    _ => tokio::time::sleep(LOOK_PERIOD).await,
+                    _ => tokio::time::sleep(POLL_INTERVAL).await,
                 }
             };
             agent.id = status["id"].as_str().map(str::to_owned);
@@ -288,7 +288,7 @@ impl Cluster {
             let text = fs::read_to_string(agent.dir.join("log")).unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();
             for line in &lines[lines.len().saturating_sub(5)..] {
-                crate::complain(&format!("{}: {line}", agent.name));
+                crate::print_error(&format!("{}: {line}", agent.name));
             }
         }
     }

@@ -91,7 +91,7 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
     }
     let records: Vec<Record> = read_json(&answer)?;
     let rows = records.iter().map(|record| {
-        let stage = record.stage.as_ref().map_or(String::new(), in_words);
+        let stage = record.stage.as_ref().map_or(String::new(), describe_stage);
         vec![plain(&record.name), record.r#type.clone(), shown(&record.value), stage]
     });
     print_line(&table(&["NAME", "TYPE", "VALUE HERE", "STAGE"], rows.collect()))
@@ -107,7 +107,7 @@ async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
     loop {
         let line = events.next().await?;
         if line.starts_with(b"{\"type\":\"lagged\"") {
-            crate::complain("some changes were lost: list the flags again");
+            crate::print_error("some changes were lost: list the flags again");
         }
         if !line.starts_with(b"{\"type\":\"flag\"") {
             continue;
@@ -124,7 +124,7 @@ async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
     }
 }
 
-fn in_words(stage: &Stage) -> String {
+fn describe_stage(stage: &Stage) -> String {
     let zone = stage.zone.as_ref().map_or(String::new(), |zone| format!(" of zone {zone}"));
     let text = format!("{} at {} %{zone}", shown(&stage.value), stage.percent);
     match &stage.stopped {

@@ -22,6 +22,6 @@ pub(crate) fn run(agent: &Client, flags: &args::Join) -> Result<(), Failure> {
     if joined.is_empty() {
         return Err(Failure::Failed(failed.join("\n")));
     }
-    failed.iter().for_each(|text| crate::complain(text));
+    failed.iter().for_each(|text| crate::print_error(text));
     print_line(&format!("joined through {}", joined.join(", ")))
 }

@@ -35,10 +35,10 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
         Kv::Delete { key, recurse: false, .. } => check_key(key)?,
         Kv::Delete { .. } | Kv::List { .. } | Kv::Watch { .. } | Kv::Conflicts { .. } => {}
     }
-    let kept = Kept::of(&command)?;
+    let kept = SessionFile::of(&command)?;
     let session = kept.as_ref().map(|kept| kept.text.clone());
     let agent = &agent.in_session(session);
-    carry_out(agent, command)?;
+    execute(agent, command)?;
     match (kept, agent.session()) {
         (Some(kept), Some(text)) => kept.keep(&text),
         _ => Ok(()),
@@ -46,13 +46,13 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
 }
 
 /// A client session and the file that keeps it.
-struct Kept {
+struct SessionFile {
     text: String,
     file: Option<PathBuf>,
 }
 
-impl Kept {
-    fn of(command: &Kv) -> Result<Option<Kept>, Failure> {
+impl SessionFile {
+    fn of(command: &Kv) -> Result<Option<SessionFile>, Failure> {
         let (Kv::Get { session, .. }
         | Kv::Put { session, .. }
         | Kv::Update { session, .. }
@@ -63,7 +63,7 @@ impl Kept {
         };
         let Some(named) = &session.session else { return Ok(None) };
         if named.parse::<Session>().is_ok() {
-            return Ok(Some(Kept { text: named.clone(), file: None }));
+            return Ok(Some(SessionFile { text: named.clone(), file: None }));
         }
         let text = match std::fs::read_to_string(named) {
             Ok(text) => text.trim().to_owned(),
@@ -77,7 +77,7 @@ impl Kept {
             text.parse::<Session>()
                 .map_err(|error| Failure::Misuse(format!("--session {named:?}: {error}")))?;
         }
-        Ok(Some(Kept { text, file: Some(named.into()) }))
+        Ok(Some(SessionFile { text, file: Some(named.into()) }))
     }
 
     /// Saves the session in its file, or prints it on standard error.
@@ -91,7 +91,7 @@ impl Kept {
     }
 }
 
-fn carry_out(agent: &Client, command: Kv) -> Result<(), Failure> {
+fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
     match command {
         Kv::Get { key, recurse: true, keyspace, json, .. } => {
             block_on(list(agent, &keyspace, &key, json, true))
@@ -382,7 +382,7 @@ async fn watch(
 }
 
 fn print_note(text: &str) {
-    crate::complain(text);
+    crate::print_error(text);
 }
 
 fn key_bytes(key: Option<String>, key_b64: Option<String>) -> Vec<u8> {

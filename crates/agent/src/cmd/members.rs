@@ -49,7 +49,7 @@ pub(crate) fn run(agent: &Client, flags: &Members) -> Result<(), Failure> {
     if members.len() == 1
         && let Err(Failure::Failed(why)) = block_on(agent.get("/readyz"))
     {
-        crate::complain(&format!("this agent is not ready: {}", plain(&why)));
+        crate::print_error(&format!("this agent is not ready: {}", plain(&why)));
     }
     let members: Vec<Member> = members.into_iter().filter(|m| m.is_wanted(flags)).collect();
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();

@@ -114,7 +114,7 @@ struct Source {
 }
 
 /// All parameters of the calculation.
-struct Asked {
+struct Parameters {
     kind: Kind,
     mode: Mode,
     nodes: u64,
@@ -125,10 +125,10 @@ struct Asked {
 
 pub(crate) fn run(agent: Result<Client, Failure>, flags: &Flags) -> Result<(), Failure> {
     let source = source(agent, flags)?;
-    let mut asked = ask(flags, source)?;
+    let mut parameters = ask(flags, source)?;
     let work = Work::quiet(flags.seed);
     let stopped = || Failure::Failed("stopped".to_owned());
-    let timers = asked.timers(flags.loss);
+    let timers = parameters.timers(flags.loss);
     timers.check().map_err(|error| {
         let of_flag = ["nodes", "fanout"].iter().any(|flag| error.starts_with(flag));
         Failure::Misuse(format!("{}{error}", if of_flag { "--" } else { "settings: " }))
@@ -136,15 +136,15 @@ pub(crate) fn run(agent: Result<Client, Failure>, flags: &Flags) -> Result<(), F
     let plan = match flags.fanout {
         Some(Fanout::Auto) => {
             let (fanout, plan) = choose_fanout(&timers, flags, &work)?;
-            asked.config.fanout = fanout as usize;
+            parameters.config.fanout = fanout as usize;
             plan
         }
         _ => plan::plan(&timers, &work).ok_or_else(stopped)?,
     };
-    let timers = asked.timers(flags.loss);
+    let timers = parameters.timers(flags.loss);
     match flags.json {
-        true => print_line(&as_json(flags, &asked, &timers, &plan).to_string()),
-        false => print_line(&as_text(flags, &asked, &timers, &plan)),
+        true => print_line(&as_json(flags, &parameters, &timers, &plan).to_string()),
+        false => print_line(&as_text(flags, &parameters, &timers, &plan)),
     }
 }
 
@@ -205,7 +205,7 @@ fn reported(status: &Value) -> Result<Source, Failure> {
     Ok(Source { config, nodes: Some(number("/members/alive")? as u64), rtt })
 }
 
-fn ask(flags: &Flags, source: Option<Source>) -> Result<Asked, Failure> {
+fn ask(flags: &Flags, source: Option<Source>) -> Result<Parameters, Failure> {
     let kind = flags.timers.unwrap_or(match source {
         Some(_) => Kind::Agent,
         None => Kind::Synchronous,
@@ -245,10 +245,10 @@ fn ask(flags: &Flags, source: Option<Source>) -> Result<Asked, Failure> {
     }
     config.tick = flags.interval.unwrap_or(config.tick);
     let nodes = flags.nodes.or(nodes).unwrap_or(1);
-    Ok(Asked { kind, mode, nodes, rtt: flags.rtt.unwrap_or(rtt), config })
+    Ok(Parameters { kind, mode, nodes, rtt: flags.rtt.unwrap_or(rtt), config })
 }
 
-impl Asked {
+impl Parameters {
     fn timers(&self, loss: f64) -> Timers<'_> {
         let setting = Setting { mode: self.mode, nodes: self.nodes, fanout: self.fanout(), loss };
         let gossip = Gossip { setting, interval: self.config.tick, rtt: self.rtt };
@@ -293,22 +293,22 @@ fn choose_fanout(
     })
 }
 
-fn as_json(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> Value {
+fn as_json(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &Plan) -> Value {
     let (expected, p50) = (plan.expected(), plan.median());
     let (p99, p999) = (plan.within(0.99), plan.within(0.999));
     let (bound, bound_is) = bound(timers);
-    let article = article_rounds(asked.nodes, asked.fanout());
+    let article = article_rounds(parameters.nodes, parameters.fanout());
     let error = article as f64 - expected;
     let mut json = json!({
-        "nodes": asked.nodes,
-        "mode": asked.mode.as_str(),
-        "fanout": asked.fanout(),
+        "nodes": parameters.nodes,
+        "mode": parameters.mode.as_str(),
+        "fanout": parameters.fanout(),
         "loss": flags.loss,
-        "timers": asked.kind.as_str(),
-        "model": model(asked, plan),
+        "timers": parameters.kind.as_str(),
+        "model": model(parameters, plan),
         "runs": plan.runs(),
-        "seconds_interval": asked.config.tick.as_secs_f64(),
-        "seconds_rtt": asked.rtt.as_secs_f64(),
+        "seconds_interval": parameters.config.tick.as_secs_f64(),
+        "seconds_rtt": parameters.rtt.as_secs_f64(),
         "expected": expected,
         "p50": p50,
         "p99": p99,
@@ -317,7 +317,7 @@ fn as_json(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> Va
         "lower_bound_is": bound_is,
         "article_rounds": article,
         "article_error": error,
-        "article_is": article_verdict(asked.fanout(), error),
+        "article_is": article_verdict(parameters.fanout(), error),
         "messages_per_node": plan.messages_per_node,
         "bytes_per_node": flags.payload.map(|bytes| plan.messages_per_node * f64::from(bytes)),
         "seconds_expected": plan.seconds(expected),
@@ -327,9 +327,9 @@ fn as_json(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> Va
         "margin": flags.margin,
         "seconds_with_margin": flags.margin * plan.seconds(p99),
     });
-    if asked.kind == Kind::Agent {
-        json["eager_fanout"] = json!(asked.config.eager_fanout);
-        let healing = asked.healing();
+    if parameters.kind == Kind::Agent {
+        json["eager_fanout"] = json!(parameters.config.eager_fanout);
+        let healing = parameters.healing();
         json["seconds_equal_within"] = json!(healing.map(|h| h.total().as_secs_f64()));
         let part = |(name, time): (&str, Duration)| (name.to_owned(), json!(time.as_secs_f64()));
         json["seconds_equal_parts"] =
@@ -352,7 +352,7 @@ fn as_json(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> Va
     json
 }
 
-fn as_text(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> String {
+fn as_text(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &Plan) -> String {
     let line = |what: &str, rounds: f64, note: String| {
         vec![what.to_owned(), figure(rounds), show(plan.seconds(rounds)), note]
     };
@@ -379,10 +379,10 @@ fn as_text(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> St
         let note = format!("the mean by a formula; its p99 is {}", forecast.quantile(0.99));
         rows.push(line("mean field", forecast.expected(), note));
     }
-    let article = article_rounds(asked.nodes, asked.fanout());
+    let article = article_rounds(parameters.nodes, parameters.fanout());
     let error = article as f64 - plan.expected();
-    let formula = if asked.fanout() <= 1 { "N - 1" } else { "ceil(log_k N)" };
-    let verdict = article_verdict(asked.fanout(), error);
+    let formula = if parameters.fanout() <= 1 { "N - 1" } else { "ceil(log_k N)" };
+    let verdict = article_verdict(parameters.fanout(), error);
     let note = format!("{formula}: {verdict}, off by {}", figure(error));
     rows.push(line("estimate", article as f64, note));
     let bytes = flags.payload.map_or_else(String::new, |bytes| {
@@ -391,20 +391,20 @@ fn as_text(flags: &Flags, asked: &Asked, timers: &Timers<'_>, plan: &Plan) -> St
     format!(
         "{}\n\n{}\n\nWait {} before you rely on an update ({} times p99). No time is guaranteed.\n\
          Cost until then: {:.1} messages{bytes} per node.",
-        model(asked, plan),
+        model(parameters, plan),
         table(&["", "rounds", "time", ""], rows),
         show(flags.margin * plan.seconds(plan.within(0.99))),
         flags.margin,
         plan.messages_per_node,
-    ) + &after_faults(asked)
+    ) + &after_faults(parameters)
 }
 
 /// The longest time to repair all differences after faults, which depends on the agent's settings.
-fn after_faults(asked: &Asked) -> String {
-    if asked.kind != Kind::Agent {
+fn after_faults(parameters: &Parameters) -> String {
+    if parameters.kind != Kind::Agent {
         return String::new();
     }
-    let Some(healing) = asked.healing() else {
+    let Some(healing) = parameters.healing() else {
         return "\nAfter a partition: differences can remain, because anti-entropy is off."
             .to_owned();
     };
@@ -415,10 +415,10 @@ fn after_faults(asked: &Asked) -> String {
 }
 
 /// Describes the simulation in one line.
-fn model(asked: &Asked, plan: &Plan) -> String {
-    let (nodes, fanout) = (asked.nodes, asked.fanout());
-    let (mode, interval) = (asked.mode.as_str(), duration::show(asked.config.tick));
-    let how = match asked.kind {
+fn model(parameters: &Parameters, plan: &Plan) -> String {
+    let (nodes, fanout) = (parameters.nodes, parameters.fanout());
+    let (mode, interval) = (parameters.mode.as_str(), duration::show(parameters.config.tick));
+    let how = match parameters.kind {
         Kind::Synchronous => {
             format!("{mode} with fanout {fanout} in synchronous rounds of {interval}")
         }
@@ -428,10 +428,10 @@ fn model(asked: &Asked, plan: &Plan) -> String {
         Kind::Agent => format!(
             "agents that send to {} peers at once and to {fanout} per tick of {interval} \
              (1 round = 1 tick)",
-            asked.config.eager_fanout
+            parameters.config.eager_fanout
         ),
     };
-    let rtt = duration::show(asked.rtt);
+    let rtt = duration::show(parameters.rtt);
     format!("{nodes} nodes, {how}; round trip {rtt}; {} runs", plan.runs())
 }
 

@@ -121,7 +121,7 @@ fn ask(
     body: Bytes,
     json: bool,
 ) -> Result<Answer, Failure> {
-    let answer = block_on(agent.patient(timeout).answer(method, url, body))?;
+    let answer = block_on(agent.with_extra_timeout(timeout).answer(method, url, body))?;
     let timed_out = answer.status == StatusCode::GATEWAY_TIMEOUT;
     if !answer.status.is_success() && !timed_out {
         return Err(refused(answer.status, String::from_utf8_lossy(&answer.body).into_owned()));

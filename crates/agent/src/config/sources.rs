@@ -5,11 +5,11 @@ use std::path::Path;
 use toml::de::{DeTable, DeValue};
 
 use super::table::{BOOLEAN_EXPECTED, settings};
-use super::{Given, Origin, refuse};
+use super::{Origin, SourcedValue, refuse};
 use crate::Failure;
 use crate::args::Agent;
 
-pub(super) fn from_flags(flags: &Agent) -> Vec<Given> {
+pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let single = [
         ("name", &flags.name),
         ("bind", &flags.bind),
@@ -30,26 +30,26 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<Given> {
     for (key, text) in single {
         if let (Some(text), Some(flag)) = (text, flag_of(key)) {
             let origin = Origin::Flag(flag);
-            given.push(Given { key: key.to_owned(), text: text.clone(), origin });
+            given.push(SourcedValue { key: key.to_owned(), text: text.clone(), origin });
         }
     }
     if flags.plaintext {
         let (key, text) = ("plaintext".to_owned(), true.to_string());
-        given.push(Given { key, text, origin: Origin::Flag("--plaintext") });
+        given.push(SourcedValue { key, text, origin: Origin::Flag("--plaintext") });
     }
     if !flags.join.is_empty() {
         let (key, text) = ("join".to_owned(), flags.join.join(","));
-        given.push(Given { key, text, origin: Origin::Flag("--join") });
+        given.push(SourcedValue { key, text, origin: Origin::Flag("--join") });
     }
     for text in &flags.tag {
         let (key, text) = ("tags".to_owned(), text.clone());
-        given.push(Given { key, text, origin: Origin::Flag("--tag") });
+        given.push(SourcedValue { key, text, origin: Origin::Flag("--tag") });
     }
     given
 }
 
 /// Reads `TIDINGS_NAME`, `TIDINGS_GOSSIP_FANOUT` and so on.
-pub(super) fn from_environment() -> Result<Vec<Given>, Failure> {
+pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     let mut given = Vec::new();
     let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
     let names: Vec<String> = settings().iter().map(|setting| variable(setting.key)).collect();
@@ -61,13 +61,13 @@ pub(super) fn from_environment() -> Result<Vec<Given>, Failure> {
         let variable = variable(setting.key);
         if let Some(text) = variable_text(&variable)? {
             let origin = Origin::Environment(variable);
-            given.push(Given { key: setting.key.to_owned(), text, origin });
+            given.push(SourcedValue { key: setting.key.to_owned(), text, origin });
         }
     }
     if let Some(tags) = variable_text("TIDINGS_TAGS")? {
         for text in tags.split(',').filter(|t| !t.is_empty()) {
             let origin = Origin::Environment("TIDINGS_TAGS".to_owned());
-            given.push(Given { key: "tags".to_owned(), text: text.to_owned(), origin });
+            given.push(SourcedValue { key: "tags".to_owned(), text: text.to_owned(), origin });
         }
     }
     Ok(given)
@@ -99,7 +99,7 @@ fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
     })
 }
 
-pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
+pub(super) fn from_file(path: &Path) -> Result<Vec<SourcedValue>, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         let path = path.display().to_string();
         Failure::Misuse(format!("--config {path:?}: {error}: expected a readable TOML file"))
@@ -122,7 +122,7 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
                         known(&full, &origin)?;
                     }
                     let text = plain(value.get_ref(), &full, &origin)?;
-                    given.push(Given { key: full, text, origin });
+                    given.push(SourcedValue { key: full, text, origin });
                 }
             }
             ("keyspace", DeValue::Table(keyspaces)) => {
@@ -142,7 +142,7 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
                         let origin = at(word.span().start);
                         let full = format!("keyspace.{inner}.{}", word.get_ref());
                         let text = plain(value.get_ref(), &full, &origin)?;
-                        given.push(Given { key: full, text, origin });
+                        given.push(SourcedValue { key: full, text, origin });
                     }
                 }
             }
@@ -152,7 +152,7 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<Given>, Failure> {
             _ => {
                 known(name, &origin)?;
                 let text = plain(value.get_ref(), name, &origin)?;
-                given.push(Given { key: name.to_owned(), text, origin });
+                given.push(SourcedValue { key: name.to_owned(), text, origin });
             }
         }
     }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tidings::aggregate::{Extreme, Outcome};
 
 use super::query::Query;
-use super::{App, Fault, body_within, json, millis};
+use super::{ApiError, App, body_within, json, millis};
 
 const BODY_MAX: usize = 1024;
 /// Quantiles that every answer contains if the aggregate has a distribution.
@@ -25,7 +25,7 @@ struct Put {
     quantiles: bool,
 }
 
-pub(super) async fn names(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn names(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     json(&app.node.query(|view, _| view.aggregates()).await?, query.pretty())
 }
 
@@ -33,10 +33,10 @@ pub(super) async fn read(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let asked = query.text("q").map(|text| {
         let q = text.parse::<f64>().ok().filter(|q| (0.0..=1.0).contains(q));
-        q.ok_or_else(|| Fault::bad(format!("q={text}: expected a number from 0 to 1")))
+        q.ok_or_else(|| ApiError::bad(format!("q={text}: expected a number from 0 to 1")))
     });
     let asked = asked.transpose()?;
     let wanted = name.clone();
@@ -51,7 +51,7 @@ pub(super) async fn read(
         .await?;
     let Some((low, high, outcome)) = found else {
         let text = format!("aggregate {name:?}: no node contributes to it");
-        return Err(Fault::new(StatusCode::NOT_FOUND, text));
+        return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     };
     json(&record(&name, &outcome, low, high, asked), query.pretty())
 }
@@ -60,10 +60,10 @@ pub(super) async fn put(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "aggregate").await?;
     let asked: Put = serde_json::from_slice(&body)
-        .map_err(|error| Fault::bad(format!("body: {error}: expected {{\"value\":…}}")))?;
+        .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"value\":…}}")))?;
     let aggregate = app.node.aggregate(name);
     let aggregate = if asked.quantiles { aggregate.with_quantiles() } else { aggregate };
     aggregate.put(asked.value).await?;
@@ -73,7 +73,7 @@ pub(super) async fn put(
 pub(super) async fn withdraw(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     app.node.aggregate(name).withdraw().await?;
     Ok(StatusCode::OK.into_response())
 }

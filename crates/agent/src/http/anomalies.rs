@@ -9,7 +9,7 @@ use tidings::stats::Stats;
 use tidings_proto::View;
 
 use super::query::Query;
-use super::{App, Fault, json};
+use super::{ApiError, App, json};
 
 /// The alarm of each kind, and the counter that `/metrics` shows for it.
 const KINDS: [(&str, fn(&Stats) -> u64); 8] = [
@@ -26,7 +26,7 @@ const KINDS: [(&str, fn(&Stats) -> u64); 8] = [
 pub(super) async fn anomalies(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let latest = KINDS.map(|(kind, _)| app.journal.latest(kind));
     let records = app.node.query(move |view, stats| {
         let rows = KINDS.iter().zip(latest);

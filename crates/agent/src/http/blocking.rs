@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Fault;
+use super::ApiError;
 use super::query::Query;
 use tidings::Stopped;
 use tidings_settings::duration;
@@ -33,7 +33,7 @@ pub(super) struct Wait {
 }
 
 /// The result of one read.
-pub(super) struct Reading<T> {
+pub(super) struct ReadResult<T> {
     /// The index of the data. Clients see 1 instead of 0.
     pub(super) index: u64,
     /// Changes only if the data itself changes. A change elsewhere only raises `index`.
@@ -42,13 +42,15 @@ pub(super) struct Reading<T> {
 }
 
 impl Wait {
-    pub(super) fn parse(query: &Query) -> Result<Wait, Fault> {
+    pub(super) fn parse(query: &Query) -> Result<Wait, ApiError> {
         let index = match query.text("index").filter(|text| !text.is_empty()) {
-            Some(text) => text.parse().map_err(|_| Fault::bad("Invalid index"))?,
+            Some(text) => text.parse().map_err(|_| ApiError::bad("Invalid index"))?,
             None => 0,
         };
         let wait = match query.text("wait").filter(|text| !text.is_empty()) {
-            Some(text) => duration::parse(&text).ok_or_else(|| Fault::bad("Invalid wait time"))?,
+            Some(text) => {
+                duration::parse(&text).ok_or_else(|| ApiError::bad("Invalid wait time"))?
+            }
             None => WAIT_DEFAULT,
         };
         let wait = if wait.is_zero() { WAIT_DEFAULT } else { wait.min(WAIT_MAX) };
@@ -56,11 +58,11 @@ impl Wait {
     }
 
     /// For data that has a hash instead of an index.
-    pub(super) fn parse_hash(query: &Query) -> Result<Wait, Fault> {
+    pub(super) fn parse_hash(query: &Query) -> Result<Wait, ApiError> {
         let hash = query.text("hash").filter(|text| !text.is_empty());
         let index = hash.map_or(Ok(0), |hash| u64::from_str_radix(&hash, 16));
         let expected = "hash: expected the header X-Consul-ContentHash of the last answer";
-        Ok(Wait { index: index.map_err(|_| Fault::bad(expected))?, ..Wait::parse(query)? })
+        Ok(Wait { index: index.map_err(|_| ApiError::bad(expected))?, ..Wait::parse(query)? })
     }
 
     /// Reads, and repeats it whenever `position` of `changes` moves, until the data changes or the
@@ -71,10 +73,10 @@ impl Wait {
         position: fn(&C) -> u64,
         kind: IndexKind,
         mut read: F,
-    ) -> Result<Reading<T>, Fault>
+    ) -> Result<ReadResult<T>, ApiError>
     where
         F: FnMut() -> R,
-        R: Future<Output = Result<Reading<T>, Fault>>,
+        R: Future<Output = Result<ReadResult<T>, ApiError>>,
     {
         let deadline = Instant::now() + self.wait;
         let mut known = None;
@@ -105,7 +107,7 @@ impl Wait {
         self,
         mut data: watch::Receiver<T>,
         index: fn(&T) -> u64,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, ApiError> {
         let now = data.borrow_and_update().clone();
         if self.index == 0 || index(&now) > self.index {
             return Ok(now);

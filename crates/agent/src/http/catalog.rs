@@ -15,10 +15,13 @@ use super::filter::{Element, Filter};
 use super::health::{Near, Selection, is_listed, may_look_up};
 use super::query::Query;
 use super::shape::{self, NodeFacts};
-use super::{App, Fault, json};
+use super::{ApiError, App, json};
 
 /// `/v1/catalog/services`: the names of all services with their tags.
-pub(super) async fn services(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn services(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
     let filter = Filter::parse(&query, Element::CatalogEntry)?;
@@ -51,7 +54,7 @@ pub(super) async fn service(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
     let (filter, near) = (Filter::parse(&query, Element::CatalogEntry)?, Near::parse(&query));
@@ -65,7 +68,7 @@ pub(super) async fn service(
 }
 
 /// `/v1/catalog/nodes`: all members that have not left.
-pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let wanted = Selection::parse(&query)?;
     let (filter, near) = (Filter::parse(&query, Element::Node)?, Near::parse(&query));
@@ -84,7 +87,7 @@ pub(super) async fn node(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let filter = Filter::parse(&query, Element::Service)?;
     let index = app.follow_all(&query).await?;
@@ -107,18 +110,21 @@ pub(super) async fn node(
 pub(super) async fn datacenters(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     json(&[app.datacenter()], query.pretty())
 }
 
 /// `/v1/status/leader`: there is no leader. Clients only check that the answer is not empty, so it
 /// is the address of this agent.
-pub(super) async fn leader(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn leader(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     json(&app.node.addr(), query.pretty())
 }
 
 /// `/v1/status/peers`: the addresses of all live members.
-pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let live = |view: &tidings_proto::View<'_>| -> Vec<_> {
         view.members().filter(|m| view.is_live(m.id)).map(|m| m.addr).collect()
     };
@@ -142,7 +148,7 @@ pub(crate) struct ServiceSummary {
 pub(super) async fn summaries(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let names = app.catalog.names().borrow().clone();
     let summary = |(name, tags): (&Arc<str>, &BTreeSet<String>)| {
         let listing = app.catalog.service(name);

@@ -14,9 +14,9 @@ use tidings::errors::CommandError;
 use tidings::watch::UserEvent;
 use tidings::{Error, Member, NodeId, Status};
 
-use super::blocking::{self, IndexKind, Reading, Wait};
+use super::blocking::{self, IndexKind, ReadResult, Wait};
 use super::query::Query;
-use super::{App, Fault, body_within, coordinates, json};
+use super::{ApiError, App, body_within, coordinates, json};
 use crate::config::contact;
 
 /// The largest payload that is read. The node itself has a lower limit.
@@ -61,14 +61,14 @@ struct EventRecord<'a> {
 
 /// Answers paths without a handler. Clients of Consul understand 404 as "does not exist" and
 /// continue, so endpoints that only Consul has answer 501 with the reason and an alternative.
-pub(super) async fn no_endpoint(uri: Uri) -> Fault {
+pub(super) async fn no_endpoint(uri: Uri) -> ApiError {
     let path = uri.path();
     let mut parts = path.strip_prefix("/v1/").unwrap_or_default().split('/');
     let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
         ("" | "tidings", _) => {
-            return Fault::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}"));
+            return ApiError::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}"));
         }
-        ("session" | "txn", _) => return Fault::needs_consensus(path),
+        ("session" | "txn", _) => return ApiError::needs_consensus(path),
         ("query", _) => "ask for /v1/health/service/NAME?passing&near=_agent",
         ("catalog", "register" | "deregister") => {
             "register at the agent of the node: /v1/agent/service/register"
@@ -79,10 +79,13 @@ pub(super) async fn no_endpoint(uri: Uri) -> Fault {
         ("connect" | "config" | "discovery-chain", _) => "there is no service mesh",
         _ => "docs/services.md lists what this agent has of Consul's API",
     };
-    Fault::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
+    ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
 }
 
-pub(super) async fn members(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     let members = app.node.members();
     json(&members.iter().map(member_record).collect::<Vec<_>>(), query.pretty())
 }
@@ -90,7 +93,7 @@ pub(super) async fn members(State(app): State<Arc<App>>, query: Query) -> Result
 pub(super) async fn this_agent(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let (me, place, counts, health, index, stats) = app
         .node
         .query(|view, stats| {
@@ -139,8 +142,8 @@ pub(super) async fn this_agent(
 pub(super) async fn join(
     State(app): State<Arc<App>>,
     Path(addr): Path<String>,
-) -> Result<Response, Fault> {
-    let expected = || Fault::bad(format!("address {addr:?}: expected HOST:PORT"));
+) -> Result<Response, ApiError> {
+    let expected = || ApiError::bad(format!("address {addr:?}: expected HOST:PORT"));
     let target = contact(&addr).ok_or_else(expected)?;
     let addrs: Vec<_> = match target.parse() {
         Ok(addr) => vec![addr],
@@ -148,25 +151,25 @@ pub(super) async fn join(
             Ok(found) => found.collect(),
             Err(error) => {
                 let text = format!("cannot join {target}: {error}");
-                return Err(Fault::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+                return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
             }
         },
     };
     if !addrs.is_empty() && addrs.iter().all(|addr| *addr == app.node.addr()) {
         let text = format!("cannot join {target}: it is the address of this agent itself");
-        return Err(Fault::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+        return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }
     app.node.join(addrs).await.map_err(|error| match error {
         // The request was correct, so the failure to join is not the caller's fault.
         Error::Refused(refused) => {
-            Fault::new(StatusCode::INTERNAL_SERVER_ERROR, refused.to_string())
+            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, refused.to_string())
         }
         error => error.into(),
     })?;
     Ok(StatusCode::OK.into_response())
 }
 
-pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Response, Fault> {
+pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     let result = app.node.leave().await;
     if matches!(result, Ok(()) | Err(Error::Refused(CommandError::NotHandedOver { .. }))) {
         app.leaving.notify_one();
@@ -179,7 +182,7 @@ pub(super) async fn force_leave(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     app.node.force_leave(name, query.has("prune")).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -189,12 +192,12 @@ pub(super) async fn fire(
     Path(name): Path<String>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     for filter in ["node", "service", "tag"] {
         if query.text(filter).is_some_and(|value| !value.is_empty()) {
             let text = format!("{filter}: expected none (an event goes to all nodes)");
-            return Err(Fault::bad(text));
+            return Err(ApiError::bad(text));
         }
     }
     let payload = body_within(body, PAYLOAD_READ_MAX, "event payload").await?;
@@ -203,7 +206,10 @@ pub(super) async fn fire(
     json(&event, query.pretty())
 }
 
-pub(super) async fn events(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn events(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let name = query.text("name").filter(|name| !name.is_empty());
     let journal = &app.journal;
@@ -216,7 +222,7 @@ pub(super) async fn events(State(app): State<Arc<App>>, query: Query) -> Result<
                 let mut events = journal.events();
                 events.retain(|event| name.as_ref().is_none_or(|name| event.name == *name));
                 let index = events.last().map_or(1, |e| event_index(e.origin, e.seq));
-                Ok(Reading { index, signature: index, value: events })
+                Ok(ReadResult { index, signature: index, value: events })
             },
         )
         .await?;

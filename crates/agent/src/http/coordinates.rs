@@ -10,19 +10,19 @@ use tidings::{Member, NodeId};
 use tidings_proto::View;
 use tidings_proto::detection::coordinates::Coordinate;
 
-use super::blocking::{self, IndexKind, Reading, Wait};
+use super::blocking::{self, IndexKind, ReadResult, Wait};
 use super::query::Query;
-use super::{App, Fault, json, millis};
+use super::{ApiError, App, json, millis};
 
 /// `[{Node, Segment, Coord}]` of all members with a known coordinate, by name; lengths in seconds.
 /// Coordinates move with every probe, so a blocking read waits for a change of members instead.
-pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let base = app.index_base;
     let known = move |view: &View<'_>| {
         let placed = |m: Member| view.coordinate(m.id).map(|place| (m.name, m.id, place));
         let (signature, value) = (view.member_index(), view.members().filter_map(placed).collect());
-        Reading { index: base + signature, signature, value }
+        ReadResult { index: base + signature, signature, value }
     };
     let read = || async { Ok(app.node.query(move |view, _| known(view)).await?) };
     let wait = Wait::parse(&query)?;
@@ -51,7 +51,7 @@ pub(super) async fn from_here(
     State(app): State<Arc<App>>,
     Path(a): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let me = app.node.query(|view, _| view.me().id).await?;
     between(&app, a, me.to_string(), &query).await
 }
@@ -61,16 +61,16 @@ pub(super) async fn pair(
     State(app): State<Arc<App>>,
     Path((a, b)): Path<(String, String)>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     between(&app, a, b, &query).await
 }
 
-async fn between(app: &App, a: String, b: String, query: &Query) -> Result<Response, Fault> {
+async fn between(app: &App, a: String, b: String, query: &Query) -> Result<Response, ApiError> {
     let found = app.node.query(move |view, _| estimate(view, &a, &b)).await?;
     json(&found?, query.pretty())
 }
 
-fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<serde_json::Value, Fault> {
+fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<serde_json::Value, ApiError> {
     let (a, b) = (member(view, a)?, member(view, b)?);
     let place = |m: &Member| {
         let unknown = || {
@@ -78,7 +78,7 @@ fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<serde_json::Value, Faul
                 "the coordinate of member {:?} is not known yet; it arrives with the next probes",
                 m.name
             );
-            Fault::new(StatusCode::SERVICE_UNAVAILABLE, text)
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
         };
         view.coordinate(m.id).ok_or_else(unknown)
     };
@@ -98,8 +98,8 @@ fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<serde_json::Value, Faul
     }))
 }
 
-fn member(view: &View<'_>, wanted: &str) -> Result<Member, Fault> {
+fn member(view: &View<'_>, wanted: &str) -> Result<Member, ApiError> {
     let by_id = || NodeId::parse(wanted).and_then(|id| view.member_by_id(id));
-    let unknown = || Fault::new(StatusCode::NOT_FOUND, format!("no member is named {wanted:?}"));
+    let unknown = || ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {wanted:?}"));
     view.member(wanted).or_else(by_id).ok_or_else(unknown)
 }

@@ -18,10 +18,10 @@ const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 const LINE_BYTES: usize = 96;
 
 #[derive(Debug, Default)]
-pub(super) struct Feed(Mutex<Kept>);
+pub(super) struct Feed(Mutex<Buffer>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Buffer {
     lines: VecDeque<Line>,
     bytes: usize,
     /// Number of the event after the last one in `lines`.
@@ -47,7 +47,7 @@ struct Line {
 
 /// The position of a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Cursor {
     pub(super) next: u64,
     /// The value of [`Feed::restarts`] before the snapshot was taken.
     pub(super) restarts: u64,
@@ -124,20 +124,20 @@ impl Feed {
     pub(super) fn read(
         &self,
         reader: u64,
-        place: &mut Place,
+        cursor: &mut Cursor,
         types: &[&str],
         waker: &Waker,
     ) -> Read {
         let mut kept = self.kept();
-        if place.restarts != kept.restarts {
+        if cursor.restarts != kept.restarts {
             return Read::Behind;
         }
         let first = kept.next - kept.lines.len() as u64;
-        if place.next < first {
+        if cursor.next < first {
             return Read::Behind;
         }
-        while let Some(line) = kept.lines.get((place.next - first) as usize) {
-            place.next += 1;
+        while let Some(line) = kept.lines.get((cursor.next - first) as usize) {
+            cursor.next += 1;
             if types.contains(&line.kind) {
                 return Read::Line(line.text.clone());
             }
@@ -162,12 +162,12 @@ impl Feed {
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, Buffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
+impl Buffer {
     fn forget(&mut self) {
         self.lines = VecDeque::new();
         self.bytes = 0;
@@ -194,8 +194,8 @@ mod tests {
 
     const REASON_BYTES: usize = 100_000;
 
-    fn read(feed: &Feed, reader: u64, place: &mut Place) -> Read {
-        feed.read(reader, place, &["alarm"], Waker::noop())
+    fn read(feed: &Feed, reader: u64, cursor: &mut Cursor) -> Read {
+        feed.read(reader, cursor, &["alarm"], Waker::noop())
     }
 
     #[test]
@@ -205,16 +205,16 @@ mod tests {
         assert_eq!(feed.kept().bytes, 0, "nobody watches");
         let readers: Vec<u64> = (0..100).map(|_| feed.enter(100).unwrap()).collect();
         assert_eq!(feed.enter(100), None);
-        let mut places = [Place { next: 2, restarts: 0 }; 100];
+        let mut places = [Cursor { next: 2, restarts: 0 }; 100];
         (2..400).for_each(|seq| feed.add(&alarm(seq)));
         let kept = feed.kept().lines.len() as u64;
         assert!(feed.kept().bytes <= KEPT_BYTES_MAX);
         assert_eq!(kept, (KEPT_BYTES_MAX / REASON_BYTES) as u64);
-        for (reader, place) in readers.iter().zip(&mut places) {
-            assert_eq!(read(&feed, *reader, place), Read::Behind);
+        for (reader, cursor) in readers.iter().zip(&mut places) {
+            assert_eq!(read(&feed, *reader, cursor), Read::Behind);
         }
-        let mut place = Place { next: 400 - kept, restarts: 0 };
-        assert!(matches!(read(&feed, readers[0], &mut place), Read::Line(_)));
+        let mut cursor = Cursor { next: 400 - kept, restarts: 0 };
+        assert!(matches!(read(&feed, readers[0], &mut cursor), Read::Line(_)));
         readers.into_iter().for_each(|reader| feed.leave(reader));
         let kept = feed.kept();
         assert_eq!((kept.bytes, kept.lines.len()), (0, 0));
@@ -224,17 +224,17 @@ mod tests {
     fn all_start_over_when_the_node_does_and_end_when_it_ends() {
         let feed = Feed::default();
         let reader = feed.enter(1).unwrap();
-        let mut place = Place { next: 2, restarts: feed.restarts() };
+        let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
         feed.add(&alarm(1));
-        assert_eq!(read(&feed, reader, &mut place), Read::Nothing, "it was in the snapshot");
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing, "it was in the snapshot");
         feed.add(&Change { seq: 1, at_ms: 1, what: What::Lagged { missed: 0 } });
-        assert_eq!(read(&feed, reader, &mut place), Read::Behind);
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Behind);
         feed.add(&Change { seq: 1, at_ms: 1, what: What::Snapshot(Members::default()) });
-        let mut place = Place { next: 2, restarts: feed.restarts() };
-        assert_eq!(read(&feed, reader, &mut place), Read::Nothing);
+        let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing);
         feed.add(&alarm(2));
         feed.end();
-        assert!(matches!(read(&feed, reader, &mut place), Read::Line(_)));
-        assert_eq!(read(&feed, reader, &mut place), Read::Ended);
+        assert!(matches!(read(&feed, reader, &mut cursor), Read::Line(_)));
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Ended);
     }
 }

@@ -5,7 +5,7 @@
 use regex_lite::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use super::Fault;
+use super::ApiError;
 use super::query::Query;
 
 /// Nested parentheses and negations that are accepted.
@@ -113,7 +113,7 @@ impl Element {
 }
 
 impl Filter {
-    pub(super) fn parse(query: &Query, element: Element) -> Result<Filter, Fault> {
+    pub(super) fn parse(query: &Query, element: Element) -> Result<Filter, ApiError> {
         let Some(text) = query.text("filter").filter(|text| !text.trim().is_empty()) else {
             return Ok(Filter(None));
         };
@@ -124,7 +124,7 @@ impl Filter {
             }),
             false => Err("at most 4096 bytes".to_owned()),
         };
-        let refused = |expected| Fault::bad(format!("filter {text:?}: expected {expected}"));
+        let refused = |expected| ApiError::bad(format!("filter {text:?}: expected {expected}"));
         parsed.map(|expression| Filter(Some(expression))).map_err(refused)
     }
 

@@ -13,8 +13,8 @@ use tidings::flags::{Flag, FlagChange, Share, ValueType};
 
 use super::kv::written;
 use super::query::Query;
-use super::receipt::Wanted;
-use super::{App, Fault, body_within, json};
+use super::receipt::ReceiptRequest;
+use super::{ApiError, App, body_within, json};
 
 /// The largest body that is read. The limit of the value itself is much lower.
 const BODY_MAX: usize = 64 * 1024;
@@ -41,7 +41,7 @@ struct Alarm {
     reason: String,
 }
 
-pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let flags = app.node.flags().list();
     json(&flags.iter().map(|flag| record(flag)).collect::<Vec<_>>(), query.pretty())
 }
@@ -50,10 +50,10 @@ pub(super) async fn read(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     match app.node.flags().get(&name) {
         Some(flag) => json(&record(&flag), query.pretty()),
-        None => Err(Fault::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
+        None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
 }
 
@@ -62,13 +62,13 @@ pub(super) async fn set(
     Path(name): Path<String>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let asked: Set = parse(body, "{\"value\":…,\"type\":…}").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
     let kind = match asked.r#type {
         Some(text) => ValueType::parse(&text).ok_or_else(|| {
             let types = ValueType::ALL.map(ValueType::as_str).join(", ");
-            Fault::bad(format!("type {text:?}: expected one of {types}"))
+            ApiError::bad(format!("type {text:?}: expected one of {types}"))
         })?,
         None => held.unwrap_or_else(|| natural(&asked.value)),
     };
@@ -80,12 +80,12 @@ pub(super) async fn stage(
     Path(name): Path<String>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let asked: Stage = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}").await?;
     let basis_points = (asked.percent * 100.0).round();
     if !(1.0..=10_000.0).contains(&basis_points) {
         let percent = asked.percent;
-        return Err(Fault::bad(format!("percent {percent}: expected 0.01 to 100")));
+        return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
     }
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
     let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
@@ -98,7 +98,7 @@ pub(super) async fn alarm(
     Path(name): Path<String>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let asked: Alarm = parse(body, "{\"reason\":…}").await?;
     change(&app, name, FlagChange::Stop { reason: asked.reason }, &query).await
 }
@@ -107,7 +107,7 @@ pub(super) async fn promote(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     change(&app, name, FlagChange::Promote, &query).await
 }
 
@@ -115,7 +115,7 @@ pub(super) async fn roll_back(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     change(&app, name, FlagChange::RollBack, &query).await
 }
 
@@ -123,7 +123,7 @@ pub(super) async fn delete(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     change(&app, name, FlagChange::Delete, &query).await
 }
 
@@ -133,16 +133,16 @@ async fn change(
     name: String,
     change: FlagChange,
     query: &Query,
-) -> Result<Response, Fault> {
-    let wanted = Wanted::parse(query)?;
+) -> Result<Response, ApiError> {
+    let wanted = ReceiptRequest::parse(query)?;
     let token = app.node.flags().change(name, change).await?;
     written(&token, wanted, query.pretty()).await
 }
 
-async fn parse<T: DeserializeOwned>(body: Body, expected: &str) -> Result<T, Fault> {
+async fn parse<T: DeserializeOwned>(body: Body, expected: &str) -> Result<T, ApiError> {
     let body = body_within(body, BODY_MAX, "flag").await?;
     serde_json::from_slice(&body)
-        .map_err(|error| Fault::bad(format!("body: {error}: expected {expected}")))
+        .map_err(|error| ApiError::bad(format!("body: {error}: expected {expected}")))
 }
 
 /// The type for a new flag without a declared type.
@@ -158,16 +158,16 @@ fn natural(value: &Value) -> ValueType {
 
 /// Converts a JSON value to the flag's type. Accepts every type as a string too, so that command
 /// lines need not know the type.
-fn text_of(value: &Value, kind: ValueType) -> Result<String, Fault> {
+fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
     let text = match (kind, value) {
         (_, Value::String(text)) => text.clone(),
-        (ValueType::Text, _) => return Err(Fault::bad("value: expected a string")),
+        (ValueType::Text, _) => return Err(ApiError::bad("value: expected a string")),
         _ => value.to_string(),
     };
     if kind == ValueType::Json
         && let Err(error) = serde_json::from_str::<Value>(&text)
     {
-        return Err(Fault::bad(format!("value: {error}: expected a JSON document")));
+        return Err(ApiError::bad(format!("value: {error}: expected a JSON document")));
     }
     Ok(text)
 }

@@ -24,7 +24,7 @@ use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
 use super::query::Query;
-use super::{App, Fault, body_until};
+use super::{ApiError, App, body_until};
 use crate::Failure;
 use crate::config::{Loaded, existing_path};
 
@@ -70,7 +70,7 @@ impl Guard {
         self.tokens == other.tokens
     }
 
-    fn check(&self, request: &Parts) -> Result<(), Fault> {
+    fn check(&self, request: &Parts) -> Result<(), ApiError> {
         let (path, headers) = (request.uri.path(), &request.headers);
         let presented = presented(request);
         let granted = self.tokens.as_ref().and_then(|tokens| tokens.grant(&presented));
@@ -100,7 +100,7 @@ impl Guard {
             }
         };
         // Clients of Consul expect 403, also where there is no token at all.
-        Err(Fault::new(StatusCode::FORBIDDEN, refused))
+        Err(ApiError::new(StatusCode::FORBIDDEN, refused))
     }
 
     /// Returns the header. Only programs leave it out: browsers always send one.
@@ -109,11 +109,11 @@ impl Guard {
         headers: &'a HeaderMap,
         uri: &Uri,
         has_token: bool,
-    ) -> Result<Option<&'a HeaderValue>, Fault> {
+    ) -> Result<Option<&'a HeaderValue>, ApiError> {
         let mut hosts = headers.get_all(header::HOST).iter();
         let host = hosts.next();
         if hosts.next().is_some() {
-            return Err(Fault::bad("two Host headers: expected one"));
+            return Err(ApiError::bad("two Host headers: expected one"));
         }
         let in_header = host.map(HeaderValue::as_bytes);
         let in_uri = uri.authority().map(|authority| authority.as_str().as_bytes());
@@ -125,7 +125,7 @@ impl Guard {
                     "Host {:?}: expected an IP address, localhost, a name in http_hosts, or a valid token",
                     String::from_utf8_lossy(host)
                 );
-                Err(Fault::new(StatusCode::MISDIRECTED_REQUEST, text))
+                Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, text))
             }
         }
     }
@@ -165,7 +165,7 @@ pub(super) async fn guard(State(app): State<Arc<App>>, request: Request, next: N
 }
 
 /// Refuses requests that a browser sends for a page of another site.
-fn check_site(headers: &HeaderMap, host: Option<&HeaderValue>) -> Result<(), Fault> {
+fn check_site(headers: &HeaderMap, host: Option<&HeaderValue>) -> Result<(), ApiError> {
     let site = headers.get("sec-fetch-site");
     let foreign_site = site.is_some_and(|site| site != "same-origin" && site != "none");
     let origin = headers.get(header::ORIGIN).map(HeaderValue::as_bytes);
@@ -177,7 +177,7 @@ fn check_site(headers: &HeaderMap, host: Option<&HeaderValue>) -> Result<(), Fau
     if foreign_site || foreign_origin {
         let text = "a web page of another site sent this request: expected a program, or a page of \
              this agent's address";
-        return Err(Fault::new(StatusCode::FORBIDDEN, text));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
     Ok(())
 }

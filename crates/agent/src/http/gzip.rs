@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::Fault;
+use super::ApiError;
 
 /// Shorter answers are sent as they are: they fit one packet anyway.
 const BYTES_MIN: usize = 1024;
@@ -25,7 +25,7 @@ pub(super) async fn compress(request: Request, next: Next) -> Response {
         Ok(body) => return Response::from_parts(head, Body::from(body)),
         Err(error) => {
             let text = format!("the answer broke off: {error}");
-            return Fault::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
+            return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
         }
     };
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

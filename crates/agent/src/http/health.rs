@@ -16,14 +16,14 @@ use super::filter::{Element, Filter};
 use super::query::Query;
 use super::services::JOIN_WAIT;
 use super::shape::{self, NodeFacts};
-use super::{App, Fault, json};
+use super::{ApiError, App, json};
 
 /// `/v1/health/service/NAME`: the instances of a service.
 pub(super) async fn service(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let (passing, wanted) = (passing(&query)?, Selection::parse(&query)?);
     let (filter, near) = (Filter::parse(&query, Element::HealthEntry)?, Near::parse(&query));
@@ -41,7 +41,7 @@ pub(super) async fn checks(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let (wanted, filter) = (Selection::parse(&query)?, Filter::parse(&query, Element::Check)?);
     let listing = Wait::parse(&query)?.follow(app.catalog.follow(&name), |l| l.index).await?;
@@ -56,7 +56,7 @@ pub(super) async fn node(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     let filter = Filter::parse(&query, Element::Check)?;
     let index = app.follow_all(&query).await?;
@@ -72,11 +72,11 @@ pub(super) async fn state(
     State(app): State<Arc<App>>,
     Path(state): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     may_look_up(&app, &query).await?;
     if state != "any" && Health::parse(&state).is_none() {
         let text = format!("state {state:?}: expected any, passing, warning or critical");
-        return Err(Fault::bad(text));
+        return Err(ApiError::bad(text));
     }
     let filter = Filter::parse(&query, Element::Check)?;
     let index = app.follow_all(&query).await?;
@@ -89,11 +89,11 @@ pub(super) async fn state(
 
 /// Checks the parameters that all lookups share, and that this agent knows the catalog. After an
 /// empty answer, a proxy would drop all its backends; after an error, it keeps them.
-pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), Fault> {
+pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError> {
     query.check_common(app.datacenter())?;
     // The box keeps parked requests small.
     let joined = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
-    joined.map_err(|error| Fault::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+    joined.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 fn checks_on(app: &App, member: &Member) -> Vec<Value> {
@@ -109,11 +109,11 @@ pub(super) fn is_listed(member: &Member) -> bool {
 }
 
 /// `passing`, `passing=` and `passing=1` mean the same.
-fn passing(query: &Query) -> Result<bool, Fault> {
+fn passing(query: &Query) -> Result<bool, ApiError> {
     match query.text("passing").as_deref() {
         None | Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(false),
         Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(true),
-        Some(_) => Err(Fault::bad("Invalid value for ?passing")),
+        Some(_) => Err(ApiError::bad("Invalid value for ?passing")),
     }
 }
 
@@ -131,7 +131,7 @@ impl Near {
         app: &App,
         elements: &mut [T],
         node_of: impl Fn(&T) -> NodeId,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ApiError> {
         let Some(name) = self.0.clone() else { return Ok(()) };
         let nodes: Vec<NodeId> = elements.iter().map(&node_of).collect();
         let ways = app.node.query(move |view, _| {
@@ -156,7 +156,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn parse(query: &Query) -> Result<Selection, Fault> {
+    pub(super) fn parse(query: &Query) -> Result<Selection, ApiError> {
         let tags = query.all("tag").filter(|tag| !tag.is_empty()).collect();
         let pair = |text: String| {
             let (name, value) = text.split_once(':').unwrap_or((&text, ""));

@@ -7,9 +7,9 @@ use axum::response::Response;
 use serde_json::json;
 
 use super::query::Query;
-use super::{App, Fault, json};
+use super::{ApiError, App, json};
 
-pub(super) async fn keys(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn keys(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let keys = app.node.keys().await?;
     let records: Vec<_> = keys
         .iter()

@@ -13,7 +13,7 @@ use tidings_settings::duration;
 
 use super::query::Query;
 use super::session::refused;
-use super::{App, Fault, body_within, json};
+use super::{ApiError, App, body_within, json};
 
 /// The largest body that is read.
 const DECLARATION_BYTES_MAX: usize = 4096;
@@ -51,7 +51,7 @@ fn record(name: &str, policy: Option<Policy>) -> Record<'_> {
     Record { name, kind, consistency, lifetime_ms, mode, hot, declared: policy.is_some() }
 }
 
-pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let all = app.node.keyspaces().await?;
     let records: Vec<_> = all.iter().map(|(name, policy)| record(name, *policy)).collect();
     json(&records, query.pretty())
@@ -61,7 +61,7 @@ pub(super) async fn one(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let all = app.node.keyspaces().await?;
     match all.iter().find(|(known, _)| *known == name) {
         Some((name, policy)) => json(&record(name, *policy), query.pretty()),
@@ -74,11 +74,11 @@ pub(super) async fn declare(
     Path(name): Path<String>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let body = body_within(body, DECLARATION_BYTES_MAX, "declaration").await?;
     let declaration: Declaration = serde_json::from_slice(&body).map_err(|error| {
         let expected = r#"JSON such as {"kind":"counter","consistency":"causal","lifetime":"60s"}"#;
-        Fault::bad(format!("declaration: {error}: expected {expected}"))
+        ApiError::bad(format!("declaration: {error}: expected {expected}"))
     })?;
     let all = app.node.keyspaces().await?;
     let before = all.into_iter().find(|(known, _)| *known == name);
@@ -100,9 +100,9 @@ pub(super) async fn declare(
     json(&record(&name, Some(policy)), query.pretty())
 }
 
-fn lifetime_ms(text: &str) -> Result<String, Fault> {
+fn lifetime_ms(text: &str) -> Result<String, ApiError> {
     let parsed = duration::parse(text).ok_or_else(|| {
-        Fault::bad(format!(
+        ApiError::bad(format!(
             "lifetime {text:?}: expected a duration such as 60s, or 0s for no limit"
         ))
     })?;

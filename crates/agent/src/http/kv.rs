@@ -21,10 +21,10 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_M
 
 use tidings_settings::duration;
 
-use super::blocking::{self, IndexKind, Reading, Wait};
+use super::blocking::{self, IndexKind, ReadResult, Wait};
 use super::query::{Query, path_bytes};
-use super::receipt::Wanted;
-use super::{App, Fault, body_within, json, session, value};
+use super::receipt::ReceiptRequest;
+use super::{ApiError, App, body_within, json, session, value};
 
 /// The keyspace that `/v1/kv` uses.
 const CONSUL_KEYSPACE: &str = "kv";
@@ -86,7 +86,7 @@ pub(super) async fn consul_read(
     State(app): State<Arc<App>>,
     uri: Uri,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
     read(&app, CONSUL_KEYSPACE.to_owned(), key, &query, false).await
 }
@@ -96,7 +96,7 @@ pub(super) async fn consul_write(
     uri: Uri,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
     write(&app, CONSUL_KEYSPACE, key, &query, body).await?;
     json(&true, query.pretty())
@@ -106,7 +106,7 @@ pub(super) async fn consul_delete(
     State(app): State<Arc<App>>,
     uri: Uri,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
     delete(&app, CONSUL_KEYSPACE, key, &query).await?;
     json(&true, query.pretty())
@@ -115,9 +115,9 @@ pub(super) async fn consul_delete(
 pub(super) async fn native_read(
     State(app): State<Arc<App>>,
     uri: Uri,
-    session: session::Given,
+    session: session::SessionHeader,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
     let session = session.enter(&app, &keyspace, &query, false).await?;
     let what = (keyspace.clone(), key.clone(), query.has("recurse") || query.has("keys"));
@@ -128,12 +128,12 @@ pub(super) async fn native_read(
 pub(super) async fn native_write(
     State(app): State<Arc<App>>,
     uri: Uri,
-    session: session::Given,
+    session: session::SessionHeader,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
-    let wanted = Wanted::parse(&query)?;
+    let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let token = write(&app, &keyspace, key, &query, body).await?;
     let response = written(&token, wanted, query.pretty()).await?;
@@ -143,9 +143,9 @@ pub(super) async fn native_write(
 pub(super) async fn native_delete(
     State(app): State<Arc<App>>,
     uri: Uri,
-    session: session::Given,
+    session: session::SessionHeader,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let tokens = delete(&app, &keyspace, key, &query).await?;
@@ -157,15 +157,16 @@ pub(super) async fn native_delete(
 pub(super) async fn native_update(
     State(app): State<Arc<App>>,
     uri: Uri,
-    session: session::Given,
+    session: session::SessionHeader,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
     check_write(&app, &key, &query)?;
-    let wanted = Wanted::parse(&query)?;
+    let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
-    let asked = value::Asked::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
+    let asked =
+        value::OperationRequest::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
     let space = app.node.keyspace(&keyspace);
     let holds = space.entry(&key).await?.and_then(|e| e.merged).map(|merged| merged.kind());
     let (kind, operation) = asked.operation(holds)?;
@@ -177,9 +178,9 @@ pub(super) async fn native_update(
 /// The answer to a write, with a receipt if the client asked for one.
 pub(super) async fn written(
     token: &Token,
-    wanted: Option<Wanted>,
+    wanted: Option<ReceiptRequest>,
     pretty: bool,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let record = token_record(std::slice::from_ref(token));
     match wanted {
         None => json(&record, pretty),
@@ -191,7 +192,7 @@ pub(super) async fn written(
 pub(super) async fn conflicts(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let conflicts = app.node.conflicts().await?;
     let records: Vec<_> = conflicts.iter().map(|lost| conflict_record(lost)).collect();
     json(&records, query.pretty())
@@ -242,16 +243,16 @@ struct WriteRecord {
 pub(super) async fn keyspaces(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let names = app.node.query(|view, _| view.keyspaces()).await?;
     json(&names.iter().map(|name| name.to_string()).collect::<Vec<String>>(), query.pretty())
 }
 
-fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), Fault> {
+fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
     let path = uri.path().strip_prefix(NATIVE_PREFIX).unwrap_or("");
     let (keyspace, key) = path.split_once('/').unwrap_or((path, ""));
     let keyspace = String::from_utf8(path_bytes(keyspace, ""))
-        .map_err(|_| Fault::bad(format!("keyspace {keyspace:?}: expected UTF-8")))?;
+        .map_err(|_| ApiError::bad(format!("keyspace {keyspace:?}: expected UTF-8")))?;
     Ok((keyspace, path_bytes(key, "")))
 }
 
@@ -261,12 +262,12 @@ async fn read(
     key: Vec<u8>,
     query: &Query,
     native: bool,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?;
     let many = query.has("recurse") || query.has("keys");
     if !many && key.is_empty() {
-        return Err(Fault::bad("Missing key name"));
+        return Err(ApiError::bad("Missing key name"));
     }
     let keyspace: Arc<str> = keyspace.into();
     let key: Arc<[u8]> = key.into();
@@ -319,7 +320,7 @@ async fn read(
         },
         pretty: query.pretty(),
     };
-    Ok((headers, body.render_beside(app).await?).into_response())
+    Ok((headers, body.render_off_thread(app).await?).into_response())
 }
 
 /// Lists one prefix after another. After each listing it waits at least as long as the listing
@@ -328,7 +329,7 @@ async fn list(
     app: &App,
     keyspace: Arc<str>,
     prefix: Arc<[u8]>,
-) -> Result<Reading<Vec<EntryView>>, Fault> {
+) -> Result<ReadResult<Vec<EntryView>>, ApiError> {
     let turn = Arc::clone(&app.listings).lock_owned().await;
     let base = app.index_base;
     let question = move |view: &tidings_proto::View<'_>, _: &_| {
@@ -361,18 +362,18 @@ enum Form {
 
 impl Answer {
     /// Renders a large answer on another thread, so that the node's thread stays free.
-    async fn render_beside(self, app: &App) -> Result<Response, Fault> {
+    async fn render_off_thread(self, app: &App) -> Result<Response, ApiError> {
         let bytes = |e: &EntryView| e.key.len() + e.value.as_ref().map_or(0, |v| v.len());
         if self.entries.iter().map(bytes).sum::<usize>() <= RENDERED_AT_ONCE_BYTES_MAX {
             return self.render();
         }
         let _turn = app.renderings.acquire().await;
         tokio::task::spawn_blocking(move || self.render()).await.unwrap_or_else(|error| {
-            Err(Fault::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+            Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
         })
     }
 
-    fn render(&self) -> Result<Response, Fault> {
+    fn render(&self) -> Result<Response, ApiError> {
         match &self.form {
             Form::Names { separator } => {
                 json(&key_names(&self.entries, &self.key, separator), self.pretty)
@@ -391,12 +392,16 @@ fn key_reading(
     keyspace: &str,
     key: &[u8],
     index_base: u64,
-) -> Reading<Vec<EntryView>> {
+) -> ReadResult<Vec<EntryView>> {
     let entry = view.entry(keyspace, key);
     let head = || index_base + view.apply_index();
     let index = entry.as_ref().map_or_else(head, |e| index_of(e.applied_index, index_base));
     let signature = entry.as_ref().map_or(0, |e| e.applied_index);
-    Reading { index, signature, value: entry.into_iter().filter(|e| e.value.is_some()).collect() }
+    ReadResult {
+        index,
+        signature,
+        value: entry.into_iter().filter(|e| e.value.is_some()).collect(),
+    }
 }
 
 fn list_reading(
@@ -404,13 +409,13 @@ fn list_reading(
     keyspace: &str,
     prefix: &[u8],
     index_base: u64,
-) -> Reading<Vec<EntryView>> {
+) -> ReadResult<Vec<EntryView>> {
     let value: Vec<EntryView> = view.entries(keyspace, prefix).collect();
     let mut hasher = DefaultHasher::new();
     for entry in &value {
         entry.applied_index.hash(&mut hasher);
     }
-    Reading { index: index_base + view.apply_index(), signature: hasher.finish(), value }
+    ReadResult { index: index_base + view.apply_index(), signature: hasher.finish(), value }
 }
 
 /// The index of an entry. The index of the node is one higher than that of its latest entry, so an
@@ -488,14 +493,14 @@ async fn write(
     key: Vec<u8>,
     query: &Query,
     body: Body,
-) -> Result<Token, Fault> {
+) -> Result<Token, ApiError> {
     check_write(app, &key, query)?;
     let flags = query.text("flags").map_or(Ok(0), |text| {
         let expected = || format!("flags {text:?}: expected a number of at most 64 bits");
-        text.parse().map_err(|_| Fault::bad(expected()))
+        text.parse().map_err(|_| ApiError::bad(expected()))
     })?;
     let lifetime = query.text("ttl").map(|text| {
-        let expected = || Fault::bad(format!("ttl {text:?}: expected a duration, such as 30s"));
+        let expected = || ApiError::bad(format!("ttl {text:?}: expected a duration, such as 30s"));
         duration::parse(&text).ok_or_else(expected)
     });
     let lifetime = lifetime.transpose()?;
@@ -512,7 +517,7 @@ async fn delete(
     keyspace: &str,
     key: Vec<u8>,
     query: &Query,
-) -> Result<Vec<Token>, Fault> {
+) -> Result<Vec<Token>, ApiError> {
     if !query.has("recurse") {
         check_write(app, &key, query)?;
         return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
@@ -539,14 +544,14 @@ async fn delete(
     Ok(tokens)
 }
 
-fn check_write(app: &App, key: &[u8], query: &Query) -> Result<(), Fault> {
+fn check_write(app: &App, key: &[u8], query: &Query) -> Result<(), ApiError> {
     query.check_common(app.datacenter())?;
     if let Some(name) = NEEDS_CONSENSUS.iter().find(|name| query.has(name)) {
-        return Err(Fault::needs_consensus(name));
+        return Err(ApiError::needs_consensus(name));
     }
     match key.len() {
-        0 => Err(Fault::bad("Missing key name")),
+        0 => Err(ApiError::bad("Missing key name")),
         1..=KEY_BYTES_MAX => Ok(()),
-        bytes => Err(Fault::bad(format!("key of {bytes} bytes: expected 1 to {KEY_BYTES_MAX}"))),
+        bytes => Err(ApiError::bad(format!("key of {bytes} bytes: expected 1 to {KEY_BYTES_MAX}"))),
     }
 }

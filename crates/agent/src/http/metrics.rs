@@ -15,10 +15,10 @@ use tidings_proto::View;
 use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
 use tidings_proto::node::PaceStatus;
 
-use super::{App, Fault};
+use super::{ApiError, App};
 use crate::{log, os};
 
-pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Fault> {
+pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     let (stats, gauges, delays) =
         app.node.query(|view, stats| (stats.clone(), gauges(view), topics(view.delays()))).await?;
     let mut page = Page(String::with_capacity(32 * 1024));

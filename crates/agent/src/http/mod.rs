@@ -59,7 +59,7 @@ use crate::os;
 pub(crate) use catalog::ServiceSummary;
 pub(crate) use guard::Guard;
 pub(crate) use native::ready;
-pub(crate) use reload::ReloadOrder;
+pub(crate) use reload::ReloadRequest;
 pub(crate) use serve::{listen, start};
 pub(crate) use watch::TYPES as WATCH_TYPES;
 
@@ -76,7 +76,7 @@ const SAMPLES_MAX: usize = 6;
 /// State that all handlers share.
 pub(crate) struct App {
     pub(crate) node: Node,
-    pub(crate) about: About,
+    pub(crate) about: AgentInfo,
     catalog: Arc<Catalog>,
     pub(crate) registrar: Arc<Registrar>,
     guard: Mutex<Guard>,
@@ -84,7 +84,7 @@ pub(crate) struct App {
     pub(crate) rates: Rates,
     /// Signalled when a leave over HTTP is done.
     pub(crate) leaving: Notify,
-    reloads: mpsc::Sender<ReloadOrder>,
+    reloads: mpsc::Sender<ReloadRequest>,
     feed: feed::Feed,
     watch_missed: AtomicU64,
     /// Added to the index of entries, so that it never falls, not even after a restart.
@@ -107,7 +107,7 @@ pub(crate) struct Reloaded {
 }
 
 /// Facts about the agent itself. Only a reload changes some of them.
-pub(crate) struct About {
+pub(crate) struct AgentInfo {
     http: SocketAddr,
     cluster: String,
     datacenter: String,
@@ -127,11 +127,11 @@ impl App {
     /// `newest_ms` is the latest timestamp of the entries at the start.
     pub(crate) fn new(
         node: Node,
-        about: About,
+        about: AgentInfo,
         registrar: Arc<Registrar>,
         guard: Guard,
         newest_ms: u64,
-        reloads: mpsc::Sender<ReloadOrder>,
+        reloads: mpsc::Sender<ReloadRequest>,
     ) -> App {
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
@@ -159,7 +159,7 @@ impl App {
     }
 
     /// Waits as the query says until any service or member changes. Returns the index.
-    async fn follow_all(&self, query: &query::Query) -> Result<u64, Fault> {
+    async fn follow_all(&self, query: &query::Query) -> Result<u64, ApiError> {
         blocking::Wait::parse(query)?.follow(self.catalog.latest(), |index| *index).await
     }
 
@@ -172,9 +172,9 @@ impl App {
     }
 }
 
-impl About {
-    pub(crate) fn new(settings: &Settings, http: SocketAddr) -> About {
-        About {
+impl AgentInfo {
+    pub(crate) fn new(settings: &Settings, http: SocketAddr) -> AgentInfo {
+        AgentInfo {
             http,
             cluster: settings.gossip.cluster.clone(),
             datacenter: settings.datacenter.clone(),
@@ -186,7 +186,7 @@ impl About {
     }
 }
 
-impl About {
+impl AgentInfo {
     pub(crate) fn set_profile(&self, name: &str) {
         if let Ok(mut profile) = self.profile.lock() {
             name.clone_into(&mut profile);
@@ -329,7 +329,7 @@ async fn plain_refusals(request: Request, next: Next) -> Response {
     }
     let allowed = response.headers().get(header::ALLOW).cloned();
     let text = format!("method {method} is not allowed on {path}");
-    let mut refusal = Fault::new(StatusCode::METHOD_NOT_ALLOWED, text).into_response();
+    let mut refusal = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text).into_response();
     if let Some(allowed) = allowed {
         refusal.headers_mut().insert(header::ALLOW, allowed);
     }
@@ -338,7 +338,7 @@ async fn plain_refusals(request: Request, next: Next) -> Response {
 
 /// An error for the client.
 #[derive(Debug)]
-struct Fault {
+struct ApiError {
     status: StatusCode,
     text: String,
     /// Writes that the session has seen and this agent does not have.
@@ -347,25 +347,25 @@ struct Fault {
     retry_after: Option<Duration>,
 }
 
-impl Fault {
-    fn new(status: StatusCode, text: impl Into<String>) -> Fault {
-        Fault { status, text: text.into(), missing: Vec::new(), retry_after: None }
+impl ApiError {
+    fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
+        ApiError { status, text: text.into(), missing: Vec::new(), retry_after: None }
     }
 
-    fn bad(text: impl Into<String>) -> Fault {
-        Fault::new(StatusCode::BAD_REQUEST, text)
+    fn bad(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, text)
     }
 
-    fn needs_consensus(what: &str) -> Fault {
+    fn needs_consensus(what: &str) -> ApiError {
         let text = format!(
             "{what} needs consensus: this agent replicates by gossip and has no consensus provider; \
              see docs/gossip-or-consensus.md"
         );
-        Fault::new(StatusCode::NOT_IMPLEMENTED, text)
+        ApiError::new(StatusCode::NOT_IMPLEMENTED, text)
     }
 }
 
-impl IntoResponse for Fault {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         if !self.missing.is_empty() {
             return session::stale(&self.missing, &self.text);
@@ -381,15 +381,15 @@ impl IntoResponse for Fault {
     }
 }
 
-impl From<Stopped> for Fault {
-    fn from(stopped: Stopped) -> Fault {
-        Fault::new(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string())
+impl From<Stopped> for ApiError {
+    fn from(stopped: Stopped) -> ApiError {
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string())
     }
 }
 
 /// If this node lacks writes of a session, the answer lists them for programs.
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
         let status = match &error {
             Error::Refused(refused) => status_of(refused),
             Error::Service { .. } => StatusCode::BAD_REQUEST,
@@ -406,7 +406,7 @@ impl From<Error> for Fault {
             }
             _ => None,
         };
-        Fault { status, text: error.to_string(), missing, retry_after }
+        ApiError { status, text: error.to_string(), missing, retry_after }
     }
 }
 
@@ -451,15 +451,15 @@ fn status_of(refused: &CommandError) -> StatusCode {
 }
 
 /// A JSON answer, indented on request.
-fn json<T: Serialize>(value: &T, pretty: bool) -> Result<Response, Fault> {
+fn json<T: Serialize>(value: &T, pretty: bool) -> Result<Response, ApiError> {
     let text = if pretty { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
     let text =
-        text.map_err(|error| Fault::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
 
 /// Reads the body of a request, or answers 413 and discards the rest.
-async fn body_within(body: Body, max: usize, what: &str) -> Result<Bytes, Fault> {
+async fn body_within(body: Body, max: usize, what: &str) -> Result<Bytes, ApiError> {
     body_until(body, max, what, tokio::time::Instant::now() + BODY_TIME_MAX).await
 }
 
@@ -468,7 +468,7 @@ async fn body_until(
     max: usize,
     what: &str,
     end: tokio::time::Instant,
-) -> Result<Bytes, Fault> {
+) -> Result<Bytes, ApiError> {
     let mut body = body;
     let mut bytes = Vec::new();
     let mut total = 0;
@@ -479,10 +479,10 @@ async fn body_until(
                 "{what}: expected the next part of the body within {BODY_WAIT:?} and its end within \
                  {BODY_TIME_MAX:?}"
             );
-            return Err(Fault::new(StatusCode::REQUEST_TIMEOUT, text));
+            return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, text));
         };
         let Some(frame) = frame else { break };
-        let frame = frame.map_err(|error| Fault::bad(format!("the body broke off: {error}")))?;
+        let frame = frame.map_err(|error| ApiError::bad(format!("the body broke off: {error}")))?;
         let Some(data) = frame.data_ref() else { continue };
         total += data.len();
         if total <= max {
@@ -493,7 +493,7 @@ async fn body_until(
     }
     if total > max {
         let text = format!("{what} of {total} bytes: expected at most {max}");
-        return Err(Fault::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
     Ok(Bytes::from(bytes))
 }

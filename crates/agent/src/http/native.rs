@@ -21,7 +21,7 @@ use tidings_proto::membership::facts::PROTOCOL;
 use tidings_proto::node::{Contact, Evidence, PaceStatus, SuspicionLevel};
 
 use super::query::Query;
-use super::{App, Fault, body_within, json, millis};
+use super::{ApiError, App, body_within, json, millis};
 use crate::{log, os};
 
 /// The largest groups of members with equal state, which a status shows.
@@ -29,7 +29,10 @@ const GROUPS_SHOWN: usize = 10;
 /// The largest body that is read. The limits of the node are much lower.
 const TAGS_BODY_MAX: usize = 64 * 1024;
 
-pub(super) async fn members(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     json(&app.node.members(), query.pretty())
 }
 
@@ -37,7 +40,7 @@ pub(super) async fn why(
     State(app): State<Arc<App>>,
     Path(node): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let wanted = node.clone();
     let found = app
         .node
@@ -49,7 +52,7 @@ pub(super) async fn why(
         })
         .await?;
     let Some((evidence, contact, level, member)) = found else {
-        return Err(Fault::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
+        return Err(ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
     };
     let record = why_record(&member, evidence.as_ref(), contact.as_ref(), level.as_ref());
     json(&record, query.pretty())
@@ -88,7 +91,10 @@ fn why_record(
     record
 }
 
-pub(super) async fn events(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn events(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     let mut events = app.node.query(|view, _| view.events()).await?;
     events.sort_by_key(|event| (event.timestamp, event.origin, event.seq));
     let records: Vec<_> = events
@@ -107,18 +113,21 @@ pub(super) async fn events(State(app): State<Arc<App>>, query: Query) -> Result<
     json(&records, query.pretty())
 }
 
-pub(super) async fn tags(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn tags(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let mut tags = app.node.query(|view, _| view.me().tags).await?;
     tags.retain(|key, _| !key.starts_with('.')); // those are not the user's
     json(&tags, query.pretty())
 }
 
 /// Applies an object of strings to the tags; `null` removes a tag.
-pub(super) async fn set_tags(State(app): State<Arc<App>>, body: Body) -> Result<Response, Fault> {
+pub(super) async fn set_tags(
+    State(app): State<Arc<App>>,
+    body: Body,
+) -> Result<Response, ApiError> {
     let body = body_within(body, TAGS_BODY_MAX, "tags").await?;
     let changes: BTreeMap<String, Option<String>> =
         serde_json::from_slice(&body).map_err(|error| {
-            Fault::bad(format!("tags: {error}: expected an object such as {{\"role\":\"web\"}}"))
+            ApiError::bad(format!("tags: {error}: expected an object such as {{\"role\":\"web\"}}"))
         })?;
     let (mut set, mut unset) = (Vec::new(), Vec::new());
     for (key, value) in changes {
@@ -134,12 +143,15 @@ pub(super) async fn set_tags(State(app): State<Arc<App>>, body: Body) -> Result<
 pub(super) async fn unset_tag(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     app.node.set_tags(Vec::new(), vec![key]).await?;
     Ok(StatusCode::OK.into_response())
 }
 
-pub(super) async fn status(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn status(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     let about = &app.about;
     let (mut status, sent, received) = app
         .node
@@ -310,16 +322,16 @@ fn is_drop(name: &str) -> bool {
         || ["writes_refused", "conflicts_discarded", "events_expired"].contains(&name)
 }
 
-pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, Fault> {
+pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     app.node.query(|_, _| ()).await?;
     Ok("ok\n".into_response())
 }
 
 /// Ready: synced with a peer (or alone on purpose), and able to store writes.
-pub(super) async fn readyz(State(app): State<Arc<App>>) -> Result<Response, Fault> {
+pub(super) async fn readyz(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     match app.node.query(|view, _| why_not_ready(view)).await? {
         None => Ok("ready\n".into_response()),
-        Some(reason) => Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
+        Some(reason) => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::query::Query;
-use super::{App, Fault, json};
+use super::{ApiError, App, json};
 use crate::checks::Registrar;
 
 /// How long another agent may take to answer.
@@ -35,11 +35,11 @@ pub(super) async fn service(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let listing = app.catalog.service(&name);
     if listing.instances.is_empty() {
         let text = format!("nobody offers a service {name:?}");
-        return Err(Fault::new(StatusCode::NOT_FOUND, text));
+        return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
     let mut described: Vec<Value> = listing.instances.iter().map(|i| describe(i)).collect();
     let ill = listing.instances.iter().enumerate().filter(|(_, i)| i.health() != Health::Passing);

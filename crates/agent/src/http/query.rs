@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode;
 
-use super::Fault;
+use super::ApiError;
 
 /// The parameters of a request in their order.
 #[derive(Debug, Default)]
@@ -63,14 +63,14 @@ impl Query {
     ///
     /// `consistent` is accepted: some clients always send it and cannot do without an answer, such as
     /// Traefik. The header `X-Consul-Effective-Consistency` says that the answer is not consistent.
-    pub(super) fn check_common(&self, datacenter: &str) -> Result<(), Fault> {
+    pub(super) fn check_common(&self, datacenter: &str) -> Result<(), ApiError> {
         if let Some(dc) = self.text("dc").filter(|dc| !dc.is_empty() && dc != datacenter) {
             let text = format!("No path to datacenter: {dc:?} is not {datacenter:?}");
-            return Err(Fault::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+            return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
         }
         if self.has("stale") && self.has("consistent") {
             let text = "Cannot specify ?stale with ?consistent, conflicting semantics.";
-            return Err(Fault::bad(text));
+            return Err(ApiError::bad(text));
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use tidings_settings::duration;
 
 use super::native::ready;
 use super::query::{Query, path_bytes};
-use super::{App, Fault, json as answer, millis};
+use super::{ApiError, App, json as answer, millis};
 
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.
 const JOINING_MAX: Duration = Duration::from_secs(10);
@@ -25,19 +25,20 @@ const TRACE_PREFIX: &str = "/v1/tidings/trace/";
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 /// The receipt that a request asks for, and how long to wait.
-pub(super) struct Wanted {
+pub(super) struct ReceiptRequest {
     receipt: Receipt,
     timeout: Option<Duration>,
     durable: bool,
 }
 
-impl Wanted {
+impl ReceiptRequest {
     /// Returns `None` if the request asks for no receipt.
-    pub(super) fn parse(query: &Query) -> Result<Option<Wanted>, Fault> {
+    pub(super) fn parse(query: &Query) -> Result<Option<ReceiptRequest>, ApiError> {
         let timeout = timeout(query)?;
         let Some(text) = query.text("receipt") else { return Ok(None) };
-        let receipt = text.parse().map_err(|error: CommandError| Fault::bad(error.to_string()))?;
-        Ok(Some(Wanted { receipt, timeout, durable: query.has("durable") }))
+        let receipt =
+            text.parse().map_err(|error: CommandError| ApiError::bad(error.to_string()))?;
+        Ok(Some(ReceiptRequest { receipt, timeout, durable: query.has("durable") }))
     }
 
     fn of(self, waiting: Waiting) -> Waiting {
@@ -54,7 +55,7 @@ impl Wanted {
         token: &Token,
         mut written: Value,
         pretty: bool,
-    ) -> Result<Response, Fault> {
+    ) -> Result<Response, ApiError> {
         let need = self.receipt;
         let (status, receipt, error) = outcome(self.of(token.receipt(need)).await)?;
         written["receipt"] = receipt;
@@ -66,22 +67,26 @@ impl Wanted {
 }
 
 /// Waits for a write by its token, or for a version of a key by its timestamp.
-pub(super) async fn receipt(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
-    let need = Wanted::parse(&query)?.map_or(Receipt::All, |wanted| wanted.receipt);
-    let wanted = Wanted { receipt: need, timeout: timeout(&query)?, durable: query.has("durable") };
+pub(super) async fn receipt(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let need = ReceiptRequest::parse(&query)?.map_or(Receipt::All, |wanted| wanted.receipt);
+    let wanted =
+        ReceiptRequest { receipt: need, timeout: timeout(&query)?, durable: query.has("durable") };
     let waiting = match (query.text("token"), query.bytes("key")) {
         (Some(token), _) => {
             let token: tidings_proto::Token =
-                token.parse().map_err(|error| Fault::bad(format!("{error}")))?;
+                token.parse().map_err(|error| ApiError::bad(format!("{error}")))?;
             app.node.receipt(Run::from(token.0), need)
         }
         (None, Some(key)) => {
             let stamp = query.text("stamp").map_or(Ok(0), |text| text.parse::<u64>());
-            let stamp = stamp.map_err(|_| Fault::bad("stamp: expected a number"))?;
+            let stamp = stamp.map_err(|_| ApiError::bad("stamp: expected a number"))?;
             let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
             app.node.keyspace(keyspace).wait_until(key, Version::Timestamp(Hlc(stamp)), need)
         }
-        (None, None) => return Err(Fault::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
+        (None, None) => return Err(ApiError::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
     };
     respond(wanted.of(waiting).await, query.pretty())
 }
@@ -90,11 +95,12 @@ pub(super) async fn receipt(State(app): State<Arc<App>>, query: Query) -> Result
 pub(super) async fn agreement(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
-    let wanted = Wanted { receipt: Receipt::All, timeout: timeout(&query)?, durable: false };
+) -> Result<Response, ApiError> {
+    let wanted =
+        ReceiptRequest { receipt: Receipt::All, timeout: timeout(&query)?, durable: false };
     // A node that is still joining agrees with nobody but itself.
     let joining = wanted.timeout.unwrap_or(JOINING_MAX);
-    let unavailable = |reason| Fault::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+    let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     ready(&app.node, joining).await.map_err(unavailable)?;
     respond(wanted.of(app.node.agreement()).await, query.pretty())
 }
@@ -104,20 +110,21 @@ pub(super) async fn trace(
     State(app): State<Arc<App>>,
     uri: Uri,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), TRACE_PREFIX);
     let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
     respond(app.node.trace(keyspace, key, timeout(&query)?).await, query.pretty())
 }
 
-fn timeout(query: &Query) -> Result<Option<Duration>, Fault> {
+fn timeout(query: &Query) -> Result<Option<Duration>, ApiError> {
     let Some(text) = query.text("timeout") else { return Ok(None) };
     let parsed = duration::parse(&text).filter(|timeout| *timeout <= TIMEOUT_MAX);
-    let bad = || Fault::bad(format!("timeout {text:?}: expected a duration up to 10m such as 5s"));
+    let bad =
+        || ApiError::bad(format!("timeout {text:?}: expected a duration up to 10m such as 5s"));
     parsed.map(Some).ok_or_else(bad)
 }
 
-fn respond(result: Result<Receipted, Error>, pretty: bool) -> Result<Response, Fault> {
+fn respond(result: Result<Receipted, Error>, pretty: bool) -> Result<Response, ApiError> {
     let (status, mut receipt, error) = outcome(result)?;
     if let Some(error) = error {
         receipt["error"] = json!(error);
@@ -126,7 +133,9 @@ fn respond(result: Result<Receipted, Error>, pretty: bool) -> Result<Response, F
 }
 
 /// The status code, the JSON record, and an error text after a timeout.
-fn outcome(result: Result<Receipted, Error>) -> Result<(StatusCode, Value, Option<String>), Fault> {
+fn outcome(
+    result: Result<Receipted, Error>,
+) -> Result<(StatusCode, Value, Option<String>), ApiError> {
     match result {
         Ok(receipted) => Ok((StatusCode::OK, record(&receipted), None)),
         Err(Error::Refused(CommandError::NotEnough(receipted))) => {

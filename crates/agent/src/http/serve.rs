@@ -39,7 +39,7 @@ const HEAD_WAIT: Duration = Duration::from_secs(20);
 /// The request line and the headers. If they are longer, the answer is 431.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// A head that is longer needs one of [`LONG_HEADS_MAX`] permits, so that incomplete requests of
-/// strangers cannot fill the memory.
+/// unauthenticated clients cannot fill the memory.
 const SHORT_HEAD_BYTES: usize = 8 * 1024;
 const LONG_HEADS_MAX: usize = 256;
 /// How much of an unread answer the system buffers. By default that would be 4 MiB per connection,
@@ -92,14 +92,14 @@ async fn serve(listener: TcpListener, router: Router, files_max: usize) {
         let (stream, _) = connections.accept(&listener).await;
         let _ = stream.set_nodelay(true);
         let serve = |activity| {
-            let patient = Patient::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
-            answer(patient, router.clone(), activity)
+            let limited = HeadLimited::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
+            answer(limited, router.clone(), activity)
         };
         connections.add(serve).await;
     }
 }
 
-async fn answer(stream: Patient<TcpStream>, router: Router, activity: Arc<Activity>) {
+async fn answer(stream: HeadLimited<TcpStream>, router: Router, activity: Arc<Activity>) {
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |request: Request<Incoming>| {
         activity.begun.fetch_add(1, Ordering::Relaxed);
@@ -119,12 +119,12 @@ async fn answer(stream: Patient<TcpStream>, router: Router, activity: Arc<Activi
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many
 /// others are long too.
-struct Patient<S> {
+struct HeadLimited<S> {
     stream: S,
     activity: Arc<Activity>,
     begun_seen: u64,
     /// Starts with the first byte of a new request.
-    patience: Option<Pin<Box<Sleep>>>,
+    head_timer: Option<Pin<Box<Sleep>>>,
     head_wait: Duration,
     /// Bytes of the head that has arrived so far.
     head_bytes: usize,
@@ -132,13 +132,13 @@ struct Patient<S> {
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl<S> Patient<S> {
-    fn new(stream: S, activity: Arc<Activity>, long_heads: Arc<Semaphore>) -> Patient<S> {
-        Patient {
+impl<S> HeadLimited<S> {
+    fn new(stream: S, activity: Arc<Activity>, long_heads: Arc<Semaphore>) -> HeadLimited<S> {
+        HeadLimited {
             stream,
             activity,
             begun_seen: 0,
-            patience: None,
+            head_timer: None,
             head_wait: HEAD_WAIT,
             head_bytes: 0,
             long_heads,
@@ -164,7 +164,7 @@ impl<S> Patient<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HeadLimited<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -174,7 +174,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
         let begun = this.activity.begun.load(Ordering::Relaxed);
         if begun != this.begun_seen {
             this.begun_seen = begun;
-            this.patience = None;
+            this.head_timer = None;
             (this.head_bytes, this.permit) = (0, None);
         }
         let before = buf.filled().len();
@@ -188,12 +188,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
         if moved && !answering && !this.admits(arrived) {
             return Poll::Ready(Err(io::Error::other("too many requests with long headers")));
         }
-        if moved && !answering && this.patience.is_none() {
-            this.patience = Some(Box::pin(tokio::time::sleep(this.head_wait)));
+        if moved && !answering && this.head_timer.is_none() {
+            this.head_timer = Some(Box::pin(tokio::time::sleep(this.head_wait)));
         }
-        if let Some(patience) = &mut this.patience
+        if let Some(head_timer) = &mut this.head_timer
             && read.is_pending()
-            && patience.as_mut().poll(cx).is_ready()
+            && head_timer.as_mut().poll(cx).is_ready()
         {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
@@ -201,7 +201,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Patient<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for HeadLimited<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -249,18 +249,18 @@ mod tests {
             let activity = Arc::new(Activity::new());
             let head_wait = Duration::from_millis(50);
             let long_heads = Arc::new(Semaphore::new(1));
-            let mut patient = Patient::new(stream, Arc::clone(&activity), long_heads);
-            patient.head_wait = head_wait;
+            let mut limited = HeadLimited::new(stream, Arc::clone(&activity), long_heads);
+            limited.head_wait = head_wait;
             let long = head_wait * 4;
             let mut buf = [0; 8];
-            assert!(tokio::time::timeout(long, patient.read(&mut buf)).await.is_err(), "idle");
+            assert!(tokio::time::timeout(long, limited.read(&mut buf)).await.is_err(), "idle");
             client.write_all(b"GET").await.unwrap();
-            assert_eq!(patient.read(&mut buf).await.unwrap(), 3);
+            assert_eq!(limited.read(&mut buf).await.unwrap(), 3);
             activity.begun.fetch_add(1, Ordering::Relaxed);
-            assert!(tokio::time::timeout(long, patient.read(&mut buf)).await.is_err(), "begun");
+            assert!(tokio::time::timeout(long, limited.read(&mut buf)).await.is_err(), "begun");
             client.write_all(b"GET").await.unwrap();
-            assert_eq!(patient.read(&mut buf).await.unwrap(), 3);
-            let error = patient.read(&mut buf).await.unwrap_err();
+            assert_eq!(limited.read(&mut buf).await.unwrap(), 3);
+            let error = limited.read(&mut buf).await.unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         });
     }
@@ -268,12 +268,12 @@ mod tests {
     #[tokio::test]
     async fn only_some_requests_may_have_long_heads_at_once() {
         let long_heads = Arc::new(Semaphore::new(1));
-        let patient = || {
+        let limited = || {
             let (client, stream) = duplex(2 * SHORT_HEAD_BYTES);
             let activity = Arc::new(Activity::new());
-            (client, Patient::new(stream, activity, Arc::clone(&long_heads)))
+            (client, HeadLimited::new(stream, activity, Arc::clone(&long_heads)))
         };
-        let ((mut first, mut one), (mut second, mut other)) = (patient(), patient());
+        let ((mut first, mut one), (mut second, mut other)) = (limited(), limited());
         let head = [b'x'; SHORT_HEAD_BYTES + 1];
         let mut buf = [0; SHORT_HEAD_BYTES + 1];
         first.write_all(&head).await.unwrap();
@@ -283,7 +283,7 @@ mod tests {
         one.activity.begun.fetch_add(1, Ordering::Relaxed); // the first request is complete
         first.write_all(b"x").await.unwrap();
         one.read_exact(&mut buf[..1]).await.unwrap();
-        let (mut third, mut next) = patient();
+        let (mut third, mut next) = limited();
         third.write_all(&head).await.unwrap();
         next.read_exact(&mut buf).await.unwrap();
     }

@@ -12,10 +12,10 @@ use tidings::Error;
 use tidings::services::Health;
 use tokio::time::timeout;
 
-use super::blocking::{IndexKind, Reading, Wait};
+use super::blocking::{IndexKind, ReadResult, Wait};
 use super::filter::{Element, Filter};
 use super::query::Query;
-use super::{App, Fault, body_within, json, shape};
+use super::{ApiError, App, body_within, json, shape};
 use crate::checks::{CheckDefinition, Definition, Fields, Source};
 
 /// Bytes of a registration. A longer one is refused.
@@ -26,7 +26,10 @@ const CHANGE_WAIT: Duration = Duration::from_secs(8);
 pub(super) const JOIN_WAIT: Duration = Duration::from_secs(3);
 const STALLED: &str = "the write takes too long";
 
-pub(super) async fn services(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn services(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
     let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
     let entries = services.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
@@ -38,7 +41,7 @@ pub(super) async fn service(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let read = || async {
         let services = app.registrar.services();
         let own = services.iter().find(|service| service.id == id);
@@ -46,7 +49,7 @@ pub(super) async fn service(
         let value = shape::service(own, 1, 1);
         let hash = blake3::hash(value.to_string().as_bytes());
         let hash = u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"));
-        Ok(Reading { index: hash, signature: hash, value })
+        Ok(ReadResult { index: hash, signature: hash, value })
     };
     let wait = Wait::parse_hash(&query)?;
     let reading = wait.read(app.catalog.latest(), |index| *index, IndexKind::Hash, read).await?;
@@ -57,7 +60,10 @@ pub(super) async fn service(
     Ok((headers, json(&service, query.pretty())?).into_response())
 }
 
-pub(super) async fn checks(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn checks(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
     let (node, checks) = (app.node.name(), app.registrar.checks());
     let filter = Filter::parse(&query, Element::Check)?;
     let entry = |c: &crate::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
@@ -69,8 +75,8 @@ pub(super) async fn register(
     State(app): State<Arc<App>>,
     query: Query,
     body: Body,
-) -> Result<Response, Fault> {
-    let definition = Definition::read(&fields(body).await?, Source::Http).map_err(Fault::bad)?;
+) -> Result<Response, ApiError> {
+    let definition = Definition::read(&fields(body).await?, Source::Http).map_err(ApiError::bad)?;
     let only = query.has("replace-existing-checks");
     let id = definition.service.id.clone();
     changed(&app, app.registrar.register(definition, only)?, Some(&id)).await
@@ -79,21 +85,22 @@ pub(super) async fn register(
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     changed(&app, app.registrar.deregister(&id)?, Some(&id)).await
 }
 
 pub(super) async fn register_check(
     State(app): State<Arc<App>>,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let fields = fields(body).await?;
-    let service = fields.text("ServiceID").map_err(Fault::bad)?;
-    let name = fields.text("Name").map_err(Fault::bad)?;
+    let service = fields.text("ServiceID").map_err(ApiError::bad)?;
+    let name = fields.text("Name").map_err(ApiError::bad)?;
     let Some(name) = name else {
-        return Err(Fault::bad(fields.refuse("Name", "the name of the check")));
+        return Err(ApiError::bad(fields.refuse("Name", "the name of the check")));
     };
-    let check = CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(Fault::bad)?;
+    let check =
+        CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
     let known = app.registrar.add_check(check, service.as_deref())?;
     changed(&app, known, service.as_deref()).await
 }
@@ -101,7 +108,7 @@ pub(super) async fn register_check(
 pub(super) async fn deregister_check(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let service = app.registrar.service_of(&id);
     if !app.registrar.remove_check(&id)? {
         return Err(unknown("check", &id));
@@ -113,7 +120,7 @@ pub(super) async fn pass(
     app: State<Arc<App>>,
     id: Path<String>,
     q: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     report(&app, &id, Health::Passing, q.text("note").unwrap_or_default()).await
 }
 
@@ -121,7 +128,7 @@ pub(super) async fn warn(
     app: State<Arc<App>>,
     id: Path<String>,
     q: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     report(&app, &id, Health::Warning, q.text("note").unwrap_or_default()).await
 }
 
@@ -129,7 +136,7 @@ pub(super) async fn fail(
     app: State<Arc<App>>,
     id: Path<String>,
     q: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     report(&app, &id, Health::Critical, q.text("note").unwrap_or_default()).await
 }
 
@@ -138,16 +145,16 @@ pub(super) async fn update(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
     body: Body,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let fields = fields(body).await?;
-    let status = fields.text("Status").map_err(Fault::bad)?;
+    let status = fields.text("Status").map_err(ApiError::bad)?;
     let health = status.as_deref().and_then(Health::parse);
-    let expected = || Fault::bad(fields.refuse("Status", "passing, warning or critical"));
-    let output = fields.text("Output").map_err(Fault::bad)?.unwrap_or_default();
+    let expected = || ApiError::bad(fields.refuse("Status", "passing, warning or critical"));
+    let output = fields.text("Output").map_err(ApiError::bad)?.unwrap_or_default();
     report(&app, &id, health.ok_or_else(expected)?, output).await
 }
 
-async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, Fault> {
+async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, ApiError> {
     if !app.registrar.report(id, health, output) {
         return Err(unknown("check", id));
     }
@@ -159,7 +166,7 @@ pub(super) async fn maintain_service(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let reason = maintenance(&query)?;
     changed(&app, app.registrar.maintain(Some(&id), reason)?, Some(&id)).await
 }
@@ -167,31 +174,31 @@ pub(super) async fn maintain_service(
 pub(super) async fn maintain_node(
     State(app): State<Arc<App>>,
     query: Query,
-) -> Result<Response, Fault> {
+) -> Result<Response, ApiError> {
     let reason = maintenance(&query)?;
     changed(&app, app.registrar.maintain(None, reason)?, None).await
 }
 
 /// The reason, or `None` to end the maintenance.
-fn maintenance(query: &Query) -> Result<Option<String>, Fault> {
+fn maintenance(query: &Query) -> Result<Option<String>, ApiError> {
     let reason = query.text("reason").filter(|reason| !reason.is_empty());
     match query.text("enable").as_deref() {
         Some("true" | "1") => Ok(Some(reason.unwrap_or_else(|| NO_REASON.to_owned()))),
         Some("false" | "0") => Ok(None),
-        _ => Err(Fault::bad("enable: expected enable=true or enable=false")),
+        _ => Err(ApiError::bad("enable: expected enable=true or enable=false")),
     }
 }
 
 const NO_REASON: &str = "Maintenance mode is enabled, without a reason.";
 
-async fn fields(body: Body) -> Result<Fields, Fault> {
+async fn fields(body: Body) -> Result<Fields, ApiError> {
     let body = body_within(body, BODY_BYTES_MAX, "registration").await?;
-    Fields::parse(&body).map_err(Fault::bad)
+    Fields::parse(&body).map_err(ApiError::bad)
 }
 
 /// Answers after a change of a service or, without an id, of the node: with success if the change is
 /// both published and saved. It stands in any case.
-async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, Fault> {
+async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, ApiError> {
     if !found {
         return Err(unknown("service", service.unwrap_or_default()));
     }
@@ -206,7 +213,7 @@ async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Respon
 
 /// Waits until other nodes can see the change of a service or the node. An agent that has not joined
 /// yet has no peers, and services must be able to register while their host starts.
-async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
+async fn published(app: &App, service: Option<&str>) -> Result<(), ApiError> {
     let has_joined = app.node.query(|view, _| view.synced()).await?;
     let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };
     let why = match timeout(wait, app.node.services().published(service)).await {
@@ -221,7 +228,7 @@ async fn published(app: &App, service: Option<&str>) -> Result<(), Fault> {
 }
 
 /// The same for the node and all its services.
-pub(super) async fn all_published(app: &App) -> Result<(), Fault> {
+pub(super) async fn all_published(app: &App) -> Result<(), ApiError> {
     if !app.node.query(|view, _| view.synced()).await? {
         return Ok(());
     }
@@ -231,11 +238,11 @@ pub(super) async fn all_published(app: &App) -> Result<(), Fault> {
     published(app, None).await
 }
 
-fn unfinished(what: &str, why: &str) -> Fault {
-    Fault::new(StatusCode::SERVICE_UNAVAILABLE, format!("{what}: {why}; the agent keeps trying"))
+fn unfinished(what: &str, why: &str) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{what}: {why}; the agent keeps trying"))
 }
 
-fn unknown(what: &str, id: &str) -> Fault {
+fn unknown(what: &str, id: &str) -> ApiError {
     let text = format!("Unknown {what} ID {id:?}: this agent has none with this id");
-    Fault::new(StatusCode::NOT_FOUND, text)
+    ApiError::new(StatusCode::NOT_FOUND, text)
 }

@@ -16,7 +16,7 @@ use tidings::session::{SESSION_WAIT, Session};
 use tidings_settings::duration;
 
 use super::query::Query;
-use super::{App, Fault};
+use super::{ApiError, App};
 use crate::os;
 
 const HEADER: HeaderName = HeaderName::from_static("x-tidings-session");
@@ -25,14 +25,14 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The session of a request as text, if it has one.
 #[derive(Debug)]
-pub(super) struct Given(Option<String>);
+pub(super) struct SessionHeader(Option<String>);
 
-impl<S: Sync> FromRequestParts<S> for Given {
+impl<S: Sync> FromRequestParts<S> for SessionHeader {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Given, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<SessionHeader, Infallible> {
         let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-        Ok(Given(parts.headers.get(HEADER).map(text)))
+        Ok(SessionHeader(parts.headers.get(HEADER).map(text)))
     }
 }
 
@@ -42,7 +42,7 @@ pub(super) struct InSession {
     session: Option<Session>,
 }
 
-impl Given {
+impl SessionHeader {
     /// Refuses a consistency that gossip cannot give, and waits until the agent has everything that
     /// the session has seen.
     pub(super) async fn enter(
@@ -51,13 +51,13 @@ impl Given {
         keyspace: &str,
         query: &Query,
         writes: bool,
-    ) -> Result<InSession, Fault> {
+    ) -> Result<InSession, ApiError> {
         check_consistency(query)?;
         let session = match self.0.as_deref().map(str::trim) {
             None => None,
             Some("") => Some(Session::new()),
             Some(text) => Some(text.parse().map_err(|e: tidings::session::InvalidSession| {
-                Fault::bad(format!("header X-Tidings-Session: {e}"))
+                ApiError::bad(format!("header X-Tidings-Session: {e}"))
             })?),
         };
         let mut session = session.or(writes.then(Session::new));
@@ -83,7 +83,8 @@ impl InSession {
         if let Some(session) = &mut self.session {
             for &dot in tokens.iter().flat_map(|token| &token.dots) {
                 if !session.add(dot) {
-                    return Fault::from(Error::Refused(CommandError::SessionFull)).into_response();
+                    return ApiError::from(Error::Refused(CommandError::SessionFull))
+                        .into_response();
                 }
             }
         }
@@ -96,7 +97,7 @@ impl InSession {
         app: &App,
         (keyspace, key, many): (String, Vec<u8>, bool),
         response: Response,
-    ) -> Result<Response, Fault> {
+    ) -> Result<Response, ApiError> {
         if let Some(mut session) = self.session.take() {
             let remember = move |view: &tidings_proto::View<'_>| -> Result<Session, CommandError> {
                 let entries: Vec<EntryView> = match many {
@@ -124,7 +125,7 @@ impl InSession {
 }
 
 /// Checks `?consistency=`, and refuses with the reason what the keyspace does not offer.
-fn check_consistency(query: &Query) -> Result<(), Fault> {
+fn check_consistency(query: &Query) -> Result<(), ApiError> {
     let Some(asked) = query.text("consistency").filter(|asked| asked != "session") else {
         return Ok(());
     };
@@ -132,18 +133,18 @@ fn check_consistency(query: &Query) -> Result<(), Fault> {
 }
 
 /// Levels that need consensus are "not implemented"; everything else is a bad request.
-pub(super) fn refused(error: &PolicyError) -> Fault {
+pub(super) fn refused(error: &PolicyError) -> ApiError {
     match error {
-        PolicyError::Strong { .. } => Fault::new(StatusCode::NOT_IMPLEMENTED, error.to_string()),
-        _ => Fault::bad(error.to_string()),
+        PolicyError::Strong { .. } => ApiError::new(StatusCode::NOT_IMPLEMENTED, error.to_string()),
+        _ => ApiError::bad(error.to_string()),
     }
 }
 
-fn wait(query: &Query) -> Result<Duration, Fault> {
+fn wait(query: &Query) -> Result<Duration, ApiError> {
     let Some(text) = query.text("session-wait") else { return Ok(SESSION_WAIT) };
     let wait = duration::parse(&text).filter(|&wait| wait <= WAIT_MAX);
     wait.ok_or_else(|| {
-        Fault::bad(format!("session-wait {text:?}: expected a duration of at most 60s"))
+        ApiError::bad(format!("session-wait {text:?}: expected a duration of at most 60s"))
     })
 }
 

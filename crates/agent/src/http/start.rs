@@ -5,16 +5,16 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::Fault;
+use super::ApiError;
 
 const PAGE: &str = include_str!("start.html");
 /// Only what has this number runs: it is new for each answer, so inserted text cannot contain it.
 const NONCE: &str = "NONCE";
 
-pub(super) async fn page() -> Result<Response, Fault> {
+pub(super) async fn page() -> Result<Response, ApiError> {
     let mut nonce = [0; 16];
     getrandom::fill(&mut nonce)
-        .map_err(|error| Fault::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let nonce = format!("{:032x}", u128::from_ne_bytes(nonce));
     let policy = format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \

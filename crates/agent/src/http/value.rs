@@ -5,12 +5,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidings::merge::{Context, Kind, Merged, Operation};
 
-use super::Fault;
+use super::ApiError;
 
 /// A requested operation. It determines the kind of the value or of the field.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Asked {
+pub(super) struct OperationRequest {
     r#do: String,
     with: Option<Value>,
     /// A field of a map.
@@ -24,19 +24,19 @@ pub(super) struct Asked {
 const OPERATIONS: &str =
     "assign, add, insert, remove, enable, disable, raise, lower, clear or remove-field";
 
-impl Asked {
-    pub(super) fn parse(body: &[u8]) -> Result<Asked, Fault> {
+impl OperationRequest {
+    pub(super) fn parse(body: &[u8]) -> Result<OperationRequest, ApiError> {
         serde_json::from_slice(body)
-            .map_err(|error| Fault::bad(format!("body: {error}: expected {{\"do\":…}}")))
+            .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"do\":…}}")))
     }
 
     /// The operation, and the kind of value that it belongs to.
-    pub(super) fn operation(self, holds: Option<Kind>) -> Result<(Kind, Operation), Fault> {
+    pub(super) fn operation(self, holds: Option<Kind>) -> Result<(Kind, Operation), ApiError> {
         let field = self.field.clone();
         if self.r#do == "remove-field" {
             let kind =
-                self.named_kind()?.ok_or_else(|| Fault::bad("kind: expected the field's"))?;
-            let name = field.ok_or_else(|| Fault::bad("field: expected a name"))?.into_bytes();
+                self.named_kind()?.ok_or_else(|| ApiError::bad("kind: expected the field's"))?;
+            let name = field.ok_or_else(|| ApiError::bad("field: expected a name"))?.into_bytes();
             return Ok((Kind::Map, Operation::RemoveField { name, kind }));
         }
         let (kind, operation) = self.simple(holds)?;
@@ -49,7 +49,7 @@ impl Asked {
         })
     }
 
-    fn simple(self, holds: Option<Kind>) -> Result<(Kind, Operation), Fault> {
+    fn simple(self, holds: Option<Kind>) -> Result<(Kind, Operation), ApiError> {
         Ok(match self.r#do.as_str() {
             "assign" => {
                 let (value, read) = (self.text()?, self.context()?);
@@ -65,37 +65,37 @@ impl Asked {
             "clear" => {
                 let kind = self.named_kind()?.or(holds);
                 let kind =
-                    kind.ok_or_else(|| Fault::bad("kind: expected one, the key is empty"))?;
+                    kind.ok_or_else(|| ApiError::bad("kind: expected one, the key is empty"))?;
                 (kind, Operation::Clear)
             }
-            other => return Err(Fault::bad(format!("do {other:?}: expected {OPERATIONS}"))),
+            other => return Err(ApiError::bad(format!("do {other:?}: expected {OPERATIONS}"))),
         })
     }
 
-    fn integer(&self) -> Result<i64, Fault> {
+    fn integer(&self) -> Result<i64, ApiError> {
         self.with.as_ref().and_then(Value::as_i64).ok_or_else(|| self.expected("a 64-bit integer"))
     }
 
-    fn text(&self) -> Result<Vec<u8>, Fault> {
+    fn text(&self) -> Result<Vec<u8>, ApiError> {
         let text = self.with.as_ref().and_then(Value::as_str);
         text.map(|text| text.as_bytes().to_vec()).ok_or_else(|| self.expected("a string"))
     }
 
-    fn expected(&self, what: &str) -> Fault {
+    fn expected(&self, what: &str) -> ApiError {
         let given = self.with.as_ref().map_or("nothing".to_owned(), Value::to_string);
-        Fault::bad(format!("with {given}: expected {what} for {}", self.r#do))
+        ApiError::bad(format!("with {given}: expected {what} for {}", self.r#do))
     }
 
-    fn named_kind(&self) -> Result<Option<Kind>, Fault> {
+    fn named_kind(&self) -> Result<Option<Kind>, ApiError> {
         let Some(name) = &self.kind else { return Ok(None) };
         let kinds = Kind::ALL.map(Kind::as_str).join(", ");
-        let unknown = || Fault::bad(format!("kind {name:?}: expected one of {kinds}"));
+        let unknown = || ApiError::bad(format!("kind {name:?}: expected one of {kinds}"));
         Kind::parse(name).map(Some).ok_or_else(unknown)
     }
 
-    fn context(&self) -> Result<Option<Context>, Fault> {
+    fn context(&self) -> Result<Option<Context>, ApiError> {
         let Some(read) = &self.read else { return Ok(None) };
-        let wrong = || Fault::bad("read: expected the Context of a read");
+        let wrong = || ApiError::bad("read: expected the Context of a read");
         let writer = |text: &str| u64::from_str_radix(text, 16).ok();
         let pairs: Option<Vec<(u64, u64)>> =
             read.iter().map(|(text, seq)| Some((writer(text)?, *seq))).collect();

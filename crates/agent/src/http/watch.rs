@@ -23,10 +23,10 @@ use tidings_proto::state::flag;
 use tidings_proto::wire::codec::Reader;
 use tokio::time::{Instant, Sleep};
 
-use super::feed::{Place, Read};
+use super::feed::{Cursor, Read};
 use super::query::Query;
 use super::value::shown;
-use super::{App, Fault};
+use super::{ApiError, App};
 
 /// Watchers at once. One more gets 503.
 const WATCHERS_MAX: usize = 512;
@@ -49,14 +49,14 @@ pub(super) async fn follow(app: Arc<App>, mut changes: Watch) {
     app.feed.end();
 }
 
-pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<Response, Fault> {
+pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let types = match query.text("types").filter(|text| !text.is_empty()) {
         Some(text) => text.split(',').map(known_type).collect::<Result<Vec<_>, _>>()?,
         None => TYPES.to_vec(),
     };
     let Some(reader) = app.feed.enter(WATCHERS_MAX) else {
         let text = format!("{WATCHERS_MAX} watchers are connected, which is the limit");
-        return Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text));
     };
     let lines = Lines {
         reader,
@@ -72,11 +72,10 @@ pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<R
     Ok((headers, Body::from_stream(lines)).into_response())
 }
 
-fn known_type(text: &str) -> Result<&'static str, Fault> {
-    TYPES
-        .into_iter()
-        .find(|known| *known == text)
-        .ok_or_else(|| Fault::bad(format!("types {text:?}: expected some of {}", TYPES.join(","))))
+fn known_type(text: &str) -> Result<&'static str, ApiError> {
+    TYPES.into_iter().find(|known| *known == text).ok_or_else(|| {
+        ApiError::bad(format!("types {text:?}: expected some of {}", TYPES.join(",")))
+    })
 }
 
 /// The body of the answer to one watcher.
@@ -100,7 +99,7 @@ enum At {
         restarts: u64,
         fell_behind: Option<u64>,
     },
-    Reading(Place),
+    Reading(Cursor),
 }
 
 impl At {
@@ -117,11 +116,11 @@ impl Lines {
                 return Poll::Ready(Some(snapshot));
             }
             match &mut self.at {
-                At::Reading(place) => {
-                    match self.app.feed.read(self.reader, place, &self.types, cx.waker()) {
+                At::Reading(cursor) => {
+                    match self.app.feed.read(self.reader, cursor, &self.types, cx.waker()) {
                         Read::Line(line) => return Poll::Ready(Some(line)),
                         Read::Nothing => return Poll::Pending,
-                        Read::Behind => self.at = At::start(&self.app, Some(place.next)),
+                        Read::Behind => self.at = At::start(&self.app, Some(cursor.next)),
                         Read::Ended => return Poll::Ready(None),
                     }
                 }
@@ -129,10 +128,10 @@ impl Lines {
                     let change = ready!(Pin::new(snapshot).poll_next(cx));
                     let Some(change) = change else { return Poll::Ready(None) };
                     let What::Snapshot(members) = &change.what else { continue };
-                    let place = Place { next: change.seq + 1, restarts: *restarts };
-                    let missed = fell_behind.map(|next| place.next.saturating_sub(next));
+                    let cursor = Cursor { next: change.seq + 1, restarts: *restarts };
+                    let missed = fell_behind.map(|next| cursor.next.saturating_sub(next));
                     self.snapshot = Some(self.app.feed.snapshot(members, &change));
-                    self.at = At::Reading(place);
+                    self.at = At::Reading(cursor);
                     if let Some(missed) = missed {
                         self.app.watch_missed.fetch_add(missed, Ordering::Relaxed);
                         return Poll::Ready(Some(line(Record::Lagged { missed }, &change)));

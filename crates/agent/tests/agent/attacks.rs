@@ -33,28 +33,28 @@ const CLUSTER: &str = "tidings";
 const SECRET: &str = "s3cret";
 
 /// Five agents with one keyring. All others reach the first one through a tap.
-struct Scene {
+struct Fixture {
     dir: tempfile::TempDir,
     keyring: PathBuf,
     agents: Vec<Agent>,
     tap: Tap,
 }
 
-impl Scene {
-    fn start() -> Scene {
+impl Fixture {
+    fn start() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let keyring = dir.path().join("tidings.key");
         assert!(run(&["keygen", keyring.to_str().unwrap()]).status.success());
         let tap = Tap::start(free_port().0.local_addr().unwrap());
-        let mut scene = Scene { dir, keyring, agents: Vec::new(), tap };
-        let (bind, advertise) = (scene.tap.to.to_string(), scene.tap.addr.to_string());
-        scene.add(0, &["--bind", &bind, "--advertise", &advertise]);
+        let mut fixture = Fixture { dir, keyring, agents: Vec::new(), tap };
+        let (bind, advertise) = (fixture.tap.to.to_string(), fixture.tap.addr.to_string());
+        fixture.add(0, &["--bind", &bind, "--advertise", &advertise]);
         for index in 1..AGENTS {
-            let seed = scene.tap.addr.to_string();
-            scene.add(index, &["--join", &seed]);
+            let seed = fixture.tap.addr.to_string();
+            fixture.add(index, &["--join", &seed]);
         }
-        scene.all_meet();
-        scene
+        fixture.all_meet();
+        fixture
     }
 
     fn add(&mut self, index: usize, flags: &[&str]) {
@@ -168,7 +168,7 @@ fn free_port() -> (TcpListener, UdpSocket) {
     })
 }
 
-/// Each peer has a socket of its own, by which the answers find their way.
+/// Each peer has its own socket, so that replies can be routed back.
 fn carry_datagrams(near: &UdpSocket, to: SocketAddr, recorded: &Mutex<Vec<Vec<u8>>>) {
     let (mut ways, mut packet) = (BTreeMap::new(), vec![0; 2048]);
     while let Ok((len, peer)) = near.recv_from(&mut packet) {
@@ -249,34 +249,34 @@ fn plain(sender: NodeId, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 
 #[test]
 fn a_stranger_changes_nothing_and_learns_nothing() {
-    let mut scene = Scene::start();
-    scene.write(1, SECRET, SECRET);
-    scene.write(1, "deleted", "value");
-    assert_eq!(scene.agents[2].request("DELETE", "/v1/kv/deleted", b"").status, 200);
+    let mut fixture = Fixture::start();
+    fixture.write(1, SECRET, SECRET);
+    fixture.write(1, "deleted", "value");
+    assert_eq!(fixture.agents[2].request("DELETE", "/v1/kv/deleted", b"").status, 200);
     let is_deleted = |agent: &Agent| agent.get("/v1/kv/deleted").status == 404;
-    for agent in &scene.agents {
+    for agent in &fixture.agents {
         eventually("the delete arrives", || is_deleted(agent).then_some(()));
     }
-    nobody_reads_the_network(&scene);
+    nobody_reads_the_network(&fixture);
     let mut stranger = Sender::new();
-    recorded_packets_count_once(&mut scene, &mut stranger);
-    plaintext_gets_no_answer(&scene, &mut stranger);
-    nobody_joins_without_the_key(&scene);
-    silent_connections_hold_nothing(&scene);
-    no_web_page_gets_in(&scene);
-    only_the_owner_reads_the_files(&scene);
+    recorded_packets_count_once(&mut fixture, &mut stranger);
+    plaintext_gets_no_answer(&fixture, &mut stranger);
+    nobody_joins_without_the_key(&fixture);
+    silent_connections_hold_nothing(&fixture);
+    no_web_page_gets_in(&fixture);
+    only_the_owner_reads_the_files(&fixture);
 
-    assert!(stranger.got_no_answer(&scene.agents));
-    assert!(scene.agents.iter().all(is_deleted), "a deleted key came back");
-    scene.all_meet();
-    scene.write(3, "after", "value");
-    assert_eq!(scene.failed(), Vec::<String>::new());
+    assert!(stranger.got_no_answer(&fixture.agents));
+    assert!(fixture.agents.iter().all(is_deleted), "a deleted key came back");
+    fixture.all_meet();
+    fixture.write(3, "after", "value");
+    assert_eq!(fixture.failed(), Vec::<String>::new());
 }
 
-fn nobody_reads_the_network(scene: &Scene) {
-    let datagrams = scene.tap.recorded();
+fn nobody_reads_the_network(fixture: &Fixture) {
+    let datagrams = fixture.tap.recorded();
     assert!(datagrams.len() > 10 && datagrams.iter().all(|datagram| datagram[0] == 2));
-    let streams = scene.tap.streams.lock().unwrap().clone();
+    let streams = fixture.tap.streams.lock().unwrap().clone();
     for bytes in datagrams.iter().chain([&streams]) {
         for word in [SECRET, "deleted"] {
             let found = bytes.windows(word.len()).any(|window| window == word.as_bytes());
@@ -286,60 +286,61 @@ fn nobody_reads_the_network(scene: &Scene) {
 }
 
 /// Sends them again to the same agent, to another one, and to one that has restarted.
-fn recorded_packets_count_once(scene: &mut Scene, stranger: &mut Sender) {
-    let recorded = scene.tap.recorded();
-    let replayed = |scene: &Scene| scene.counter(0, "tidings_drop_replayed_total");
-    let before = replayed(scene);
-    let real = scene.tap.to.to_string();
+fn recorded_packets_count_once(fixture: &mut Fixture, stranger: &mut Sender) {
+    let recorded = fixture.tap.recorded();
+    let replayed = |fixture: &Fixture| fixture.counter(0, "tidings_drop_replayed_total");
+    let before = replayed(fixture);
+    let real = fixture.tap.to.to_string();
     recorded.iter().for_each(|packet| stranger.send(packet, &real));
     eventually("all are dropped", || {
-        (replayed(scene) >= before + recorded.len() as u64).then_some(())
+        (replayed(fixture) >= before + recorded.len() as u64).then_some(())
     });
     // Agents that see them for the first time may answer.
-    let (other, mut second) = (scene.agents[1].gossip.clone(), Sender::new());
+    let (other, mut second) = (fixture.agents[1].gossip.clone(), Sender::new());
     recorded.iter().for_each(|packet| second.send(packet, &other));
-    let bind = scene.agents[4].gossip.clone();
-    scene.agents[4].signal("TERM");
-    assert_eq!(scene.agents[4].wait(), Some(0));
-    scene.agents.remove(4);
-    let seed = scene.tap.addr.to_string();
-    scene.add(4, &["--bind", &bind, "--join", &seed]);
+    let bind = fixture.agents[4].gossip.clone();
+    fixture.agents[4].signal("TERM");
+    assert_eq!(fixture.agents[4].wait(), Some(0));
+    fixture.agents.remove(4);
+    let seed = fixture.tap.addr.to_string();
+    fixture.add(4, &["--bind", &bind, "--join", &seed]);
     recorded.iter().for_each(|packet| second.send(packet, &bind));
-    scene.all_meet();
+    fixture.all_meet();
     say(&format!("{} recorded packets sent again to three agents", recorded.len()));
 }
 
-fn plaintext_gets_no_answer(scene: &Scene, stranger: &mut Sender) {
-    let plaintext = |scene: &Scene| scene.counter(1, "tidings_drop_plain_total");
-    let (before, to, sender) = (plaintext(scene), &scene.agents[1].gossip, scene.id(2));
-    let ping = Ping { seq: 1, target: scene.id(1).short(), fingerprints: Fingerprints::default() };
+fn plaintext_gets_no_answer(fixture: &Fixture, stranger: &mut Sender) {
+    let plaintext = |fixture: &Fixture| fixture.counter(1, "tidings_drop_plain_total");
+    let (before, to, sender) = (plaintext(fixture), &fixture.agents[1].gossip, fixture.id(2));
+    let ping =
+        Ping { seq: 1, target: fixture.id(1).short(), fingerprints: Fingerprints::default() };
     for _ in 0..100 {
         stranger.send(&plain(sender, |out| (0..20).for_each(|_| ping.put(out))), to);
         stranger.send(&plain(sender, |out| Pull::put(out, false, 1, std::iter::empty())), to);
     }
-    eventually("they are counted", || (plaintext(scene) >= before + 200).then_some(()));
-    assert!(stranger.got_no_answer(&scene.agents), "an answer to plaintext");
+    eventually("they are counted", || (plaintext(fixture) >= before + 200).then_some(()));
+    assert!(stranger.got_no_answer(&fixture.agents), "an answer to plaintext");
 }
 
 /// Not without a keyring, nor with one of its own, nor from another cluster with the same file.
-fn nobody_joins_without_the_key(scene: &Scene) {
-    let other = scene.dir.path().join("other.key");
+fn nobody_joins_without_the_key(fixture: &Fixture) {
+    let other = fixture.dir.path().join("other.key");
     assert!(run(&["keygen", other.to_str().unwrap()]).status.success());
-    let (ours, other) = (scene.keyring.to_str().unwrap(), other.to_str().unwrap());
+    let (ours, other) = (fixture.keyring.to_str().unwrap(), other.to_str().unwrap());
     for flags in [&[][..], &["--keyring", other], &["--keyring", ours, "--cluster", "another"]] {
         let outsider = Agent::start("outsider", flags);
-        let seed = &scene.agents[1].gossip;
+        let seed = &fixture.agents[1].gossip;
         let refused = outsider.put(&format!("/v1/agent/join/{seed}"), b"").text();
         assert!(refused.contains("no key in common"), "{refused}");
         assert_eq!(outsider.get(&format!("/v1/kv/{SECRET}")).status, 404);
     }
-    let anomalies = scene.agents[1].get("/v1/tidings/anomalies").json();
+    let anomalies = fixture.agents[1].get("/v1/tidings/anomalies").json();
     assert_eq!(anomalies[0]["kind"], "unknown_key");
     assert_eq!(anomalies[0]["source"], "127.0.0.1", "{anomalies}");
 }
 
-fn silent_connections_hold_nothing(scene: &Scene) {
-    let (target, before) = (&scene.agents[1], resident(&scene.agents[1]));
+fn silent_connections_hold_nothing(fixture: &Fixture) {
+    let (target, before) = (&fixture.agents[1], resident(&fixture.agents[1]));
     let mut open = Vec::new();
     for index in 0..400 {
         let mut stream = TcpStream::connect(&target.gossip).unwrap();
@@ -352,22 +353,22 @@ fn silent_connections_hold_nothing(scene: &Scene) {
         open.push(stream);
     }
     let start = Instant::now();
-    let newcomer = Agent::start("n5", &["--keyring", scene.keyring.to_str().unwrap()]);
+    let newcomer = Agent::start("n5", &["--keyring", fixture.keyring.to_str().unwrap()]);
     let joined = newcomer.put(&format!("/v1/agent/join/{}", target.gossip), b"");
     assert_eq!(joined.status, 200, "{}", joined.text());
     let (took, grown) = (start.elapsed(), resident(target).saturating_sub(before) >> 20);
     say(&format!("400 silent connections: a join takes {took:?}, {grown} MiB more"));
     assert!(took < Duration::from_secs(5) && grown < 8);
     assert_eq!(newcomer.put("/v1/agent/leave", b"").status, 200);
-    for agent in &scene.agents {
+    for agent in &fixture.agents {
         eventually("it has left", || agent.sees("n5", "left").then_some(()));
     }
 }
 
-fn no_web_page_gets_in(scene: &Scene) {
+fn no_web_page_gets_in(fixture: &Fixture) {
     let ask = |headers: &str| {
         let path = format!("/v1/kv/{SECRET}?raw");
-        try_request_with(&scene.agents[1].http, "GET", &path, headers, b"").unwrap()
+        try_request_with(&fixture.agents[1].http, "GET", &path, headers, b"").unwrap()
     };
     for (headers, expected) in [
         ("Host: evil.example", 421),
@@ -383,10 +384,10 @@ fn no_web_page_gets_in(scene: &Scene) {
     }
 }
 
-fn only_the_owner_reads_the_files(scene: &Scene) {
-    let data = scene.dir.path().join("data1");
+fn only_the_owner_reads_the_files(fixture: &Fixture) {
+    let data = fixture.dir.path().join("data1");
     let files = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
-    for path in files.chain([data.clone(), scene.keyring.clone()]) {
+    for path in files.chain([data.clone(), fixture.keyring.clone()]) {
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{}: {mode:o}", path.display());
     }
@@ -454,22 +455,22 @@ impl Liar {
 
 #[test]
 fn a_thief_of_the_key_is_contained_and_reported() {
-    let mut scene = Scene::start();
-    scene.write(1, "before", "value");
-    let thief = Thief::new(&scene.keyring, CLUSTER).unwrap();
+    let mut fixture = Fixture::start();
+    fixture.write(1, "before", "value");
+    let thief = Thief::new(&fixture.keyring, CLUSTER).unwrap();
     let mut liar = Liar { thief, sender: Sender::new(), id: NodeId::from_u128(77 << 64 | 77) };
-    false_verdicts_exclude_nobody(&scene, &mut liar);
-    timestamps_from_the_future_lose_no_write(&scene, &mut liar);
-    two_values_of_a_write_are_reported(&scene, &mut liar);
-    invented_members_direct_little_traffic(&scene, &mut liar);
-    packets_in_the_name_of_a_member_silence_it_briefly(&scene, &mut liar);
-    a_flood_is_dropped(&scene, &mut liar);
-    scene.write(2, "after", "value");
-    a_retired_member_comes_back(&mut scene, &mut liar);
+    false_verdicts_exclude_nobody(&fixture, &mut liar);
+    timestamps_from_the_future_lose_no_write(&fixture, &mut liar);
+    two_values_of_a_write_are_reported(&fixture, &mut liar);
+    invented_members_direct_little_traffic(&fixture, &mut liar);
+    packets_in_the_name_of_a_member_silence_it_briefly(&fixture, &mut liar);
+    a_flood_is_dropped(&fixture, &mut liar);
+    fixture.write(2, "after", "value");
+    a_retired_member_comes_back(&mut fixture, &mut liar);
 
     let counts: BTreeMap<String, u64> = (0..AGENTS)
         .flat_map(|index| {
-            let anomalies = scene.agents[index].get("/v1/tidings/anomalies").json();
+            let anomalies = fixture.agents[index].get("/v1/tidings/anomalies").json();
             anomalies.as_array().unwrap().clone()
         })
         .map(|anomaly| (anomaly["kind"].as_str().unwrap().to_owned(), anomaly["count"].as_u64()))
@@ -484,23 +485,23 @@ fn a_thief_of_the_key_is_contained_and_reported() {
 }
 
 /// Two members are said to have accused a third one, again and again.
-fn false_verdicts_exclude_nobody(scene: &Scene, liar: &mut Liar) {
-    let (victim, mut accusers) = (scene.id(3), Accusers::default());
+fn false_verdicts_exclude_nobody(fixture: &Fixture, liar: &mut Liar) {
+    let (victim, mut accusers) = (fixture.id(3), Accusers::default());
     for accuser in [1, 2] {
-        accusers.add(scene.id(accuser), Cause::Silence);
+        accusers.add(fixture.id(accuser), Cause::Silence);
     }
     // An agent reports this once it is sure that no earlier process accused in its name.
     eventually("the accusers report it", || {
         for _ in 0..10 {
-            let incarnation = scene.status(3)["incarnation"].as_u64().unwrap();
-            for agent in &scene.agents[1..3] {
+            let incarnation = fixture.status(3)["incarnation"].as_u64().unwrap();
+            for agent in &fixture.agents[1..3] {
                 liar.send(&agent.gossip, |out| put_verdict(out, victim, incarnation, &accusers, 2));
             }
             sleep(Duration::from_millis(50));
         }
-        (scene.counter(1, "tidings_accusations_forged_total") > 0).then_some(())
+        (fixture.counter(1, "tidings_accusations_forged_total") > 0).then_some(())
     });
-    assert_eq!(scene.failed(), Vec::<String>::new());
+    assert_eq!(fixture.failed(), Vec::<String>::new());
 }
 
 fn entry(writer: NodeId, seq: u64, (key, value): (&str, &str), wall_ms: u64) -> Entry {
@@ -517,38 +518,38 @@ fn entry(writer: NodeId, seq: u64, (key, value): (&str, &str), wall_ms: u64) -> 
     }
 }
 
-fn send_entry(scene: &Scene, liar: &mut Liar, entry: &Entry) {
+fn send_entry(fixture: &Fixture, liar: &mut Liar, entry: &Entry) {
     let key = HashKey::for_cluster(CLUSTER);
-    liar.send(&scene.agents[1].gossip, |out| entry.put(out, &key, Time::from_secs(1)));
+    liar.send(&fixture.agents[1].gossip, |out| entry.put(out, &key, Time::from_secs(1)));
 }
 
 fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
-fn timestamps_from_the_future_lose_no_write(scene: &Scene, liar: &mut Liar) {
+fn timestamps_from_the_future_lose_no_write(fixture: &Fixture, liar: &mut Liar) {
     for (seq, wall_ms) in [(1, (1 << 47) - 1), (2, now_ms() + 3_600_000)] {
-        send_entry(scene, liar, &entry(liar.id, seq, ("future", "lie"), wall_ms));
+        send_entry(fixture, liar, &entry(liar.id, seq, ("future", "lie"), wall_ms));
     }
     eventually("the clock is reported", || {
-        (scene.counter(1, "tidings_clock_alarms_total") > 0).then_some(())
+        (fixture.counter(1, "tidings_clock_alarms_total") > 0).then_some(())
     });
-    scene.write(1, "future", "truth");
-    scene.write(4, "future", "truth again");
+    fixture.write(1, "future", "truth");
+    fixture.write(4, "future", "truth again");
 }
 
-fn two_values_of_a_write_are_reported(scene: &Scene, liar: &mut Liar) {
+fn two_values_of_a_write_are_reported(fixture: &Fixture, liar: &mut Liar) {
     let wall_ms = now_ms();
     eventually("two values are reported", || {
         for value in ["a", "b"] {
-            send_entry(scene, liar, &entry(liar.id, 3, ("twice", value), wall_ms));
+            send_entry(fixture, liar, &entry(liar.id, 3, ("twice", value), wall_ms));
         }
-        (scene.counter(1, "tidings_entries_contradicted_total") > 0).then_some(())
+        (fixture.counter(1, "tidings_entries_contradicted_total") > 0).then_some(())
     });
 }
 
 /// All at the address of a third party, while there are updates to send.
-fn invented_members_direct_little_traffic(scene: &Scene, liar: &mut Liar) {
+fn invented_members_direct_little_traffic(fixture: &Fixture, liar: &mut Liar) {
     let third_party = UdpSocket::bind("127.0.0.1:0").unwrap();
     third_party.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
     let (addr, key) = (third_party.local_addr().unwrap(), HashKey::for_cluster(CLUSTER));
@@ -559,7 +560,7 @@ fn invented_members_direct_little_traffic(scene: &Scene, liar: &mut Liar) {
         let tags = BTreeMap::new();
         let facts = Facts::new(id, &format!("x{n}"), addr, 1, accepted, None, &tags).unwrap();
         let alive = Precedence::new(1, Standing::Alive, record_checksum(&key, 1, &facts.bytes));
-        liar.send(&scene.agents[1].gossip, |out| {
+        liar.send(&fixture.agents[1].gossip, |out| {
             put_record(out, alive, &facts.bytes, &Accusers::default());
             sent += out.len();
         });
@@ -568,7 +569,7 @@ fn invented_members_direct_little_traffic(scene: &Scene, liar: &mut Liar) {
     let mut packet = [0; 2048];
     for n in 0.. {
         let path = format!("/v1/kv/load{}", n % 20);
-        assert_eq!(scene.agents[n % AGENTS].put(&path, &[b'v'; 100]).status, 200);
+        assert_eq!(fixture.agents[n % AGENTS].put(&path, &[b'v'; 100]).status, 200);
         while let Ok((len, _)) = third_party.recv_from(&mut packet) {
             received += len;
             if Instant::now() > end {
@@ -584,43 +585,43 @@ fn invented_members_direct_little_traffic(scene: &Scene, liar: &mut Liar) {
 }
 
 /// Its own packets seem old to the others until it next sends a request.
-fn packets_in_the_name_of_a_member_silence_it_briefly(scene: &Scene, liar: &mut Liar) {
-    let (own, member) = (liar.id, scene.id(2));
+fn packets_in_the_name_of_a_member_silence_it_briefly(fixture: &Fixture, liar: &mut Liar) {
+    let (own, member) = (liar.id, fixture.id(2));
     liar.id = member;
-    for agent in &scene.agents {
+    for agent in &fixture.agents {
         liar.send(&agent.gossip, |_| {});
     }
     liar.id = own;
     sleep(Duration::from_secs(2));
-    scene.write(2, "heard", "value");
-    assert!(!scene.failed().iter().any(|line| line.contains("n2")), "{:?}", scene.failed());
+    fixture.write(2, "heard", "value");
+    assert!(!fixture.failed().iter().any(|line| line.contains("n2")), "{:?}", fixture.failed());
 }
 
-fn a_flood_is_dropped(scene: &Scene, liar: &mut Liar) {
+fn a_flood_is_dropped(fixture: &Fixture, liar: &mut Liar) {
     eventually("the flood is limited", || {
         for _ in 0..2000 {
-            liar.send(&scene.agents[1].gossip, |out| out.extend([7; 1000]));
+            liar.send(&fixture.agents[1].gossip, |out| out.extend([7; 1000]));
         }
-        (scene.counter(1, "tidings_drop_limited_total") > 0).then_some(())
+        (fixture.counter(1, "tidings_drop_limited_total") > 0).then_some(())
     });
 }
 
 /// The others believe that an operator has removed it. It gets a new identity and keeps its data.
-fn a_retired_member_comes_back(scene: &mut Scene, liar: &mut Liar) {
-    let (old, key) = (scene.id(3), HashKey::for_cluster(CLUSTER));
-    let addr: SocketAddr = scene.agents[3].gossip.parse().unwrap();
+fn a_retired_member_comes_back(fixture: &mut Fixture, liar: &mut Liar) {
+    let (old, key) = (fixture.id(3), HashKey::for_cluster(CLUSTER));
+    let addr: SocketAddr = fixture.agents[3].gossip.parse().unwrap();
     let accepted = Hlc::new(now_ms(), 0);
     let facts = Facts::new(old, "n3", addr, 1, accepted, None, &BTreeMap::new()).unwrap();
-    let incarnation = scene.status(3)["incarnation"].as_u64().unwrap() + 1;
+    let incarnation = fixture.status(3)["incarnation"].as_u64().unwrap() + 1;
     let sum = record_checksum(&key, incarnation, &facts.bytes);
     let retired = Precedence::new(incarnation, Standing::Retired, sum);
-    for agent in &scene.agents {
+    for agent in &fixture.agents {
         liar.send(&agent.gossip, |out| {
             put_record(out, retired, &facts.bytes, &Accusers::default());
         });
     }
-    eventually("n3 has a new identity", || (scene.id(3) != old).then_some(()));
-    for agent in &scene.agents {
+    eventually("n3 has a new identity", || (fixture.id(3) != old).then_some(()));
+    for agent in &fixture.agents {
         eventually("n3 is a member again", || agent.sees("n3", "alive").then_some(()));
         let value = || agent.get("/v1/kv/before?raw").text();
         eventually("the data is there", || (value() == "value").then_some(()));

@@ -11,7 +11,7 @@ mod coordinates;
 #[cfg(target_os = "linux")]
 mod disk;
 mod dns;
-mod ending;
+mod expiry;
 mod flags;
 mod guard;
 #[cfg(target_os = "linux")]
@@ -20,7 +20,7 @@ mod http;
 mod keys;
 mod kill;
 mod kv;
-mod life;
+mod lifecycle;
 mod misuse;
 mod names;
 #[cfg(target_os = "linux")]

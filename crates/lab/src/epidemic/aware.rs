@@ -1,15 +1,15 @@
 //! Remembers which nodes know an update, with one bit per node.
 
 #[derive(Clone)]
-pub(super) struct Aware {
+pub(super) struct InformedSet {
     words: Vec<u64>,
     nodes: u32,
     left: u32,
 }
 
-impl Aware {
-    pub(super) fn new(nodes: u32) -> Aware {
-        Aware { words: vec![0; nodes.div_ceil(64) as usize], nodes, left: nodes }
+impl InformedSet {
+    pub(super) fn new(nodes: u32) -> InformedSet {
+        InformedSet { words: vec![0; nodes.div_ceil(64) as usize], nodes, left: nodes }
     }
 
     pub(super) fn knows(&self, node: u32) -> bool {
@@ -29,14 +29,14 @@ impl Aware {
     }
 
     /// All nodes that know it, or all that do not, in ascending order.
-    pub(super) fn those(&self, know: bool) -> impl Iterator<Item = u32> {
+    pub(super) fn nodes_where(&self, know: bool) -> impl Iterator<Item = u32> {
         let flip = if know { 0 } else { u64::MAX };
         let ones =
             self.words.iter().zip(0..).flat_map(move |(word, at)| Ones(word ^ flip, at * 64));
         ones.take_while(|&node| node < self.nodes)
     }
 
-    pub(super) fn copy_from(&mut self, other: &Aware) {
+    pub(super) fn copy_from(&mut self, other: &InformedSet) {
         self.words.copy_from_slice(&other.words);
         self.left = other.left;
     }
@@ -60,13 +60,13 @@ mod tests {
 
     #[test]
     fn a_bit_a_node() {
-        let mut aware = Aware::new(130);
+        let mut aware = InformedSet::new(130);
         for node in [0, 63, 64, 129, 129] {
             aware.learn(node);
         }
         assert_eq!(aware.left(), 126);
-        assert_eq!(aware.those(true).collect::<Vec<_>>(), [0, 63, 64, 129]);
-        assert_eq!(aware.those(false).count(), 126);
-        assert!(aware.those(false).all(|n| n < 130 && !aware.knows(n)) && aware.knows(64));
+        assert_eq!(aware.nodes_where(true).collect::<Vec<_>>(), [0, 63, 64, 129]);
+        assert_eq!(aware.nodes_where(false).count(), 126);
+        assert!(aware.nodes_where(false).all(|n| n < 130 && !aware.knows(n)) && aware.knows(64));
     }
 }

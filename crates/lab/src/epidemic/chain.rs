@@ -5,7 +5,7 @@
 use tidings_proto::base::rng::Rng;
 use tidings_sim::work::Work;
 
-use super::draw::{Shower, binomial};
+use super::draw::{RandomMessages, binomial};
 use super::{ROUNDS_MAX, Run, Setting, Spread};
 
 /// Independent runs, or `None` if the work was stopped before the first one was complete.
@@ -44,7 +44,7 @@ fn after_round(setting: &Setting, rng: &mut Rng, unaware: u64) -> u64 {
     if setting.mode.pushes() {
         let senders = setting.nodes - unaware;
         let (fanout, others) = (setting.calls(), setting.nodes - 1);
-        left = Shower { senders, fanout, others, loss: setting.loss }.missed(rng, left);
+        left = RandomMessages { senders, fanout, others, loss: setting.loss }.missed(rng, left);
     }
     if setting.mode.pulls() && left > 0 {
         left = binomial(rng, left, pull_fails(setting, unaware));

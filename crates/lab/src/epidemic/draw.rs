@@ -127,14 +127,14 @@ fn stirling_tail(k: f64) -> f64 {
 /// Random messages: each of `senders` nodes sends to `fanout` distinct nodes of `others`, chosen
 /// uniformly, and each message is lost with probability `loss`.
 #[derive(Clone, Copy, Debug)]
-pub struct Shower {
+pub struct RandomMessages {
     pub senders: u64,
     pub fanout: u64,
     pub others: u64,
     pub loss: f64,
 }
 
-impl Shower {
+impl RandomMessages {
     /// How many of `dry` nodes receive no message. None of them is a sender.
     ///
     /// Exact for few messages or few such nodes. Otherwise it is a binomial with the exact mean and
@@ -265,7 +265,7 @@ mod tests {
     }
 
     /// Simulates every message.
-    fn missed_naively(shower: &Shower, rng: &mut Rng, dry: u64) -> u64 {
+    fn missed_naively(shower: &RandomMessages, rng: &mut Rng, dry: u64) -> u64 {
         let mut hit = vec![false; dry as usize];
         for _ in 0..shower.senders {
             let mut targets = Vec::new();
@@ -303,7 +303,7 @@ mod tests {
             (700, 3, 799, 0.0, 100),
         ];
         for (senders, fanout, others, loss, dry) in table {
-            let shower = Shower { senders, fanout, others, loss };
+            let shower = RandomMessages { senders, fanout, others, loss };
             let fast = draws(RUNS, |rng| shower.missed(rng, dry));
             let naive = draws(RUNS, |rng| missed_naively(&shower, rng, dry));
             let (m, sd) = (mean(&naive), deviation(&naive));

@@ -4,7 +4,7 @@
 
 use tidings_proto::base::rng::Rng;
 
-use super::aware::Aware;
+use super::aware::InformedSet;
 use super::draw::{below, partners};
 use super::{ROUNDS_MAX, Run, Setting};
 
@@ -12,7 +12,7 @@ use super::{ROUNDS_MAX, Run, Setting};
 /// uninformed nodes at the start and after each period. Its rounds are periods, with fractions.
 pub fn run(setting: &Setting, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
     let nodes = setting.nodes as u32;
-    let mut spread = JitteredSpread { setting, rng, aware: Aware::new(nodes), messages: 0 };
+    let mut spread = JitteredSpread { setting, rng, aware: InformedSet::new(nodes), messages: 0 };
     let source = below(spread.rng, nodes);
     spread.aware.learn(source);
     seen(u64::from(spread.aware.left()));
@@ -31,7 +31,7 @@ pub fn run(setting: &Setting, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
 struct JitteredSpread<'a> {
     setting: &'a Setting,
     rng: &'a mut Rng,
-    aware: Aware,
+    aware: InformedSet,
     messages: u64,
 }
 

@@ -3,7 +3,7 @@
 
 use tidings_proto::base::rng::Rng;
 
-use super::aware::Aware;
+use super::aware::InformedSet;
 use super::draw::partners;
 use super::{Mode, ROUNDS_MAX, Run, Setting};
 
@@ -17,7 +17,7 @@ pub fn run(setting: &Setting, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
 /// not matter which nodes these are, because all partners are equally likely.
 pub fn run_from(setting: &Setting, unaware: u32, rng: &mut Rng, seen: &mut dyn FnMut(u64)) -> Run {
     let nodes = setting.nodes as u32;
-    let mut after = Aware::new(nodes);
+    let mut after = InformedSet::new(nodes);
     (unaware..nodes).for_each(|node| after.learn(node));
     let mut before = after.clone();
     let (mut rounds, mut messages) = (0, 0);
@@ -25,8 +25,8 @@ pub fn run_from(setting: &Setting, unaware: u32, rng: &mut Rng, seen: &mut dyn F
     while after.left() > 0 && rounds < ROUNDS_MAX {
         let mut round = Round { setting, rng, before: &before, after: &mut after, messages: 0 };
         match setting.mode {
-            Mode::Push => round.calls(before.those(true)),
-            Mode::Pull => round.calls(before.those(false)),
+            Mode::Push => round.calls(before.nodes_where(true)),
+            Mode::Pull => round.calls(before.nodes_where(false)),
             Mode::PushPull => round.calls(0..nodes),
         }
         messages += round.messages;
@@ -40,8 +40,8 @@ pub fn run_from(setting: &Setting, unaware: u32, rng: &mut Rng, seen: &mut dyn F
 struct Round<'a> {
     setting: &'a Setting,
     rng: &'a mut Rng,
-    before: &'a Aware,
-    after: &'a mut Aware,
+    before: &'a InformedSet,
+    after: &'a mut InformedSet,
     messages: u64,
 }
 

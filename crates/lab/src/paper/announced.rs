@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use crate::epidemic::Mode;
 use crate::epidemic::rumor::{Interest, Rumor, Stop, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// The best variant of the paper: two sites that meet compare counters, and only the smaller one
 /// counts.
@@ -61,15 +61,16 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             let best = (nodes == 1_000 && !announce).then_some(REFERENCE);
             series[usize::from(announce)].1.push((nodes as f64, found.copies.mean));
             let once = (nodes - 1) as f64 / nodes as f64;
-            let of = |announced: Bar| if announce { announced } else { Bar::None };
-            let copies = of(Bar::Near { of: once, tolerance: 0.001 });
+            let of = |announced: Tolerance| if announce { announced } else { Tolerance::None };
+            let copies = of(Tolerance::Near { of: once, tolerance: 0.001 });
             row("copies of the update per site", best.map(|b| b.0), found.copies, copies);
-            let none = of(Bar::AtMost(if nodes <= 1_000 { 0.0 } else { 1e-6 }));
+            let none = of(Tolerance::AtMost(if nodes <= 1_000 { 0.0 } else { 1e-6 }));
             row("share of sites that never receive it", None, found.residue, none);
-            let last = if announce && nodes == 1_000 { Bar::AtMost(9.3) } else { Bar::None };
+            let last =
+                if announce && nodes == 1_000 { Tolerance::AtMost(9.3) } else { Tolerance::None };
             row("cycles until the last site has it", best.map(|b| b.1), found.t_last, last);
             let most = SENDS_FACTOR * (nodes as f64).log2();
-            row("sent or announced per site", None, found.traffic, of(Bar::AtMost(most)));
+            row("sent or announced per site", None, found.traffic, of(Tolerance::AtMost(most)));
         }
     }
     table.charts.push(Chart {

@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use crate::epidemic::Mode;
 use crate::epidemic::rumor::{Interest, Outcomes, Rumor, Stop, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 const SITES: u64 = 1_000;
 /// Number of runs behind each reference value.
@@ -84,7 +84,7 @@ fn rows(variant: &Variant, line: &PublishedRow, found: &Outcomes) -> Vec<Row> {
         let both = (1.0 / ours.runs as f64 + 1.0 / REFERENCE_RUNS).sqrt();
         let tolerance = 3.0 * sd * both + half_unit(printed);
         let what = format!("{}, k {}: {}", variant.name, line.k, MEASURES[at]);
-        let bar = Bar::Reference { of: reference, tolerance };
+        let bar = Tolerance::Reference { of: reference, tolerance };
         rows.push(Row { what, paper, ours: ours.mean, se: ours.se, bar });
     }
     if variant.rumor.mode == Mode::Push && variant.rumor.connection_limit.is_none() && line.k > 1 {
@@ -102,7 +102,7 @@ fn exponential(variant: &Variant, k: u32, found: &Outcomes) -> Row {
         paper: Some(1.0),
         ours: -residue.ln() / traffic,
         se: se / residue / traffic,
-        bar: Bar::Near { of: 1.0, tolerance: 0.02 + 3.0 * se / residue / traffic },
+        bar: Tolerance::Near { of: 1.0, tolerance: 0.02 + 3.0 * se / residue / traffic },
     }
 }
 
@@ -138,8 +138,8 @@ fn tables() -> Vec<Variant> {
                 printed(1, [0.18, 1.7, 11.0, 16.8], ["0.174", "1.745", "9.78", "16.82"]),
                 printed(2, [0.037, 3.3, 12.1, 16.9], ["0.0368", "3.300", "9.95", "16.96"]),
                 printed(3, [0.011, 4.5, 12.5, 17.4], ["0.0107", "4.533", "10.02", "17.31"]),
-                unprinted(4, ["", "5.637", "", ""]),
-                unprinted(5, ["", "6.682", "10.05", ""]),
+                unpublished(4, ["", "5.637", "", ""]),
+                unpublished(5, ["", "6.682", "10.05", ""]),
             ],
         },
         Variant {
@@ -163,7 +163,7 @@ fn tables() -> Vec<Variant> {
     ]
 }
 
-fn unprinted(k: u32, reference: [Printed; 4]) -> PublishedRow {
+fn unpublished(k: u32, reference: [Printed; 4]) -> PublishedRow {
     PublishedRow { k, paper: [None; 4], reference }
 }
 
@@ -175,49 +175,49 @@ fn others() -> Vec<Variant> {
             name: "push, feedback, coin",
             rumor: Rumor { stop: Stop::Coin, ..PUSH },
             lines: vec![
-                unprinted(2, [".050", "3.00", "", "21.2"]),
-                unprinted(3, [".0164", "4.11", "", "24.2"]),
-                unprinted(4, [".0058", "5.16", "", "25.7"]),
-                unprinted(5, [".0021", "6.19", "", "26.3"]),
+                unpublished(2, [".050", "3.00", "", "21.2"]),
+                unpublished(3, [".0164", "4.11", "", "24.2"]),
+                unpublished(4, [".0058", "5.16", "", "25.7"]),
+                unpublished(5, [".0021", "6.19", "", "26.3"]),
             ],
         },
         Variant {
             name: "push, blind, counter",
             rumor: Rumor { interest: Interest::Blind, ..PUSH },
             lines: vec![
-                unprinted(2, [".203", "1.595", "", "24.5"]),
-                unprinted(3, [".0595", "2.82", "", "20.5"]),
-                unprinted(4, [".0198", "3.92", "", "19.4"]),
-                unprinted(5, [".0070", "4.97", "", "18.8"]),
+                unpublished(2, [".203", "1.595", "", "24.5"]),
+                unpublished(3, [".0595", "2.82", "", "20.5"]),
+                unpublished(4, [".0198", "3.92", "", "19.4"]),
+                unpublished(5, [".0070", "4.97", "", "18.8"]),
             ],
         },
         Variant {
             name: "push, feedback, counter, connection limit 1",
             rumor: Rumor { connection_limit: Some(1), ..PUSH },
             lines: vec![
-                unprinted(1, [".144", "1.71", "", ""]),
-                unprinted(2, [".0201", "3.11", "", ""]),
-                unprinted(3, [".0037", "4.22", "", ""]),
-                unprinted(4, ["7.6e-4", "5.25", "", ""]),
-                unprinted(5, ["1.5e-4", "6.26", "", ""]),
+                unpublished(1, [".144", "1.71", "", ""]),
+                unpublished(2, [".0201", "3.11", "", ""]),
+                unpublished(3, [".0037", "4.22", "", ""]),
+                unpublished(4, ["7.6e-4", "5.25", "", ""]),
+                unpublished(5, ["1.5e-4", "6.26", "", ""]),
             ],
         },
         Variant {
             name: "push-pull, feedback, counter",
             rumor: both,
             lines: vec![
-                unprinted(1, ["1.25e-2", "3.68", "", "9.7"]),
-                unprinted(2, ["2.0e-4", "5.94", "", "9.4"]),
-                unprinted(3, ["8e-7", "7.96", "", "9.2"]),
+                unpublished(1, ["1.25e-2", "3.68", "", "9.7"]),
+                unpublished(2, ["2.0e-4", "5.94", "", "9.4"]),
+                unpublished(3, ["8e-7", "7.96", "", "9.2"]),
             ],
         },
         Variant {
             name: "push-pull, feedback, counter, minimised",
             rumor: Rumor { minimize: true, ..both },
             lines: vec![
-                unprinted(1, ["1.25e-2", "2.84", "", "9.70"]),
-                unprinted(2, ["4.9e-5", "4.15", "", "9.21"]),
-                unprinted(3, ["0", "5.29", "", "9.15"]),
+                unpublished(1, ["1.25e-2", "2.84", "", "9.70"]),
+                unpublished(2, ["4.9e-5", "4.15", "", "9.21"]),
+                unpublished(3, ["0", "5.29", "", "9.15"]),
             ],
         },
     ]

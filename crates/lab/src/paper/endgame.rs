@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use crate::epidemic::rumor::{self, Interest, Rumor, Stop};
 use crate::epidemic::{Mode, Setting, chain, each_run, rounds};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 const NODES: u64 = 1_000_000;
 /// Sites without the update before and after each cycle; one run each with 10^6 sites.
@@ -30,7 +30,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         ],
         ..Table::default()
     };
-    for add in [from_a_tenth, ten_thousand, after_a_broadcast] {
+    for add in [from_ten_percent, ten_thousand, after_a_broadcast] {
         if !work.stopped() {
             add(work, &mut table);
         }
@@ -43,7 +43,7 @@ fn setting(mode: Mode, nodes: u64) -> Setting {
 }
 
 /// From 10 % of a million sites, cycle by cycle.
-fn from_a_tenth(work: &Work<'_>, table: &mut Table) {
+fn from_ten_percent(work: &Work<'_>, table: &mut Table) {
     let runs = if work.quick { 1_000 } else { 10_000 };
     let mut series = Vec::new();
     for (mode, published) in PUBLISHED {
@@ -69,7 +69,7 @@ fn from_a_tenth(work: &Work<'_>, table: &mut Table) {
                 paper: Some(paper),
                 ours,
                 se: sd / runs.sqrt(),
-                bar: Bar::Near { of: paper, tolerance },
+                bar: Tolerance::Near { of: paper, tolerance },
             });
             points.push((cycle as f64, ours));
         }
@@ -110,7 +110,7 @@ fn law(mode: Mode, left: &[f64]) -> Row {
         paper: Some(says),
         ours: mean(left),
         se,
-        bar: Bar::Near { of: says, tolerance: 4.0 * se },
+        bar: Tolerance::Near { of: says, tolerance: 4.0 * se },
     }
 }
 
@@ -132,7 +132,7 @@ fn ten_thousand(work: &Work<'_>, table: &mut Table) {
             paper: None,
             ours: share,
             se: (share * (1.0 - share) / runs as f64).sqrt(),
-            bar: if hard { Bar::AtLeast(0.99) } else { Bar::None },
+            bar: if hard { Tolerance::AtLeast(0.99) } else { Tolerance::None },
         });
     }
 }
@@ -172,6 +172,6 @@ fn after_a_broadcast(work: &Work<'_>, table: &mut Table) {
         bar,
     };
     let most = 1.3 * (nodes as f64).log2();
-    table.rows.push(row("updates sent per site", &traffic, Bar::AtMost(most)));
-    table.rows.push(row("share of runs that reach all", &closed, Bar::AtLeast(0.999)));
+    table.rows.push(row("updates sent per site", &traffic, Tolerance::AtMost(most)));
+    table.rows.push(row("share of runs that reach all", &closed, Tolerance::AtLeast(0.999)));
 }

@@ -13,7 +13,7 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 const NODES: usize = 50;
 const HELPERS_MAX: usize = 6;
@@ -108,7 +108,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     };
     rounds(work, &mut table);
     let cells = cells(work.quick);
-    let found = work.map("clusters", &cells, |cell| play(cell, work.seed, work.quick));
+    let found = work.map("clusters", &cells, |cell| simulate(cell, work.seed, work.quick));
     let found: Vec<(Trial, AlarmCounts)> =
         cells.iter().copied().zip(found).filter_map(|(cell, f)| Some((cell, f?))).collect();
     if found.len() < cells.len() {
@@ -191,7 +191,7 @@ fn rounds(work: &Work<'_>, table: &mut Table) {
             paper: Some(1000.0 * exact),
             ours: 1000.0 * share,
             se: 1000.0 * se,
-            bar: Bar::Near { of: 1000.0 * exact, tolerance: 4000.0 * se },
+            bar: Tolerance::Near { of: 1000.0 * exact, tolerance: 4000.0 * se },
         });
     }
 }
@@ -207,7 +207,7 @@ fn percent(loss: f64) -> String {
 
 // The core.
 
-fn play(cell: &Trial, seed: u64, quick: bool) -> AlarmCounts {
+fn simulate(cell: &Trial, seed: u64, quick: bool) -> AlarmCounts {
     let (alive_for, deaths) = if quick { (40, 1) } else { (240, 8) };
     let conditions = Conditions { loss: cell.loss, ..Conditions::lan() };
     let unwatched = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -241,13 +241,13 @@ fn die_silently(world: &mut World, victim: usize, found: &mut AlarmCounts) {
     world.split_off([victim]);
     let since = |at: Time| at.since(died).as_secs_f64();
     let step = Duration::from_millis(20);
-    world.run_while(FOUND_WITHIN, step, |w| w.up().all(|h| !holds_dead(w, h, victim)));
+    world.run_while(FOUND_WITHIN, step, |w| w.up().all(|h| !considers_failed(w, h, victim)));
     found.first.push(since(world.now()));
-    world.run_while(FOUND_WITHIN, step, |w| w.up().any(|h| !holds_dead(w, h, victim)));
+    world.run_while(FOUND_WITHIN, step, |w| w.up().any(|h| !considers_failed(w, h, victim)));
     found.all.push(since(world.now()));
 }
 
-fn holds_dead(world: &World, host: usize, victim: usize) -> bool {
+fn considers_failed(world: &World, host: usize, victim: usize) -> bool {
     let member = world.view(host).member_by_id(world.id(victim));
     member.is_none_or(|m| !matches!(m.status, Status::Alive | Status::Suspect))
 }
@@ -275,7 +275,7 @@ fn suspicion_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
             paper: Some(1000.0 * fails(1, cell.helpers, cell.loss)),
             ours: f.suspicions_per_thousand(),
             se,
-            bar: Bar::AtMost(most + 4.0 * se),
+            bar: Tolerance::AtMost(most + 4.0 * se),
         });
     }
 }
@@ -290,14 +290,18 @@ fn step_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
         let se = 1000.0 * (f.deaths as f64).sqrt() / f.periods;
         let bar = match cell.step {
             // One in 20,000 at 30 % loss: now and then, all refutations are lost.
-            Protection::Confirmations | Protection::LocalHealth => Bar::AtMost(1.0),
-            Protection::Stream => Bar::AtMost(0.0),
-            _ => Bar::None,
+            Protection::Confirmations | Protection::LocalHealth => Tolerance::AtMost(1.0),
+            Protection::Stream => Tolerance::AtMost(0.0),
+            _ => Tolerance::None,
         };
         let deaths = 1000.0 * f.deaths as f64 / f.periods;
         let of_nobody = what("false deaths per 1,000 member-periods");
         table.rows.push(Row { what: of_nobody, paper: None, ours: deaths, se, bar });
-        table.rows.push(delay(what("silent death to the first verdict, s"), &f.first, Bar::None));
+        table.rows.push(delay(
+            what("silent death to the first verdict, s"),
+            &f.first,
+            Tolerance::None,
+        ));
     }
 }
 
@@ -314,16 +318,22 @@ fn delay_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
             + 1.0
             + config.pause_tolerated.as_secs_f64() * (1.0 + 4.0 * cell.loss);
         let first = what("first verdict, s");
-        table.rows.push(delay(first, &f.first, Bar::AtMost(bound)));
+        table.rows.push(delay(first, &f.first, Tolerance::AtMost(bound)));
         let all = what("all members know it, s");
-        table.rows.push(delay(all, &f.all, Bar::AtMost(bound + (NODES as f64).ln())));
+        table.rows.push(delay(all, &f.all, Tolerance::AtMost(bound + (NODES as f64).ln())));
         let ours = 1000.0 * f.deaths as f64 / f.periods;
         let deaths = what("false deaths per 1,000 member-periods");
-        table.rows.push(Row { what: deaths, paper: None, ours, se: 0.0, bar: Bar::AtMost(0.0) });
+        table.rows.push(Row {
+            what: deaths,
+            paper: None,
+            ours,
+            se: 0.0,
+            bar: Tolerance::AtMost(0.0),
+        });
     }
 }
 
-fn delay(what: String, seconds: &[f64], bar: Bar) -> Row {
+fn delay(what: String, seconds: &[f64], bar: Tolerance) -> Row {
     let se = deviation(seconds) / (seconds.len() as f64).sqrt();
     Row { what, paper: None, ours: mean(seconds), se, bar }
 }

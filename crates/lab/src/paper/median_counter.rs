@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use crate::epidemic::each_run;
 use crate::epidemic::median_counter::{CounterOutcome, MedianCounter};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// (ctr_max, rounds in C, nodes, runs, messages per node, share of runs that reach all, t_last).
 const REFERENCE: [(u8, u8, u32, usize, f64, Option<f64>, Option<f64>); 7] = [
@@ -86,6 +86,6 @@ fn row(name: &str, what: &str, reference: f64, ours: Summary, tolerance: f64) ->
         paper: None,
         ours: ours.mean,
         se: ours.se,
-        bar: Bar::Reference { of: reference, tolerance },
+        bar: Tolerance::Reference { of: reference, tolerance },
     }
 }

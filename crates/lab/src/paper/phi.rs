@@ -10,14 +10,14 @@ use tidings_proto::detection::phi::{ArrivalModel, Window, akka, normal};
 use tidings_sim::work::Work;
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// Heartbeats are sent every second and arrive up to about 0.2 s late or early.
 const PERIOD: f64 = 1.0;
 const JITTER: f64 = 0.05;
 const WINDOW: usize = 1000;
 /// The minimum of the jitter, so that no variant reaches its minimal deviation.
-const LEAST: f64 = 1e-3;
+const JITTER_MIN: f64 = 1e-3;
 
 /// Loss rates for which the calibration is checked. Without loss, there is nothing to calibrate.
 const LOSSES: [f64; 5] = [0.0, 0.01, 0.05, 0.1, 0.3];
@@ -32,10 +32,10 @@ const STEP: f64 = 0.25;
 
 /// The compared variants: Akka with its defaults, a pause of 3 s and a minimal deviation of 100 ms.
 const CLASSIC: [(PhiForm, f64, f64); 4] = [
-    (PhiForm::LossAware, 0.0, LEAST),
-    (PhiForm::Normal, 0.0, LEAST),
+    (PhiForm::LossAware, 0.0, JITTER_MIN),
+    (PhiForm::Normal, 0.0, JITTER_MIN),
     (PhiForm::Akka, 3.0, 0.1),
-    (PhiForm::Exponential, 0.0, LEAST),
+    (PhiForm::Exponential, 0.0, JITTER_MIN),
 ];
 
 /// Published values for phi 8 of normal, Akka + 3 s and exponential, by loss: mistakes per 10^6
@@ -168,8 +168,8 @@ fn calibration(work: &Work<'_>, table: &mut Table) {
                 ours: count / expected,
                 se: count.sqrt() / expected,
                 bar: match judged {
-                    true => Bar::Near { of: 1.25, tolerance: 0.75 },
-                    false => Bar::None,
+                    true => Tolerance::Near { of: 1.25, tolerance: 0.75 },
+                    false => Tolerance::None,
                 },
             });
         }
@@ -180,7 +180,7 @@ fn calibration(work: &Work<'_>, table: &mut Table) {
 fn mistakes(seed: u64, loss: f64) -> [u64; 4] {
     let mut counts = [0; 4];
     stream(seed, loss, BLOCK, |_, estimate, interval| {
-        let phi = estimate.phi(PhiForm::LossAware, interval, 0.0, LEAST);
+        let phi = estimate.phi(PhiForm::LossAware, interval, 0.0, JITTER_MIN);
         for (count, threshold) in counts.iter_mut().zip(THRESHOLDS) {
             *count += u64::from(phi > f64::from(threshold));
         }
@@ -262,7 +262,7 @@ fn classic_rows(compared: &Compared, table: &mut Table) {
             paper: Some(mistakes),
             ours: per_million,
             se,
-            bar: Bar::Near { of: mistakes, tolerance: 0.1 * mistakes + 10.0 + 4.0 * se },
+            bar: Tolerance::Near { of: mistakes, tolerance: 0.1 * mistakes + 10.0 + 4.0 * se },
         });
         table.rows.push(Row {
             what: format!("loss {percent:.0} %, {} at 8: detection time in s", name(curve.form)),
@@ -270,8 +270,8 @@ fn classic_rows(compared: &Compared, table: &mut Table) {
             ours: curve.waits[AT_8 - 1],
             se: 0.0,
             bar: match wait.is_finite() {
-                true => Bar::Near { of: wait, tolerance: 0.04 * wait },
-                false => Bar::None,
+                true => Tolerance::Near { of: wait, tolerance: 0.04 * wait },
+                false => Tolerance::None,
             },
         });
     }
@@ -284,7 +284,7 @@ fn detection_rows(compared: &[Compared], table: &mut Table) {
             paper: None,
             ours: forms.forms[0].waits[AT_8 - 1],
             se: 0.0,
-            bar: Bar::None,
+            bar: Tolerance::None,
         });
         let normal = &forms.forms[1];
         if forms.loss > 0.0 {
@@ -297,7 +297,7 @@ fn detection_rows(compared: &[Compared], table: &mut Table) {
                 ours: normal.rate(AT_8) * 1e8,
                 se: 0.0,
                 // Mistakes are a hundred thousand times as frequent as promised.
-                bar: Bar::AtLeast(1e5),
+                bar: Tolerance::AtLeast(1e5),
             });
         }
     }
@@ -314,7 +314,7 @@ fn numeric_rows(table: &mut Table) {
         (20.0, 259.0, 88.6, 1.0),
     ];
     let mut row = |what: String, of: f64, ours: f64, tolerance: f64| {
-        let bar = Bar::Near { of, tolerance };
+        let bar = Tolerance::Near { of, tolerance };
         table.rows.push(Row { what, paper: Some(of), ours, se: 0.0, bar });
     };
     for (y, logistic, exact, unit) in published {

@@ -6,7 +6,7 @@ use tidings_sim::work::Work;
 
 use crate::epidemic::{Engine, Mode, Setting, Spread, chain, jittered, rounds, sample};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 const FANOUTS: [u32; 4] = [1, 3, 4, 6];
 
@@ -230,7 +230,7 @@ fn cells(work: &Work<'_>, table: &mut Table) {
             let Some(spread) = whole(chain::run, &setting, runs, work) else { return };
             let (rounds, sent) = (spread.rounds, spread.messages);
             let name = name(&setting);
-            let near = |of, tolerance| Bar::Near { of, tolerance };
+            let near = |of, tolerance| Tolerance::Near { of, tolerance };
             table.rows.extend([
                 row(format!("{name}: rounds, mean"), mean, rounds.mean, rounds.se, near(mean, 0.1)),
                 row(format!("{name}: rounds, p99"), p99, rounds.p99, 0.0, near(p99, 1.0)),
@@ -262,7 +262,7 @@ fn node_level(work: &Work<'_>, table: &mut Table) {
                     paper: None,
                     ours: apart(&node, &counted),
                     se: 1.0,
-                    bar: Bar::Near { of: 0.0, tolerance: 3.0 },
+                    bar: Tolerance::Near { of: 0.0, tolerance: 3.0 },
                 });
             }
         }
@@ -292,9 +292,9 @@ fn without_common_rounds(work: &Work<'_>, table: &mut Table) {
         let runs = if work.quick { 1_000 } else { 20_000_000 / nodes as usize };
         let Some(spread) = whole(jittered::run, &setting, runs.min(20_000), work) else { return };
         let name = format!("{}, jittered timers: periods", name(&setting));
-        let (rounds, bar) = (spread.rounds, Bar::Near { of: mean, tolerance: 0.15 });
+        let (rounds, bar) = (spread.rounds, Tolerance::Near { of: mean, tolerance: 0.15 });
         table.rows.push(row(format!("{name}, mean"), mean, rounds.mean, rounds.se, bar));
-        let bar = Bar::Near { of: p99, tolerance: 1.0 };
+        let bar = Tolerance::Near { of: p99, tolerance: 1.0 };
         table.rows.push(row(format!("{name}, p99"), p99, rounds.p99, 0.0, bar));
     }
 }
@@ -318,7 +318,7 @@ fn growth(work: &Work<'_>, table: &mut Table) {
                 paper: None,
                 ours: r2,
                 se: 0.0,
-                bar: Bar::AtLeast(0.99),
+                bar: Tolerance::AtLeast(0.99),
             });
             series.push(Series::new(label, Style::Line, points));
         }
@@ -402,6 +402,6 @@ fn name(setting: &Setting) -> String {
     format!("{nodes} nodes, {}, fanout {fanout}, loss {} %", mode.as_str(), loss * 100.0)
 }
 
-fn row(what: String, paper: f64, ours: f64, se: f64, bar: Bar) -> Row {
+fn row(what: String, paper: f64, ours: f64, se: f64, bar: Tolerance) -> Row {
     Row { what, paper: Some(paper), ours, se, bar }
 }

@@ -9,7 +9,7 @@ use tidings_sim::statistics::{mean, percentile};
 use tidings_sim::work::Work;
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 use flow::{Limit, fairness, share};
 use group::{Group, Order};
 
@@ -46,7 +46,7 @@ const READING_SECONDS: f64 = 1.0;
 const UPDATES_SECONDS: u32 = 60;
 const DRAIN_SECONDS_MAX: u32 = 60;
 /// Every fourth participant is measured, once per second.
-const LOOKED_AT: usize = 4;
+const SAMPLE_STRIDE: usize = 4;
 /// Interval between checks of invariant C, in seconds.
 const GAPS_EVERY: u32 = 5;
 
@@ -167,7 +167,7 @@ impl Session {
 
     /// The current (mean stale entries, longest staleness).
     fn look(&self) -> (f64, f64) {
-        let at = (0..PARTICIPANTS).step_by(LOOKED_AT);
+        let at = (0..PARTICIPANTS).step_by(SAMPLE_STRIDE);
         let seen: Vec<_> = at.map(|p| self.group.staleness(p, f64::from(self.second))).collect();
         let entries: Vec<f64> = seen.iter().map(|s| s.0 as f64).collect();
         (mean(&entries), seen.iter().map(|s| s.1).fold(0.0, f64::max))
@@ -243,8 +243,8 @@ fn overload_rows(overloads: &[Overload], quick: bool) -> Vec<Row> {
                 let tolerance =
                     paper * share + if measure == DRAIN { READING_SECONDS } else { 0.0 };
                 let bar = match order {
-                    Order::Depth => Bar::Near { of: paper, tolerance },
-                    _ => Bar::None,
+                    Order::Depth => Tolerance::Near { of: paper, tolerance },
+                    _ => Tolerance::None,
                 };
                 let what =
                     format!("{}, {} updates/s: {}", order.as_str(), RATES[rate], MEASURES[measure]);
@@ -258,9 +258,17 @@ fn overload_rows(overloads: &[Overload], quick: bool) -> Vec<Row> {
     };
     let digest = overloads.iter().map(|o| o.digest_bytes).fold(0.0, f64::max);
     rows.extend([
-        exact("invariant C broken in the gap-free orders, times", gaps(true), Bar::AtMost(0.0)),
-        exact("invariant C broken in the precise orders, times", gaps(false), Bar::AtLeast(1.0)),
-        exact("digest bytes per exchange and origin", digest, Bar::AtMost(12.0)),
+        exact(
+            "invariant C broken in the gap-free orders, times",
+            gaps(true),
+            Tolerance::AtMost(0.0),
+        ),
+        exact(
+            "invariant C broken in the precise orders, times",
+            gaps(false),
+            Tolerance::AtLeast(1.0),
+        ),
+        exact("digest bytes per exchange and origin", digest, Tolerance::AtMost(12.0)),
     ]);
     rows
 }
@@ -277,7 +285,7 @@ fn average(
     (!values.is_empty()).then(|| (mean(&values), se))
 }
 
-fn exact(what: &str, ours: f64, bar: Bar) -> Row {
+fn exact(what: &str, ours: f64, bar: Tolerance) -> Row {
     Row { what: what.to_owned(), paper: None, ours, se: 0.0, bar }
 }
 
@@ -305,7 +313,7 @@ fn overload_chart(overloads: &[Overload], measure: usize, name: &str) -> Chart {
 // ---- flow control
 
 /// (until second, updates offered per second, deltas per message).
-const PROGRAMME: [(u32, f64, usize); 3] =
+const LOAD_SCHEDULE: [(u32, f64, usize); 3] =
     [(120, 256.0, MTU), (150, 256.0, MTU / 4), (210, 128.0, MTU)];
 const SETTLED: u32 = 60;
 
@@ -331,13 +339,13 @@ fn controls(work: &Work<'_>) -> Vec<Controlled> {
 }
 
 fn controlled(seed: u64) -> Controlled {
-    let (overload_ends, offered, _) = PROGRAMME[0];
+    let (overload_ends, offered, _) = LOAD_SCHEDULE[0];
     let each = offered / PARTICIPANTS as f64;
     let limits = vec![Limit::new(each, each); PARTICIPANTS];
     let mut session = Session::new(Order::Depth, seed, Some(limits));
     let (mut admitted, mut longest) = (Vec::new(), Vec::new());
     let (mut at_settled, mut at_end) = (Vec::new(), Vec::new());
-    for (until, updates, mtu) in PROGRAMME {
+    for (until, updates, mtu) in LOAD_SCHEDULE {
         let wanted = updates / PARTICIPANTS as f64;
         session.limits.iter_mut().flatten().for_each(|l| l.wanted = wanted);
         while session.second < until {
@@ -356,14 +364,14 @@ fn controlled(seed: u64) -> Controlled {
     }
     let shares: Vec<f64> = at_end.iter().zip(&at_settled).map(|(b, a)| (b - a) as f64).collect();
     let seconds = |from: u32, to: u32| &admitted[from as usize..to as usize];
-    let (slack_begins, slack) = (PROGRAMME[1].0, PROGRAMME[2].1);
+    let (slack_begins, slack) = (LOAD_SCHEDULE[1].0, LOAD_SCHEDULE[2].1);
     Controlled {
         settled_rate: mean(seconds(SETTLED, overload_ends)),
         staleness: mean(&longest),
         staleness_max: percentile(&longest, 1.0),
         fairness: fairness(&shares),
         squeezed_rate: percentile(seconds(overload_ends, slack_begins), 0.0),
-        recovery: recovery(seconds(slack_begins, PROGRAMME[2].0), slack),
+        recovery: recovery(seconds(slack_begins, LOAD_SCHEDULE[2].0), slack),
         admitted,
     }
 }
@@ -384,34 +392,34 @@ fn flow_rows(controlled: &[Controlled]) -> Vec<Row> {
         paper: None,
         ours: mean(&rates),
         se: tidings_sim::statistics::deviation(&rates) / (rates.len() as f64).sqrt(),
-        bar: Bar::Near { of: 172.5, tolerance: 22.5 },
+        bar: Tolerance::Near { of: 172.5, tolerance: 22.5 },
     };
     vec![
         settled,
         exact(
             "AIMD: longest staleness, s, worst run",
             worst(|c| c.staleness, f64::max),
-            Bar::AtMost(10.0),
+            Tolerance::AtMost(10.0),
         ),
         exact(
             "AIMD: longest staleness at any second of any run, s",
             worst(|c| c.staleness_max, f64::max),
-            Bar::None,
+            Tolerance::None,
         ),
         exact(
             "AIMD: Jain fairness across origins, worst run",
             worst(|c| c.fairness, f64::min),
-            Bar::AtLeast(0.95),
+            Tolerance::AtLeast(0.95),
         ),
         exact(
             "AIMD, messages a quarter as large: lowest admitted rate, updates/s",
             worst(|c| c.squeezed_rate, f64::max),
-            Bar::AtMost(50.0),
+            Tolerance::AtMost(50.0),
         ),
         exact(
             "AIMD: until all of 128 updates/s is admitted again, worst run, s",
             worst(|c| c.recovery, f64::max),
-            Bar::AtMost(30.0),
+            Tolerance::AtMost(30.0),
         ),
     ]
 }
@@ -421,7 +429,7 @@ fn admitted_chart(run: &Controlled) -> Chart {
     let points = run.admitted.iter().enumerate().map(|(s, &y)| (seconds(s), y)).collect();
     let mut offered = Vec::new();
     let mut from = 0.0;
-    for (until, updates, _) in PROGRAMME {
+    for (until, updates, _) in LOAD_SCHEDULE {
         offered.extend([(from, updates), (f64::from(until), updates)]);
         from = f64::from(until);
     }

@@ -10,7 +10,7 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// e/(e-1): whole periods until the first detection in a large group.
 pub(super) const LAW: f64 = 1.581_976_706_869_326_5;
@@ -65,7 +65,7 @@ fn synchronous(work: &Work<'_>, table: &mut Table) {
             paper: Some(law),
             ours: s.mean,
             se: s.se,
-            bar: Bar::Near { of: law, tolerance: 3.0 * s.se },
+            bar: Tolerance::Near { of: law, tolerance: 3.0 * s.se },
         });
     }
 }
@@ -90,7 +90,7 @@ fn periods_until_probed(n: usize, rng: &mut Rng) -> u32 {
 /// When the first probe of the dead member starts, and when the last member starts its first one,
 /// in periods since the death.
 #[derive(Clone, Copy, Debug)]
-pub struct Noticed {
+pub struct FirstProbeTimes {
     pub first: f64,
     pub last: f64,
 }
@@ -103,7 +103,8 @@ fn unsynchronised(work: &Work<'_>, table: &mut Table) {
     }
     let found = work.map("periods out of step", &items, |&(n, choice)| {
         let mut rng = Rng::from_u64(work.seed ^ (n as u64) << 8 ^ choice as u64);
-        let noticed: Vec<Noticed> = (0..runs).map(|_| notice(n, choice, &mut rng)).collect();
+        let noticed: Vec<FirstProbeTimes> =
+            (0..runs).map(|_| notice(n, choice, &mut rng)).collect();
         let mut first: Vec<f64> = noticed.iter().map(|d| d.first).collect();
         let worst = noticed.iter().map(|d| d.last).fold(0.0, f64::max);
         (Summary::of(&mut first), worst, first)
@@ -113,17 +114,17 @@ fn unsynchronised(work: &Work<'_>, table: &mut Table) {
         let Some((s, worst, ascending)) = result else { continue };
         let how = if choice == Choice::Uniform { "uniform" } else { "round robin" };
         let what = |what: &str| format!("{how}, n={n}: first probe of the dead, {what}");
-        let near = Bar::Near { of: expected_first(n, choice), tolerance: 0.05 };
+        let near = Tolerance::Near { of: expected_first(n, choice), tolerance: 0.05 };
         table.rows.push(row(what("mean"), Some(1.0), s.mean, s.se, near));
         // The density at the p99 of an exponential distribution with mean 1 is 0.01. This gives the
         // error of ln 100 = 4.605.
         let se = (0.99 * 0.01 / runs as f64).sqrt() / 0.01;
         let noise = if work.quick { 3.0 * se } else { 0.0 };
-        table.rows.push(row(what("p99"), Some(4.6), s.p99, se, Bar::AtMost(4.7 + noise)));
+        table.rows.push(row(what("p99"), Some(4.6), s.p99, se, Tolerance::AtMost(4.7 + noise)));
         if choice == Choice::RoundRobin {
             let bound = (2 * n) as f64;
             let what = format!("{how}, n={n}: last member's first probe of the dead");
-            table.rows.push(row(what, Some(bound - 1.0), worst, 0.0, Bar::AtMost(bound)));
+            table.rows.push(row(what, Some(bound - 1.0), worst, 0.0, Tolerance::AtMost(bound)));
             curves.push(curve(&format!("round robin, n = {n}"), Style::Line, &ascending));
         }
     }
@@ -139,8 +140,8 @@ fn unsynchronised(work: &Work<'_>, table: &mut Table) {
 }
 
 /// One death among `n` members whose periods start at independent times.
-pub fn notice(n: usize, choice: Choice, rng: &mut Rng) -> Noticed {
-    let mut noticed = Noticed { first: f64::INFINITY, last: 0.0 };
+pub fn notice(n: usize, choice: Choice, rng: &mut Rng) -> FirstProbeTimes {
+    let mut noticed = FirstProbeTimes { first: f64::INFINITY, last: 0.0 };
     for _ in 1..n {
         let phase = rng.unit();
         let at = match choice {
@@ -239,13 +240,19 @@ fn core_rows(what: &str, n: usize, silent: bool, found: &[DetectionTimes], table
     let (verdict, _) = of(|f| f.first_verdict);
     let (all, _) = of(|f| f.all_know);
     let of = expected_first(n, Choice::RoundRobin);
-    let near = Bar::Near { of, tolerance: (3.0 * probe.se).max(0.05) };
+    let near = Tolerance::Near { of, tolerance: (3.0 * probe.se).max(0.05) };
     let mut put = |name: &str, paper, ours, se, bar| {
         table.rows.push(row(format!("{what}: {name}"), paper, ours, se, bar));
     };
     put("first probe, mean", Some(1.0), probe.mean, probe.se, near);
-    put("first probe, p99", Some(4.6), probe.p99, 0.0, Bar::None);
-    put("first probe, worst", Some(2.0 * n as f64), probe.max, 0.0, Bar::AtMost(2.0 * n as f64));
+    put("first probe, p99", Some(4.6), probe.p99, 0.0, Tolerance::None);
+    put(
+        "first probe, worst",
+        Some(2.0 * n as f64),
+        probe.max,
+        0.0,
+        Tolerance::AtMost(2.0 * n as f64),
+    );
     // The formula, the probe's own period, and the duration of the suspicion.
     let config = Config::lan();
     let waits = match silent {
@@ -253,16 +260,16 @@ fn core_rows(what: &str, n: usize, silent: bool, found: &[DetectionTimes], table
         false => config.refused_wait.as_secs_f64() + 0.5,
     };
     let bound = LAW + waits;
-    put("first verdict, mean", Some(LAW), verdict.mean, verdict.se, Bar::AtMost(bound));
+    put("first verdict, mean", Some(LAW), verdict.mean, verdict.se, Tolerance::AtMost(bound));
     let bound = bound + (n as f64).ln();
     put(
         "all members know, mean",
         Some(LAW + (n as f64).ln()),
         all.mean,
         all.se,
-        Bar::AtMost(bound),
+        Tolerance::AtMost(bound),
     );
-    put("all members know, worst", None, all.max, 0.0, Bar::None);
+    put("all members know, worst", None, all.max, 0.0, Tolerance::None);
     if !silent {
         let label = format!("core, n = {n}");
         table.charts[0].series.push(curve(&label, Style::Points, &ascending));
@@ -325,7 +332,7 @@ fn verdicts(world: &World, victim: usize, id: NodeId) -> impl Iterator<Item = Ti
 
 // What both have in common.
 
-fn row(what: String, paper: Option<f64>, ours: f64, se: f64, bar: Bar) -> Row {
+fn row(what: String, paper: Option<f64>, ours: f64, se: f64, bar: Tolerance) -> Row {
     Row { what, paper, ours, se, bar }
 }
 

@@ -12,7 +12,7 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 const PROCESSES: usize = 17;
 const LOSS: f64 = 0.1;
@@ -46,9 +46,9 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     let mut series = Vec::new();
     let mut without_suspicion = Vec::new();
     for (version, paper, bar) in [
-        (Version::Basic, 2.0, Bar::AtMost(4.0)),
-        (Version::Infection, 4.0, Bar::AtMost(4.0)),
-        (Version::Suspicion, 12.0, Bar::AtLeast(12.0)),
+        (Version::Basic, 2.0, Tolerance::AtMost(4.0)),
+        (Version::Infection, 4.0, Tolerance::AtMost(4.0)),
+        (Version::Suspicion, 12.0, Tolerance::AtLeast(12.0)),
     ] {
         let seeds: Vec<u64> = (0..runs).map(|run| work.seed << 20 ^ run).collect();
         let curves = work.map(label(version), &seeds, |&seed| group_sizes(version, seed));
@@ -71,7 +71,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             paper: None,
             ours: infection.mean - basic.mean,
             se,
-            bar: Bar::AtLeast(0.0),
+            bar: Tolerance::AtLeast(0.0),
         });
     }
     ours(work, &mut table, &mut series);
@@ -364,7 +364,7 @@ fn ours(work: &Work<'_>, table: &mut Table, series: &mut Vec<Series>) {
         paper: Some(12.0),
         ours: smallest,
         se: 0.0,
-        bar: Bar::AtLeast(PROCESSES as f64),
+        bar: Tolerance::AtLeast(PROCESSES as f64),
     });
     let shown = (PROCESSES + AFTER) as f64 * PERIOD_SECONDS;
     let points = first.iter().copied().filter(|p| p.0 <= shown).collect();

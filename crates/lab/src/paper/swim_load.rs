@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// The example of Fig 2: with 28 members, 99 % send fewer than 5 datagrams per period.
 const FIG2_MEMBERS: usize = 28;
@@ -38,7 +38,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
             paper: Some(4.0),
             ours: load.sent + load.received,
             se: load.se,
-            bar: Bar::Near { of: 4.0, tolerance: 0.2 },
+            bar: Tolerance::Near { of: 4.0, tolerance: 0.2 },
         });
         if *n == FIG2_MEMBERS {
             table.rows.push(Row {
@@ -46,7 +46,7 @@ pub(super) fn run(work: &Work<'_>) -> Table {
                 paper: Some(0.99),
                 ours: load.below(FIG2_BELOW),
                 se: 0.0,
-                bar: Bar::Near { of: 0.99, tolerance: 0.02 },
+                bar: Tolerance::Near { of: 0.99, tolerance: 0.02 },
             });
         }
     }

@@ -19,7 +19,7 @@ pub(super) fn ms(ms: u64) -> Duration {
 }
 
 /// A cluster whose members know each other and have been idle for a while.
-pub(super) fn rested(seed: u64, world: WorldConfig, n: usize, config: &Config) -> World {
+pub(super) fn idle_cluster(seed: u64, world: WorldConfig, n: usize, config: &Config) -> World {
     let mut world = World::converged(seed, world, n, config);
     world.run_for(secs(3));
     world

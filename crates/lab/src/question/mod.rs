@@ -26,7 +26,7 @@ mod q20_quorum;
 
 use tidings_sim::work::Work;
 
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// A question with an experiment that anybody can run.
 pub struct Question {
@@ -73,19 +73,19 @@ fn table(title: &str, notes: &[&str], rows: Vec<Row>) -> Table {
     Table { title: title.to_owned(), notes, rows, charts: Vec::new() }
 }
 
-fn row(what: impl Into<String>, ours: f64, bar: Bar) -> Row {
+fn row(what: impl Into<String>, ours: f64, bar: Tolerance) -> Row {
     Row { what: what.into(), paper: None, ours, se: 0.0, bar }
 }
 
 /// Adds the number of the usual answer, which is not checked.
-fn beside(article: f64, row: Row) -> Row {
+fn with_usual_answer(article: f64, row: Row) -> Row {
     Row { paper: Some(article), ..row }
 }
 
-fn near(of: f64, tolerance: f64) -> Bar {
-    Bar::Near { of, tolerance }
+fn near(of: f64, tolerance: f64) -> Tolerance {
+    Tolerance::Near { of, tolerance }
 }
 
-fn exactly(of: f64) -> Bar {
+fn exactly(of: f64) -> Tolerance {
     near(of, 0.0)
 }

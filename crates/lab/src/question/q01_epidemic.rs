@@ -3,10 +3,10 @@
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
-use super::{Question, beside, near, row, table};
+use super::{Question, near, row, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 1,
@@ -34,7 +34,7 @@ fn run(work: &Work<'_>) -> Table {
         let setting = Setting { mode: Mode::Push, nodes, fanout: FANOUT, loss: 0.0 };
         let Some(spread) = chain::sample(&setting, runs, work) else { continue };
         let what = format!("mean rounds until all {nodes} nodes know, push, k = 3");
-        rows.push(beside(article_rounds(nodes), rounds_row(what, &spread, known)));
+        rows.push(with_usual_answer(article_rounds(nodes), rounds_row(what, &spread, known)));
         points.push(((nodes as f64).ln(), spread.rounds.mean));
         if nodes == 10_000 {
             curve = spread.curve;
@@ -46,19 +46,22 @@ fn run(work: &Work<'_>) -> Table {
     let (slope, fit) = regression(&points);
     let theory = 1.0 / f64::from(1 + FANOUT).ln() + 1.0 / f64::from(FANOUT);
     rows.extend([
-        beside(27.0, row("nodes that know after 3 rounds, of 10,000", curve[3], near(63.5, 1.0))),
+        with_usual_answer(
+            27.0,
+            row("nodes that know after 3 rounds, of 10,000", curve[3], near(63.5, 1.0)),
+        ),
         row("rounds per factor e of the nodes (1/ln(1+k) + 1/k)", slope, near(theory, 0.05)),
-        row("R^2 of rounds against ln N", fit, Bar::AtLeast(0.99)),
-        row("rounds until 10 % of 10,000 nodes know", until(&curve, 1_000.0), Bar::None),
+        row("R^2 of rounds against ln N", fit, Tolerance::AtLeast(0.99)),
+        row("rounds until 10 % of 10,000 nodes know", until(&curve, 1_000.0), Tolerance::None),
         row(
             "rounds from 10 % to 90 %",
             until(&curve, 9_000.0) - until(&curve, 1_000.0),
-            Bar::AtMost(3.0),
+            Tolerance::AtMost(3.0),
         ),
         row(
             "rounds from 90 % to all, mean",
             rows[2].ours - until(&curve, 9_000.0),
-            Bar::AtLeast(2.5),
+            Tolerance::AtLeast(2.5),
         ),
     ]);
     let mut found = table(

@@ -5,11 +5,11 @@ use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{rested, secs};
+use super::cluster::{idle_cluster, secs};
 use super::q01_epidemic::rounds_row;
-use super::{Question, beside, exactly, near, row, table};
+use super::{Question, exactly, near, row, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain, stream};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 2,
@@ -49,7 +49,10 @@ fn run(work: &Work<'_>) -> Table {
     }
     let ratio = both.messages.mean / push.messages.mean;
     rows.extend([
-        beside(2.0, row("messages of push-pull relative to push", ratio, near(1.22, 0.05))),
+        with_usual_answer(
+            2.0,
+            row("messages of push-pull relative to push", ratio, near(1.22, 0.05)),
+        ),
         row(
             "push: share of the last 10 % still missing after a round",
             last_tenth(Mode::Push, work.seed),
@@ -58,7 +61,7 @@ fn run(work: &Work<'_>) -> Table {
         row(
             "pull: share of the last 10 % still missing after a round",
             last_tenth(Mode::Pull, work.seed),
-            Bar::AtMost(0.1),
+            Tolerance::AtMost(0.1),
         ),
         row(
             "late joiner, core with push only: old keys it has, of 20",
@@ -100,7 +103,7 @@ fn last_tenth(mode: Mode, seed: u64) -> f64 {
 /// How many old keys a member has that joins after gossip about them has ended.
 fn late(seed: u64, pulls: bool) -> f64 {
     let config = Config { anti_entropy: pulls, ..Config::lan() };
-    let mut world = rested(seed, WorldConfig::default(), 20, &config);
+    let mut world = idle_cluster(seed, WorldConfig::default(), 20, &config);
     let late = 13;
     world.split_off([late]);
     for i in 0..KEYS {

@@ -4,9 +4,9 @@ use tidings_proto::Config;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{rested, secs, spread};
+use super::cluster::{idle_cluster, secs, spread};
 use super::{Question, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 3,
@@ -28,18 +28,18 @@ const KEYS: usize = 20;
 fn run(work: &Work<'_>) -> Table {
     let lan = Config::lan();
     let cases = [
-        ("both", lan.clone(), Bar::AtMost(1.0), Bar::AtMost(0.0)),
+        ("both", lan.clone(), Tolerance::AtMost(1.0), Tolerance::AtMost(0.0)),
         (
             "dissemination alone",
             Config { anti_entropy: false, ..lan.clone() },
-            Bar::AtMost(1.0),
-            Bar::AtLeast(KEYS as f64),
+            Tolerance::AtMost(1.0),
+            Tolerance::AtLeast(KEYS as f64),
         ),
         (
             "anti-entropy alone",
             Config { gossip: false, ..lan },
-            Bar::AtMost(15.0),
-            Bar::AtMost(0.0),
+            Tolerance::AtMost(15.0),
+            Tolerance::AtMost(0.0),
         ),
     ];
     let measured = work.map("question 3", &cases, |(_, config, ..)| measure(work.seed, config));
@@ -64,7 +64,7 @@ fn run(work: &Work<'_>) -> Table {
 }
 
 fn measure(seed: u64, config: &Config) -> (f64, f64) {
-    let mut world = rested(seed, WorldConfig::default(), NODES, config);
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, config);
     let took = spread(&mut world, 0, "fresh", secs(30));
     world.split_off([AWAY]);
     for i in 0..KEYS {

@@ -4,8 +4,8 @@ use tidings_proto::base::rng::Rng;
 use tidings_sim::work::Work;
 
 use super::model::merkle::{Tree, compare};
-use super::{Question, beside, exactly, row, table};
-use crate::report::table::{Bar, Table};
+use super::{Question, exactly, row, table, with_usual_answer};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 4,
@@ -44,15 +44,18 @@ fn run(work: &Work<'_>) -> Table {
         let what = format!("hashes sent for {d} random differences");
         // Both children of each differing inner node. Above level log2 d, nearly all nodes differ.
         let most = 1.0 + 2.0 * d as f64 * (log_n - (d as f64).log2() + 2.0);
-        rows.push(beside(log_n, row(what, found.hashes as f64, Bar::AtMost(most))));
+        rows.push(with_usual_answer(
+            log_n,
+            row(what, found.hashes as f64, Tolerance::AtMost(most)),
+        ));
         if d == 1000 {
             let times = found.hashes as f64 / log_n;
-            rows.push(row("the same, relative to log2 N", times, Bar::AtLeast(800.0)));
+            rows.push(row("the same, relative to log2 N", times, Tolerance::AtLeast(800.0)));
             let share = found.hashes as f64 / tree.keys() as f64;
             rows.push(row(
                 "the same, relative to sending every key's hash",
                 share,
-                Bar::AtMost(0.2),
+                Tolerance::AtMost(0.2),
             ));
         }
         let trips = found.round_trips as f64;

@@ -6,9 +6,9 @@ use tidings_sim::network::Conditions;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{rested, secs, total};
+use super::cluster::{idle_cluster, secs, total};
 use super::{Question, near, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 5,
@@ -37,13 +37,13 @@ fn run(work: &Work<'_>) -> Table {
     let found: Vec<(f64, f64)> = found.into_iter().flatten().collect();
     if let [(alone, _), (helped, _), (all, failed)] = found[..] {
         let what = |how| format!("core, {NODES} members, 120 s: probes failed of 1,000, {how}");
-        rows.push(row(what("no helpers"), alone, Bar::AtLeast(5.0)));
-        rows.push(row(what("3 helpers"), helped, Bar::AtMost(alone / 5.0)));
-        rows.push(row(what("its defaults"), all, Bar::AtMost(alone / 5.0)));
+        rows.push(row(what("no helpers"), alone, Tolerance::AtLeast(5.0)));
+        rows.push(row(what("3 helpers"), helped, Tolerance::AtMost(alone / 5.0)));
+        rows.push(row(what("its defaults"), all, Tolerance::AtMost(alone / 5.0)));
         rows.push(row(
             "core, its defaults: live members declared failed",
             failed,
-            Bar::AtMost(0.0),
+            Tolerance::AtMost(0.0),
         ));
     }
     table(
@@ -77,7 +77,7 @@ fn modelled(helpers: i32, seed: u64) -> Row {
 fn lossy(seed: u64, config: &Config) -> (f64, f64) {
     let conditions = Conditions { loss: LOSS, ..Conditions::lan() };
     let weather = WorldConfig { conditions, ..WorldConfig::default() };
-    let mut world = rested(seed, weather, NODES, config);
+    let mut world = idle_cluster(seed, weather, NODES, config);
     world.run_for(secs(120));
     let accusations = total(&world, |s| s.probes_failed);
     let probes = total(&world, |s| s.probes_sent);

@@ -7,7 +7,7 @@ use tidings_sim::work::Work;
 
 use super::model::hot_key::{KeySpread, PeerBias, article_picks, spread};
 use super::{Question, exactly, near, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 6,
@@ -54,19 +54,27 @@ fn run(work: &Work<'_>) -> Table {
     // A reader asks the owner until it has received the update.
     let asks = |runs: &[KeySpread]| of(runs, |s| s.favoured_mean) / ROUNDS_PER_CHANGE;
     let mut rows = vec![
-        row("rounds until all 50 readers know, uniform", of(&uniform, readers), Bar::None),
-        row("rounds until all 50 readers know, biased while new", of(&ending, readers), Bar::None),
-        row("the same, relative to uniform", ratio(&ending, readers), Bar::AtMost(0.75)),
+        row("rounds until all 50 readers know, uniform", of(&uniform, readers), Tolerance::None),
+        row(
+            "rounds until all 50 readers know, biased while new",
+            of(&ending, readers),
+            Tolerance::None,
+        ),
+        row("the same, relative to uniform", ratio(&ending, readers), Tolerance::AtMost(0.75)),
         row("rounds until all 1,000 know, uniform", of(&uniform, all), near(8.3, 0.3)),
-        row("biased while new, relative to uniform", ratio(&ending, all), Bar::AtMost(1.2)),
-        row("always biased, relative to uniform", ratio(&endless, all), Bar::AtLeast(1.5)),
-        row("share of reads that ask the owner, uniform", asks(&uniform), Bar::None),
-        row("share of reads that ask the owner, biased", asks(&ending), Bar::None),
-        row("the same, relative to uniform", asks(&ending) / asks(&uniform), Bar::AtMost(0.67)),
+        row("biased while new, relative to uniform", ratio(&ending, all), Tolerance::AtMost(1.2)),
+        row("always biased, relative to uniform", ratio(&endless, all), Tolerance::AtLeast(1.5)),
+        row("share of reads that ask the owner, uniform", asks(&uniform), Tolerance::None),
+        row("share of reads that ask the owner, biased", asks(&ending), Tolerance::None),
+        row(
+            "the same, relative to uniform",
+            asks(&ending) / asks(&uniform),
+            Tolerance::AtMost(0.67),
+        ),
         row(
             "most messages to one reader in one round, biased while new",
             ending.iter().map(|s| s.busiest).fold(0.0, f64::max),
-            Bar::AtMost(60.0),
+            Tolerance::AtMost(60.0),
         ),
     ];
     rows.extend(article_rows(work.seed));

@@ -4,11 +4,11 @@ use tidings_proto::Config;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{rested, secs, spread};
+use super::cluster::{idle_cluster, secs, spread};
 use super::q01_epidemic::{article_rounds, rounds_row};
-use super::{Question, beside, near, row, table};
+use super::{Question, near, row, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, chain, stream};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 7,
@@ -34,23 +34,23 @@ fn run(work: &Work<'_>) -> Table {
         let Some(found) = chain::sample(&setting, runs, work) else { continue };
         let name = mode.as_str();
         let what = format!("{name}: mean rounds until all 1,000 know");
-        rows.push(beside(article_rounds(NODES), rounds_row(what, &found, mean)));
+        rows.push(with_usual_answer(article_rounds(NODES), rounds_row(what, &found, mean)));
         rows.push(row(format!("{name}: p99 of the rounds"), found.rounds.p99, near(p99, 0.5)));
         let seconds = INTERVAL_SECONDS * found.rounds.p99;
         let what = format!("{name}: p99 in seconds at 500 ms");
-        rows.push(beside(3.5, row(what, seconds, near(INTERVAL_SECONDS * p99, 0.25))));
+        rows.push(with_usual_answer(3.5, row(what, seconds, near(INTERVAL_SECONDS * p99, 0.25))));
     }
     let push = Setting { mode: Mode::Push, nodes: NODES, fanout: 3, loss: 0.0 };
     let in_seven =
         |run: &usize| chain::run(&push, &mut stream(work.seed, *run), &mut |_| ()).rounds <= 7.0;
     let share = (0..runs).filter(in_seven).count() as f64 / runs as f64;
-    rows.push(row("push: share of runs complete within 7 rounds", share, Bar::AtMost(0.05)));
-    let mut world = rested(work.seed, WorldConfig::default(), NODES as usize, &Config::lan());
+    rows.push(row("push: share of runs complete within 7 rounds", share, Tolerance::AtMost(0.05)));
+    let mut world = idle_cluster(work.seed, WorldConfig::default(), NODES as usize, &Config::lan());
     let took = spread(&mut world, 0, "news", secs(10));
     rows.push(row(
         "the core on a LAN: seconds until all 1,000 members know",
         took[took.len() - 1],
-        Bar::AtMost(1.0),
+        Tolerance::AtMost(1.0),
     ));
     table(
         "A thousand nodes",

@@ -5,11 +5,11 @@ use tidings_proto::io::Reply;
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use super::cluster::{ms, rested, secs, until};
+use super::cluster::{idle_cluster, ms, secs, until};
 use super::model::consensus::Log;
 use super::model::history::{ClientAction, Operation, is_linearizable};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 8,
@@ -107,7 +107,7 @@ fn consensus_register() -> (Vec<Operation>, f64) {
 }
 
 fn split(seed: u64) -> World {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     world.split_off(MINORITY);
     world
 }
@@ -122,7 +122,7 @@ fn linearizable(history: &[Operation]) -> f64 {
 
 /// Each side reads the balance and, if it is sufficient, writes the rest.
 fn gossip_withdrawals(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     world.set(0, "balance", BALANCE.to_string());
     world.run_for(secs(3));
     world.split_off(MINORITY);
@@ -154,7 +154,7 @@ fn consensus_withdrawals() -> f64 {
 
 /// Version vectors show when all members have a write.
 fn known_to_all(seed: u64) -> Vec<Row> {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     let write = world.set(2, "y", "1");
     world.run_for(ms(1));
     let Some(Ok(Reply::Written { dots, .. })) = world.reply_to(write).cloned() else {
@@ -168,6 +168,6 @@ fn known_to_all(seed: u64) -> Vec<Row> {
             covered(&world) as f64,
             exactly(NODES as f64),
         ),
-        row("gossip: seconds until all vectors cover it", seconds, Bar::AtMost(2.0)),
+        row("gossip: seconds until all vectors cover it", seconds, Tolerance::AtMost(2.0)),
     ]
 }

@@ -5,9 +5,9 @@ use tidings_proto::io::MemberChange;
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use super::cluster::{rested, secs, total, until};
+use super::cluster::{idle_cluster, secs, total, until};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 9,
@@ -51,8 +51,12 @@ fn run(work: &Work<'_>) -> Table {
             lost as f64,
             exactly(SIDE as f64),
         ),
-        row("seconds after the partition until all members know all", views, Bar::AtMost(5.0)),
-        row("further seconds until all data is in sync", equal, Bar::AtMost(5.0)),
+        row(
+            "seconds after the partition until all members know all",
+            views,
+            Tolerance::AtMost(5.0),
+        ),
+        row("further seconds until all data is in sync", equal, Tolerance::AtMost(5.0)),
         row("keys of one side that every member has, of 30", left as f64, exactly(KEYS as f64)),
         row(
             "keys of the other side that every member has, of 30",
@@ -60,8 +64,8 @@ fn run(work: &Work<'_>) -> Table {
             exactly(KEYS as f64),
         ),
         row("different values of the key that both sides wrote", values(&world), exactly(1.0)),
-        row("members that counted the discarded write", reported as f64, Bar::AtLeast(1.0)),
-        row("returned members, as counted by all others", joins, Bar::AtLeast(800.0)),
+        row("members that counted the discarded write", reported as f64, Tolerance::AtLeast(1.0)),
+        row("returned members, as counted by all others", joins, Tolerance::AtLeast(800.0)),
         row("without recontact: in sync within 120 s (1: yes)", healed(never), exactly(0.0)),
         row("without recontact: messages to failed members", contacts(&abandoned), exactly(0.0)),
     ];
@@ -78,7 +82,7 @@ fn run(work: &Work<'_>) -> Table {
 }
 
 fn split_and_write(seed: u64, config: &Config) -> World {
-    let mut world = rested(seed, WorldConfig::default(), NODES, config);
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, config);
     world.split_off(0..SIDE);
     world.run_for(secs(SPLIT_SECONDS / 2));
     for i in 0..KEYS {

@@ -15,9 +15,9 @@ use tidings_proto::{Config, NodeId};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use super::cluster::{ms, rested, secs};
+use super::cluster::{idle_cluster, ms, secs};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 10,
@@ -48,7 +48,7 @@ fn run(work: &Work<'_>) -> Table {
     let count = |what: &str, found: usize, bar| row(what, found as f64, bar);
     let mut rows = vec![
         count("1 liar accuses: members that declare the victim failed", one.failed, exactly(0.0)),
-        count("1 liar accuses: times the victim refuted", one.refuted, Bar::AtLeast(1.0)),
+        count("1 liar accuses: times the victim refuted", one.refuted, Tolerance::AtLeast(1.0)),
         count("2 liars accuse: members that declare the victim failed", two.failed, exactly(0.0)),
         count("verdict with 1 accuser: members that believe it", alone, exactly(0.0)),
         count("verdict with a forged accuser: members that believe it", forged, exactly(0.0)),
@@ -86,7 +86,7 @@ struct Accused {
 }
 
 fn accused(seed: u64, liars: &[usize]) -> Accused {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     let victim = world.id(VICTIM);
     for _ in 0..SECONDS * 1000 / EVERY.as_millis() as u64 {
         for &liar in liars {
@@ -107,7 +107,7 @@ fn accused(seed: u64, liars: &[usize]) -> Accused {
 
 /// A liar sends a verdict with these accusers once. Returns how many members believed it.
 fn verdict(seed: u64, named: &[usize]) -> usize {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     send_verdict(&mut world, named);
     world.run_for(secs(30));
     let victim = world.id(VICTIM);
@@ -117,7 +117,7 @@ fn verdict(seed: u64, named: &[usize]) -> usize {
 /// The share of moments at which any member has declared the victim failed, while forged verdicts
 /// continue.
 fn flapping(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     let (step, steps) = (ms(5), EVERY.as_millis() as u64 / 5);
     let mut held = 0;
     for turn in 0..SECONDS * 200 {
@@ -172,7 +172,7 @@ fn send_to_all(world: &mut World, liar: usize, body: &[u8]) {
 }
 
 fn false_state(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     world.set(3, "price", "10");
     world.run_for(secs(3));
     world.set(7, "price", "0");
@@ -181,7 +181,7 @@ fn false_state(seed: u64) -> f64 {
 }
 
 fn inflated(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), 3, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), 3, &Config::lan());
     let write = world.set(1, "k", vec![0; VALUE_BYTES_MAX + 1]);
     world.run_for(ms(10));
     let refused = matches!(world.reply_to(write), Some(Err(CommandError::ValueLength { .. })));

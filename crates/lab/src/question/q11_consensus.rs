@@ -5,10 +5,10 @@ use tidings_proto::io::Reply;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{ms, rested, secs};
+use super::cluster::{idle_cluster, ms, secs};
 use super::model::consensus::Log;
-use super::{Question, beside, exactly, row, table};
-use crate::report::table::{Bar, Row, Table};
+use super::{Question, exactly, row, table, with_usual_answer};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 11,
@@ -43,9 +43,9 @@ fn run(work: &Work<'_>) -> Table {
         row(
             "gossip, 500 members: messages at the busiest member per update",
             busiest,
-            Bar::AtMost(all / 4.0),
+            Tolerance::AtMost(all / 4.0),
         ),
-        row("consensus: message delays until decided, stable leader", 2.0, Bar::None),
+        row("consensus: message delays until decided, stable leader", 2.0, Tolerance::None),
     ];
     rows.extend(writes_under_a_split(work.seed));
     rows.extend(tolerance());
@@ -75,7 +75,7 @@ fn run(work: &Work<'_>) -> Table {
 
 /// Datagrams that the busiest member sends and receives for one update, minus those while idle.
 fn gossip_busiest(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     let span = secs(2);
     let mut measure = |update: bool| -> Vec<u64> {
         let before: Vec<_> = (0..NODES).map(|h| world.traffic(h)).collect();
@@ -96,7 +96,7 @@ fn gossip_busiest(seed: u64) -> f64 {
 }
 
 fn writes_under_a_split(seed: u64) -> Vec<Row> {
-    let mut world = rested(seed, WorldConfig::default(), FIVE, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), FIVE, &Config::lan());
     world.split_off([0, 1]);
     let writes: Vec<_> = (0..FIVE).map(|h| world.set(h, format!("k{h}"), "v")).collect();
     world.run_for(ms(10));
@@ -129,12 +129,15 @@ fn tolerance() -> Vec<Row> {
         log.decide(0, FIVE - 1, 1).is_ok()
     };
     let most = (0..FIVE).filter(|&gone| works(gone)).max().unwrap_or(0);
-    vec![beside(5.0, row("consensus: members that may fail, of 5", most as f64, exactly(2.0)))]
+    vec![with_usual_answer(
+        5.0,
+        row("consensus: members that may fail, of 5", most as f64, exactly(2.0)),
+    )]
 }
 
 /// Every member that reads the lock as free takes it.
 fn gossip_lock(seed: u64) -> f64 {
-    let mut world = rested(seed, WorldConfig::default(), FIVE, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), FIVE, &Config::lan());
     world.split_off([0, 1]);
     let mut grants = 0;
     for host in [0, 4] {

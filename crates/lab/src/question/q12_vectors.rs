@@ -7,10 +7,10 @@ use tidings_proto::io::Reply;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{ms, rested, secs};
+use super::cluster::{idle_cluster, ms, secs};
 use super::model::causality::{Dotted, Server, ServerVector, interleave, pairs};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 12,
@@ -45,7 +45,7 @@ fn run(work: &Work<'_>) -> Table {
         row("siblings, dotted vectors", siblings(&dotted), exactly(2.0)),
         row("last-writer-wins: writes dropped that no successor saw", unseen as f64, exactly(99.0)),
         row("pairs of events that vectors misjudge", events.vector_wrong as f64, exactly(0.0)),
-        row("share of concurrent pairs that Lamport clocks order", share, Bar::AtLeast(0.5)),
+        row("share of concurrent pairs that Lamport clocks order", share, Tolerance::AtLeast(0.5)),
     ];
     rows.extend(answers(work.seed));
     table(
@@ -66,7 +66,7 @@ fn run(work: &Work<'_>) -> Table {
 /// How often a member that missed the question had its answer: with ordinary reads, and with reads
 /// that wait for the dependencies.
 fn answers(seed: u64) -> Vec<Row> {
-    let mut world = rested(seed, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
     let (mut plain, mut waiting) = (0, 0);
     for pair in 0..PAIRS {
         let (question, answer) = (format!("q{pair}"), format!("a{pair}"));
@@ -91,7 +91,7 @@ fn answers(seed: u64) -> Vec<Row> {
     }
     let what = |how| format!("answers read before their question, of 10: {how}");
     vec![
-        row(what("eventual reads"), f64::from(plain), Bar::AtLeast(5.0)),
+        row(what("eventual reads"), f64::from(plain), Tolerance::AtLeast(5.0)),
         row(what("reads that wait for the dot"), f64::from(waiting), exactly(0.0)),
     ]
 }

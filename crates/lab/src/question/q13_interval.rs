@@ -6,10 +6,10 @@ use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{rested, secs, spread};
+use super::cluster::{idle_cluster, secs, spread};
 use super::{Question, row, table};
 use crate::epidemic::{Mode, Setting, chain};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 13,
@@ -53,9 +53,9 @@ fn run(work: &Work<'_>) -> Table {
         row("p99 of the rounds, 1,000 members, push-pull, 3 peers", p99, super::exactly(6.0)),
         row("seconds of these at 500 ms", 0.5 * p99, super::exactly(3.0)),
         row("seconds of these at 2 s", 2.0 * p99, super::exactly(12.0)),
-        row("seconds until all 60 know, gossip every 100 ms", short.seconds, Bar::None),
-        row("seconds until all 60 know, gossip every 400 ms", long.seconds, Bar::None),
-        row("ratio of the two", ratio(long.seconds, short.seconds), Bar::AtMost(3.5)),
+        row("seconds until all 60 know, gossip every 100 ms", short.seconds, Tolerance::None),
+        row("seconds until all 60 know, gossip every 400 ms", long.seconds, Tolerance::None),
+        row("ratio of the two", ratio(long.seconds, short.seconds), Tolerance::AtMost(3.5)),
         row(
             "datagrams per member and second while idle, gossip every 100 ms",
             short.at_rest,
@@ -79,7 +79,7 @@ fn run(work: &Work<'_>) -> Table {
         row(
             "300 members relative to 30: seconds until all know",
             ratio(large.seconds, small.seconds),
-            Bar::AtMost(2.0),
+            Tolerance::AtMost(2.0),
         ),
     ];
     table(
@@ -105,7 +105,7 @@ fn measure(seed: u64, n: usize, tick: u64, probe: u64) -> IntervalResult {
         eager_fanout: 1,
         ..Config::lan()
     };
-    let mut world = rested(seed, WorldConfig::default(), n, &config);
+    let mut world = idle_cluster(seed, WorldConfig::default(), n, &config);
     let took: Vec<f64> =
         (0..UPDATES).map(|i| spread(&mut world, i, &format!("k{i}"), secs(60))[n - 1]).collect();
     world.run_for(secs(10));

@@ -8,9 +8,9 @@ use tidings_sim::network::{Conditions, Latency};
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
-use super::cluster::{ms, rested, secs};
+use super::cluster::{idle_cluster, ms, secs};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 14,
@@ -45,18 +45,18 @@ fn run(work: &Work<'_>) -> Table {
             row(
                 "measurements of the detector that were compared",
                 figures,
-                Bar::AtLeast(NODES as f64),
+                Tolerance::AtLeast(NODES as f64),
             ),
             row("changed by membership's settings", first.changed(membership), exactly(0.0)),
             row(
                 "changed by the tolerated pause",
                 first.changed(pause),
-                Bar::AtLeast(NODES as f64 / 2.0),
+                Tolerance::AtLeast(NODES as f64 / 2.0),
             ),
             row(
                 "changed by the probe period",
                 first.changed(probe),
-                Bar::AtLeast(NODES as f64 / 2.0),
+                Tolerance::AtLeast(NODES as f64 / 2.0),
             ),
         ];
     }
@@ -103,7 +103,7 @@ fn detect(seed: u64, config: &Config) -> Detected {
     // Constant latency, so that one more packet does not change the delays of all others.
     let conditions = Conditions { latency: Latency::Constant(ms(1)), ..Conditions::lan() };
     let weather = WorldConfig { conditions, ..WorldConfig::default() };
-    let mut world = rested(seed, weather, NODES, config);
+    let mut world = idle_cluster(seed, weather, NODES, config);
     world.split_off([VICTIM]);
     // Stops at the verdict, because later events belong to membership.
     world.run_for(secs(12));

@@ -6,7 +6,7 @@ use tidings_sim::work::Work;
 
 use super::{Question, exactly, row, table};
 use crate::epidemic::{Mode, Setting, chain, stream};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 15,
@@ -42,13 +42,13 @@ fn run(work: &Work<'_>) -> Table {
         rows.push(row(
             format!("share of fresh runs done within {t} rounds"),
             within(f64::from(t)),
-            Bar::None,
+            Tolerance::None,
         ));
     }
     rows.push(row(
         "share of fresh runs that took longer than p99",
         1.0 - within(planned.p99),
-        Bar::AtMost(0.015),
+        Tolerance::AtMost(0.015),
     ));
     rows.extend(fixed_schedule(work.seed));
     table(

@@ -8,7 +8,7 @@ use tidings_sim::work::Work;
 
 use super::model::hot_key::{PeerBias, spread};
 use super::{Question, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 16,
@@ -36,9 +36,9 @@ fn run(work: &Work<'_>) -> Table {
         let Some((affected, ratio)) = found else { continue };
         let what = format!("{tokens} tokens per node: owners whose ranges change");
         let bars = match tokens {
-            4 => (Bar::AtMost(13.0), Bar::AtMost(0.65)),
-            256 => (Bar::AtLeast(500.0), Bar::AtLeast(0.85)),
-            _ => (Bar::None, Bar::None),
+            4 => (Tolerance::AtMost(13.0), Tolerance::AtMost(0.65)),
+            256 => (Tolerance::AtLeast(500.0), Tolerance::AtLeast(0.85)),
+            _ => (Tolerance::None, Tolerance::None),
         };
         rows.push(row(what, affected, bars.0));
         let what =

@@ -7,9 +7,9 @@ use tidings_sim::network::{Conditions, Latency};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use super::cluster::{ms, rested, secs, until};
+use super::cluster::{idle_cluster, ms, secs, until};
 use super::{Question, exactly, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 17,
@@ -42,7 +42,7 @@ fn run(work: &Work<'_>) -> Table {
     let rows = vec![
         row("stale members at the acknowledgement, of 40", at_once as f64, exactly(others)),
         row("stale reads at the writer", at_writer as f64, exactly(0.0)),
-        row("seconds until every member has the write", seconds, Bar::AtMost(1.0)),
+        row("seconds until every member has the write", seconds, Tolerance::AtMost(1.0)),
         row("writer is cut off and dies: other members with the write", died.others, exactly(0.0)),
         row(
             "the same, but it returns with its disk: other members with it",
@@ -70,7 +70,7 @@ fn cluster(seed: u64, durable: bool) -> World {
     let conditions = Conditions { latency: Latency::Uniform(ms(5), ms(20)), ..Conditions::lan() };
     let weather = WorldConfig { conditions, ..WorldConfig::default() };
     let config = Config { durable, ..Config::lan() };
-    let mut world = rested(seed, weather, NODES, &config);
+    let mut world = idle_cluster(seed, weather, NODES, &config);
     for host in 0..NODES {
         world.set_join(host, &[(host + 1) % NODES]);
     }

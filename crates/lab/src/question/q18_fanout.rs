@@ -3,10 +3,10 @@
 use tidings_sim::work::Work;
 
 use super::q01_epidemic::rounds_row;
-use super::{Question, beside, near, row, table};
+use super::{Question, near, row, table, with_usual_answer};
 use crate::epidemic::{Mode, Setting, Spread, chain};
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 18,
@@ -55,10 +55,10 @@ fn run(work: &Work<'_>) -> Table {
         let what = format!("push, k = {k}: mean rounds until all 1,000 know");
         let measured = rounds_row(what, spread, known.unwrap_or_default());
         rows.push(match (known, k) {
-            (None, _) => crate::report::table::Row { bar: Bar::None, ..measured },
-            (_, 1) => beside(999.0, measured),
-            (_, 3) => beside(6.0, measured),
-            (_, 6) => beside(4.0, measured),
+            (None, _) => crate::report::table::Row { bar: Tolerance::None, ..measured },
+            (_, 1) => with_usual_answer(999.0, measured),
+            (_, 3) => with_usual_answer(6.0, measured),
+            (_, 6) => with_usual_answer(4.0, measured),
             _ => measured,
         });
     }
@@ -67,7 +67,11 @@ fn run(work: &Work<'_>) -> Table {
     let saved = |from: usize, to: usize| push[from].rounds.mean - push[to].rounds.mean;
     rows.extend([
         row("push, k = 1: messages per node until all know", messages(&push, 0), near(8.0, 0.15)),
-        row("push, k up to 6: max messages per node until all know", dearest, Bar::AtMost(10.5)),
+        row(
+            "push, k up to 6: max messages per node until all know",
+            dearest,
+            Tolerance::AtMost(10.5),
+        ),
         row("push, k = 16: messages per node until all know", messages(&push, 6), near(20.0, 1.0)),
         row(
             "push-pull, k = 1: messages per node until all know",
@@ -80,7 +84,7 @@ fn run(work: &Work<'_>) -> Table {
             near(25.5, 0.3),
         ),
         row("rounds that k = 6 saves over 3", saved(2, SIX), near(2.68, 0.1)),
-        row("rounds that k = 16 saves over 10", saved(5, 6), Bar::AtMost(1.0)),
+        row("rounds that k = 16 saves over 10", saved(5, 6), Tolerance::AtMost(1.0)),
         rounds_row(
             "push, k = 1: mean rounds until all of a million know".to_owned(),
             &million,

@@ -5,9 +5,9 @@ use tidings_proto::io::MemberChange;
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
-use super::cluster::{rested, secs, total};
+use super::cluster::{idle_cluster, secs, total};
 use super::{Question, exactly, near, row, table};
-use crate::report::table::{Bar, Table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 19,
@@ -39,7 +39,7 @@ fn run(work: &Work<'_>) -> Table {
         (Config::lan(), 600, sick),
     ];
     let found = work.map("question 19", &cases, |(config, seconds, break_path)| {
-        let mut world = rested(work.seed, WorldConfig::default(), NODES, config);
+        let mut world = idle_cluster(work.seed, WorldConfig::default(), NODES, config);
         break_path(&mut world);
         world.run_for(secs(*seconds));
         let failed = world.seen().counts.of(MemberChange::Failed) as f64;
@@ -53,7 +53,7 @@ fn run(work: &Work<'_>) -> Table {
         let dead = "live peers found dead by probes in 1,800 s";
         let failed = "members declared failed";
         rows = vec![
-            row(format!("path cut, no helpers: {dead}"), alone.1, Bar::AtLeast(20.0)),
+            row(format!("path cut, no helpers: {dead}"), alone.1, Tolerance::AtLeast(20.0)),
             row(format!("path cut both ways, defaults: {dead}"), two_ways.1, exactly(0.0)),
             row(format!("path cut one way, defaults: {dead}"), one_way.1, exactly(0.0)),
             row(

@@ -5,7 +5,7 @@ use tidings_sim::work::Work;
 
 use super::model::replicas::{Quorum, Store};
 use super::{Question, exactly, near, row, table};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 20,
@@ -113,6 +113,6 @@ fn outage(rng: &mut Rng) -> Vec<Row> {
         row(what("hints"), differ(&hinted), exactly(0.0)),
         row(what("hints, but the node with the hints dies"), differ(&lost), exactly(KEYS as f64)),
         row(what("Merkle repair"), differ(&repaired), exactly(0.0)),
-        row("hashes sent by that repair", hashes, Bar::AtMost((2u64 << DEPTH) as f64)),
+        row("hashes sent by that repair", hashes, Tolerance::AtMost((2u64 << DEPTH) as f64)),
     ]
 }

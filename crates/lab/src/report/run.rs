@@ -178,7 +178,7 @@ fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<PageSection> {
 
 /// A model of an idle cluster in which all nodes have the timers of the first one.
 fn model(scenario: &Scenario, outcome: &Outcome) -> Option<Series> {
-    let members = &scenario.cast.members;
+    let members = &scenario.node_specs.members;
     let config = &members[0].config;
     if scenario.map.is_some() || members.iter().any(|m| m.config != *config) {
         return None;

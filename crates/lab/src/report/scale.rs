@@ -62,7 +62,7 @@ impl Scale {
     }
 
     /// Where bars start: at 0, or at the end of the axis that is closest to it.
-    pub(crate) fn ground(&self) -> f64 {
+    pub(crate) fn baseline(&self) -> f64 {
         if self.logarithmic { self.low } else { 0.0_f64.clamp(self.low, self.high) }
     }
 }

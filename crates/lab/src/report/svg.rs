@@ -45,9 +45,13 @@ const DASHES: [&str; 3] = ["6 4", "2 3", "10 3 2 3"];
 impl Chart {
     /// The chart as a self-contained SVG. Equal charts give equal text.
     pub fn svg(&self) -> String {
-        let looks = looks(&self.series);
-        let drawn: Vec<Drawn<'_>> =
-            self.series.iter().zip(looks).map(|(s, look)| self.drawn(s, look)).collect();
+        let appearances = appearances(&self.series);
+        let drawn: Vec<Drawn<'_>> = self
+            .series
+            .iter()
+            .zip(appearances)
+            .map(|(s, appearance)| self.drawn(s, appearance))
+            .collect();
         let mut out = String::new();
         let mut y = title(&mut out, &self.title);
         y = legend(&mut out, &drawn, y);
@@ -75,7 +79,7 @@ impl Chart {
     }
 
     /// The points of a series that can be shown on the axes.
-    fn drawn<'a>(&self, series: &'a Series, look: Look) -> Drawn<'a> {
+    fn drawn<'a>(&self, series: &'a Series, appearance: Appearance) -> Drawn<'a> {
         let fits = |value: f64, logarithmic: bool| {
             value.abs() <= 1e300 && (!logarithmic || value >= 1e-300)
         };
@@ -87,7 +91,7 @@ impl Chart {
                 error: error.unwrap_or(0.0),
             })
         };
-        Drawn { series, look, points: series.points.iter().enumerate().map(point).collect() }
+        Drawn { series, appearance, points: series.points.iter().enumerate().map(point).collect() }
     }
 
     fn plot(&self, drawn: &[Drawn<'_>], top: f64) -> Plot {
@@ -124,7 +128,7 @@ impl Chart {
 /// A series with everything that is needed to draw it. Points that cannot be shown leave a gap.
 struct Drawn<'a> {
     series: &'a Series,
-    look: Look,
+    appearance: Appearance,
     points: Vec<Option<Point>>,
 }
 
@@ -136,7 +140,7 @@ struct Point {
 }
 
 #[derive(Clone, Copy)]
-struct Look {
+struct Appearance {
     /// An index into `COLOURS`, or `None` for the colour of secondary text.
     colour: Option<usize>,
     /// An index into the shapes of markers and the patterns of dashes.
@@ -147,22 +151,22 @@ struct Look {
 
 /// Measured series use the colours in order. A dashed series has the colour of its measured
 /// counterpart if each has one; otherwise it is grey.
-fn looks(series: &[Series]) -> Vec<Look> {
+fn appearances(series: &[Series]) -> Vec<Appearance> {
     let dashed = series.iter().filter(|s| s.style == Style::Dashed).count();
     let paired = 2 * dashed == series.len();
     let (mut solid, mut dashes) = (0, 0);
-    let mut look = |one: &Series| {
+    let mut appearance = |one: &Series| {
         let count = if one.style == Style::Dashed { &mut dashes } else { &mut solid };
         let shape = *count;
         *count += 1;
         let coloured = one.style != Style::Dashed || paired;
         let small = one.points.len() > 60;
-        Look { colour: coloured.then_some(shape % COLOURS.len()), shape, small }
+        Appearance { colour: coloured.then_some(shape % COLOURS.len()), shape, small }
     };
-    series.iter().map(&mut look).collect()
+    series.iter().map(&mut appearance).collect()
 }
 
-impl Look {
+impl Appearance {
     fn class(self) -> String {
         self.colour.map_or("tc-muted".to_owned(), |c| format!("tc-{c}"))
     }
@@ -263,7 +267,7 @@ fn legend(out: &mut String, drawn: &[Drawn<'_>], top: f64) -> f64 {
 }
 
 fn swatch(out: &mut String, one: &Drawn<'_>, x: f64, y: f64) {
-    let class = one.look.class();
+    let class = one.appearance.class();
     let _ = write!(out, "<g class=\"{class}\">");
     let middle = x + 11.0;
     match one.series.style {
@@ -274,11 +278,11 @@ fn swatch(out: &mut String, one: &Drawn<'_>, x: f64, y: f64) {
                 "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"12\" height=\"12\" rx=\"2\" fill=\"currentColor\"/>"
             );
         }
-        Style::Points => marker(out, one.look, middle, y, ""),
+        Style::Points => marker(out, one.appearance, middle, y, ""),
         Style::Line | Style::Dashed => {
             path(out, &format!("M{x:.1} {y:.1}h22"), one);
             if has_markers(one) {
-                marker(out, one.look, middle, y, "");
+                marker(out, one.appearance, middle, y, "");
             }
         }
     }
@@ -304,10 +308,10 @@ fn axes(out: &mut String, chart: &Chart, plot: &Plot) -> f64 {
         let y = plot.up(tick.value) + 4.5;
         text(out, left - 8.0, y, "end", "tc-muted", &tick.label);
     }
-    let ground = plot.up(plot.y.ground());
+    let baseline = plot.up(plot.y.baseline());
     let _ = writeln!(
         out,
-        "<path class=\"tc-muted\" d=\"M{left:.1} {ground:.1}H{right:.1}\" stroke=\"currentColor\"/>"
+        "<path class=\"tc-muted\" d=\"M{left:.1} {baseline:.1}H{right:.1}\" stroke=\"currentColor\"/>"
     );
     let mut y = bottom + LINE;
     if chart.x.names.is_empty() {
@@ -358,10 +362,10 @@ fn names(out: &mut String, plot: &Plot, top: f64) -> f64 {
 
 /// Draws lines with gaps, markers and error bars.
 fn draw_points(out: &mut String, chart: &Chart, plot: &Plot, one: &Drawn<'_>) {
-    let class = one.look.class();
+    let class = one.appearance.class();
     let _ = writeln!(out, "<g class=\"{class}\">");
     if one.series.style != Style::Points {
-        path(out, &way(plot, &one.points), one);
+        path(out, &line_path(plot, &one.points), one);
     }
     let has_tooltips = one.points.len() <= 400;
     for point in one.points.iter().flatten() {
@@ -369,14 +373,14 @@ fn draw_points(out: &mut String, chart: &Chart, plot: &Plot, one: &Drawn<'_>) {
         whisker(out, plot, x, point);
         if has_markers(one) {
             let tooltip = if has_tooltips { tip(chart, one, point) } else { String::new() };
-            marker(out, one.look, x, y, &tooltip);
+            marker(out, one.appearance, x, y, &tooltip);
         }
     }
     out.push_str("</g>\n");
 }
 
 /// The path of a line, without points that are less than half a pixel from the previous one.
-fn way(plot: &Plot, points: &[Option<Point>]) -> String {
+fn line_path(plot: &Plot, points: &[Option<Point>]) -> String {
     let mut way = String::new();
     let mut last: Option<(f64, f64)> = None;
     for (at, point) in points.iter().enumerate() {
@@ -400,13 +404,13 @@ fn way(plot: &Plot, points: &[Option<Point>]) -> String {
 /// Draws series number `at` of `of` series with bars at each position.
 fn draw_bars(out: &mut String, chart: &Chart, plot: &Plot, one: &Drawn<'_>, at: usize, of: usize) {
     let wide = (plot.slot * 0.8 / of as f64).clamp(1.0, 56.0);
-    let ground = plot.up(plot.y.ground());
+    let baseline = plot.up(plot.y.baseline());
     let valued = one.points.len() * of <= 24 && wide >= 28.0;
-    let _ = writeln!(out, "<g class=\"tc-ink\"><g class=\"{}\">", one.look.class());
+    let _ = writeln!(out, "<g class=\"tc-ink\"><g class=\"{}\">", one.appearance.class());
     let mut values = String::new();
     for point in one.points.iter().flatten() {
         let left = plot.across(point.x) + (at as f64 - of as f64 / 2.0) * wide;
-        let (top, high) = (plot.up(point.y).min(ground), (plot.up(point.y) - ground).abs());
+        let (top, high) = (plot.up(point.y).min(baseline), (plot.up(point.y) - baseline).abs());
         let _ = writeln!(
             out,
             "<rect x=\"{:.1}\" y=\"{top:.1}\" width=\"{:.1}\" height=\"{:.1}\" rx=\"2\" \
@@ -417,7 +421,7 @@ fn draw_bars(out: &mut String, chart: &Chart, plot: &Plot, one: &Drawn<'_>, at: 
             tip(chart, one, point),
         );
         if valued {
-            let above = plot.up(point.y + point.error).min(ground) - 5.0;
+            let above = plot.up(point.y + point.error).min(baseline) - 5.0;
             let value = number::brief(point.y);
             text(&mut values, left + wide / 2.0, above, "middle", "tc-ink", &value);
         }
@@ -445,7 +449,9 @@ fn whisker(out: &mut String, plot: &Plot, x: f64, point: &Point) {
 
 fn path(out: &mut String, way: &str, one: &Drawn<'_>) {
     let dash = match one.series.style {
-        Style::Dashed => format!(" stroke-dasharray=\"{}\"", DASHES[one.look.shape % DASHES.len()]),
+        Style::Dashed => {
+            format!(" stroke-dasharray=\"{}\"", DASHES[one.appearance.shape % DASHES.len()])
+        }
         Style::Line | Style::Points | Style::Bars => String::new(),
     };
     let _ = writeln!(
@@ -466,9 +472,9 @@ fn has_markers(one: &Drawn<'_>) -> bool {
 }
 
 /// A marker. Browsers show `tooltip` as its tooltip.
-fn marker(out: &mut String, look: Look, x: f64, y: f64, tooltip: &str) {
-    let shape = SHAPES[look.shape % SHAPES.len()];
-    let scale = if look.small { " scale(.6)" } else { "" };
+fn marker(out: &mut String, appearance: Appearance, x: f64, y: f64, tooltip: &str) {
+    let shape = SHAPES[appearance.shape % SHAPES.len()];
+    let scale = if appearance.small { " scale(.6)" } else { "" };
     let title =
         if tooltip.is_empty() { String::new() } else { format!("<title>{tooltip}</title>") };
     let _ = writeln!(
@@ -619,7 +625,7 @@ mod tests {
         let one = |style| Series::new("s", style, vec![(1.0, 1.0), (2.0, 2.0)]);
         let colours = |styles: &[Style]| -> Vec<Option<usize>> {
             let series: Vec<Series> = styles.iter().map(|s| one(*s)).collect();
-            looks(&series).iter().map(|l| l.colour).collect()
+            appearances(&series).iter().map(|l| l.colour).collect()
         };
         use Style::{Dashed, Line, Points};
         assert_eq!(colours(&[Line, Dashed, Points, Dashed]), [Some(0), Some(0), Some(1), Some(1)]);

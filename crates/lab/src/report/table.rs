@@ -26,12 +26,12 @@ pub struct Row {
     pub ours: f64,
     /// The standard error of our value; 0 if it is exact.
     pub se: f64,
-    pub bar: Bar,
+    pub bar: Tolerance,
 }
 
 /// The accepted range of a row.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Bar {
+pub enum Tolerance {
     /// At most `tolerance` away from `of`.
     Near {
         of: f64,
@@ -51,12 +51,12 @@ pub enum Bar {
 impl Row {
     pub fn pass(&self) -> Option<bool> {
         match self.bar {
-            Bar::Near { of, tolerance } | Bar::Reference { of, tolerance } => {
+            Tolerance::Near { of, tolerance } | Tolerance::Reference { of, tolerance } => {
                 Some((self.ours - of).abs() <= tolerance)
             }
-            Bar::AtMost(most) => Some(self.ours <= most),
-            Bar::AtLeast(least) => Some(self.ours >= least),
-            Bar::None => None,
+            Tolerance::AtMost(most) => Some(self.ours <= most),
+            Tolerance::AtLeast(least) => Some(self.ours >= least),
+            Tolerance::None => None,
         }
     }
 }
@@ -78,18 +78,18 @@ pub fn verdict(row: &Row) -> Option<&'static str> {
 }
 
 /// The accepted range as text.
-fn bar(bar: Bar) -> String {
+fn bar(bar: Tolerance) -> String {
     match bar {
-        Bar::Near { of, tolerance: 0.0 } => format!("= {}", number::show(of)),
-        Bar::Near { of, tolerance } => {
+        Tolerance::Near { of, tolerance: 0.0 } => format!("= {}", number::show(of)),
+        Tolerance::Near { of, tolerance } => {
             format!("{} ± {}", number::show(of), number::brief(tolerance))
         }
-        Bar::Reference { of, tolerance } => {
+        Tolerance::Reference { of, tolerance } => {
             format!("{} ± {} (reference runs)", number::show(of), number::brief(tolerance))
         }
-        Bar::AtMost(most) => format!("≤ {}", number::show(most)),
-        Bar::AtLeast(least) => format!("≥ {}", number::show(least)),
-        Bar::None => String::new(),
+        Tolerance::AtMost(most) => format!("≤ {}", number::show(most)),
+        Tolerance::AtLeast(least) => format!("≥ {}", number::show(least)),
+        Tolerance::None => String::new(),
     }
 }
 
@@ -163,19 +163,19 @@ pub fn plain(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn row(what: &str, ours: f64, bar: Bar) -> Row {
+    fn row(what: &str, ours: f64, bar: Tolerance) -> Row {
         Row { what: what.to_owned(), paper: Some(0.037), ours, se: 0.0012, bar }
     }
 
     #[test]
     fn a_table_reads_as_markdown() {
-        let near = Bar::Near { of: 0.0368, tolerance: 0.0036 };
+        let near = Tolerance::Near { of: 0.0368, tolerance: 0.0036 };
         let rows = vec![
             row("k = 2 | residue", 0.0371, near),
-            row("not as printed", 0.05, Bar::Reference { of: 0.05, tolerance: 0.01 }),
-            row("worse", 0.5, Bar::AtMost(0.1)),
-            row("lost", f64::NAN, Bar::AtLeast(0.1)),
-            row("shown", 1.0, Bar::None),
+            row("not as printed", 0.05, Tolerance::Reference { of: 0.05, tolerance: 0.01 }),
+            row("worse", 0.5, Tolerance::AtMost(0.1)),
+            row("lost", f64::NAN, Tolerance::AtLeast(0.1)),
+            row("shown", 1.0, Tolerance::None),
         ];
         let chart =
             Chart { name: "a b/../c".to_owned(), title: "*T*".to_owned(), ..Chart::default() };
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn columns_that_nothing_fills_are_left_out() {
-        let row = Row { paper: None, ..row("x", 1.0, Bar::None) };
+        let row = Row { paper: None, ..row("x", 1.0, Tolerance::None) };
         let table = Table { rows: vec![row], ..Table::default() };
         let (header, rows) = table.grid("article");
         assert_eq!(header, ["what", "ours"]);

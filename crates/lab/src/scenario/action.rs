@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tidings_sim::network::Conditions;
 
-use super::document::{Entry, Item, Refusal, Section, Value};
+use super::document::{Entry, Item, ScenarioError, Section, Value};
+use super::network;
 use super::selection::{self, Roster, Selection};
 use super::value::{self, DURATION, PROBABILITY};
-use super::weather;
 
 /// One `[[at]]` table.
 #[derive(Clone, Debug)]
@@ -21,29 +21,29 @@ pub struct Action {
     /// Repeats at this interval, until `until` (inclusive).
     pub every: Option<Duration>,
     pub until: Duration,
-    pub what: What,
+    pub what: ActionKind,
 }
 
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum ActionKind {
     Write {
-        by: By,
+        by: Actor,
         keyspace: String,
         key: String,
         value: Fill,
     },
     Delete {
-        by: By,
+        by: Actor,
         keyspace: String,
         key: String,
     },
     Event {
-        by: By,
+        by: Actor,
         name: String,
         payload: String,
     },
     Tag {
-        by: By,
+        by: Actor,
         set: Vec<(String, String)>,
     },
     /// The process dies, and its disk remains.
@@ -103,7 +103,7 @@ pub enum What {
 }
 
 /// The node that acts, or any running node if none is named.
-pub type By = Option<Selection>;
+pub type Actor = Option<Selection>;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fill {
@@ -182,14 +182,18 @@ pub(super) fn keys() -> Vec<&'static str> {
 const FIRINGS_MAX: u128 = 100_000;
 
 /// The context for reading actions.
-pub struct Stage<'a> {
+pub struct ActionContext<'a> {
     pub roster: &'a Roster,
     pub duration: Duration,
     pub conditions: Conditions,
 }
 
 /// Reads one `[[at]]` table.
-pub fn read(top: &Section<'_>, item: &Item, stage: &Stage<'_>) -> Result<Action, Refusal> {
+pub fn read(
+    top: &Section<'_>,
+    item: &Item,
+    context: &ActionContext<'_>,
+) -> Result<Action, ScenarioError> {
     let refuse = |line: usize, what: String| Err(top.document.refuse(line, what));
     let Value::Table(entries) = &item.value else {
         return refuse(item.line, "at: expected [[at]] tables".to_owned());
@@ -220,10 +224,10 @@ pub fn read(top: &Section<'_>, item: &Item, stage: &Stage<'_>) -> Result<Action,
         at: section.required("t", DURATION, value::duration)?,
         lasts: section.optional("for", DURATION, value::span)?,
         every: section.optional("every", DURATION, value::span)?,
-        until: section.optional("until", DURATION, value::duration)?.unwrap_or(stage.duration),
-        what: what(&section, verb, stage)?,
+        until: section.optional("until", DURATION, value::duration)?.unwrap_or(context.duration),
+        what: what(&section, verb, context)?,
     };
-    check_times(&section, &action, undone, stage.duration)?;
+    check_times(&section, &action, undone, context.duration)?;
     Ok(action)
 }
 
@@ -250,7 +254,7 @@ fn check_times(
     action: &Action,
     undone: bool,
     duration: Duration,
-) -> Result<(), Refusal> {
+) -> Result<(), ScenarioError> {
     let line = |key: &str| section.item(key).map_or(section.line, |item| item.line);
     let show = tidings_settings::duration::show;
     let refuse = |key: &str, what: String| Err(section.document.refuse(line(key), what));
@@ -296,53 +300,62 @@ fn check_times(
     Ok(())
 }
 
-fn what(section: &Section<'_>, verb: &str, stage: &Stage<'_>) -> Result<What, Refusal> {
-    let who = || Selection::read(section, verb, stage.roster);
+fn what(
+    section: &Section<'_>,
+    verb: &str,
+    context: &ActionContext<'_>,
+) -> Result<ActionKind, ScenarioError> {
+    let who = || Selection::read(section, verb, context.roster);
     Ok(match verb {
-        "write" | "delete" | "event" | "tag" => return by_user(section, verb, stage),
-        "crash" => What::Crash(who()?),
-        "destroy" => What::Destroy(who()?),
-        "restart" => What::Restart(who()?),
-        "leave" => What::Leave(who()?),
-        "join" => What::Join(who()?),
-        "pause" => What::Pause(who()?),
-        "suspend" => What::Suspend(who()?),
-        "resume" => What::Resume(who()?),
-        "slow" => {
-            What::Slow { who: who()?, service: section.required("service", DURATION, value::span)? }
-        }
-        "clock" => What::Clock { who: who()?, change: clock(section)? },
-        "disk_fails" => What::Disk(who()?),
-        "split" => What::Split(split(section, stage)?),
-        "cut" => cut(section, stage)?,
+        "write" | "delete" | "event" | "tag" => return by_user(section, verb, context),
+        "crash" => ActionKind::Crash(who()?),
+        "destroy" => ActionKind::Destroy(who()?),
+        "restart" => ActionKind::Restart(who()?),
+        "leave" => ActionKind::Leave(who()?),
+        "join" => ActionKind::Join(who()?),
+        "pause" => ActionKind::Pause(who()?),
+        "suspend" => ActionKind::Suspend(who()?),
+        "resume" => ActionKind::Resume(who()?),
+        "slow" => ActionKind::Slow {
+            who: who()?,
+            service: section.required("service", DURATION, value::span)?,
+        },
+        "clock" => ActionKind::Clock { who: who()?, change: clock(section)? },
+        "disk_fails" => ActionKind::Disk(who()?),
+        "split" => ActionKind::Split(split(section, context)?),
+        "cut" => cut(section, context)?,
         "lossy" => {
             let p = |key| section.optional(key, PROBABILITY, value::probability);
             let (sent, received) = (p("sent")?.unwrap_or(0.0), p("received")?.unwrap_or(0.0));
-            What::Lossy { who: who()?, sent, received }
+            ActionKind::Lossy { who: who()?, sent, received }
         }
         "network" => {
-            let inner = section.table("network", "at.network.", &weather::CONDITIONS)?;
+            let inner = section.table("network", "at.network.", &network::CONDITIONS)?;
             let inner = inner.expect("the verb was found");
-            What::Network(weather::conditions(&inner, stage.conditions)?)
+            ActionKind::Network(network::conditions(&inner, context.conditions)?)
         }
         "heal" => {
             section.required("heal", "true", |v| value::flag(v).filter(|f| *f))?;
-            What::Heal
+            ActionKind::Heal
         }
-        "churn" => What::Churn {
+        "churn" => ActionKind::Churn {
             who: who()?,
             rate: section.required("rate", "crashes a second, above 0 to 1000", |v| {
                 value::positive(v).filter(|r| *r <= 1000.0)
             })?,
             down: section.required("down", DURATION, value::span)?,
         },
-        _ => lie(section, stage)?,
+        _ => lie(section, context)?,
     })
 }
 
-fn by_user(section: &Section<'_>, verb: &str, stage: &Stage<'_>) -> Result<What, Refusal> {
+fn by_user(
+    section: &Section<'_>,
+    verb: &str,
+    context: &ActionContext<'_>,
+) -> Result<ActionKind, ScenarioError> {
     let by = match section.item("by") {
-        Some(_) => Some(Selection::read(section, "by", stage.roster)?),
+        Some(_) => Some(Selection::read(section, "by", context.roster)?),
         None => None,
     };
     let named = |what| section.required(verb, what, |v| value::text(v).filter(|t| !t.is_empty()));
@@ -355,20 +368,20 @@ fn by_user(section: &Section<'_>, verb: &str, stage: &Stage<'_>) -> Result<What,
         let pair = |e: &Entry| Some((e.key.clone(), value::text(&e.item.value)?));
         let set: Option<Vec<(String, String)>> = entries.iter().map(pair).collect();
         let set = set.filter(|s| !s.is_empty());
-        return Ok(What::Tag {
+        return Ok(ActionKind::Tag {
             by,
             set: set.ok_or_else(|| section.refuse_value("tag", item, expected))?,
         });
     }
     if verb == "event" {
         let payload = section.optional("payload", "a text", value::text)?.unwrap_or_default();
-        return Ok(What::Event { by, name: named("the name of an event")?, payload });
+        return Ok(ActionKind::Event { by, name: named("the name of an event")?, payload });
     }
     let key = named("a key")?;
     let keyspace = section.optional("keyspace", "the name of a keyspace", value::text)?;
     let keyspace = keyspace.unwrap_or_else(|| "kv".to_owned());
     if verb == "delete" {
-        return Ok(What::Delete { by, keyspace, key });
+        return Ok(ActionKind::Delete { by, keyspace, key });
     }
     let text = section.optional("value", "a text", value::text)?;
     let most = tidings_proto::limits::VALUE_BYTES_MAX as u64;
@@ -381,10 +394,10 @@ fn by_user(section: &Section<'_>, verb: &str, stage: &Stage<'_>) -> Result<What,
         (Some(text), None) => Fill::Text(text),
         (None, bytes) => Fill::Bytes(bytes.unwrap_or(16) as usize),
     };
-    Ok(What::Write { by, keyspace, key, value })
+    Ok(ActionKind::Write { by, keyspace, key, value })
 }
 
-fn clock(section: &Section<'_>) -> Result<Clock, Refusal> {
+fn clock(section: &Section<'_>) -> Result<Clock, ScenarioError> {
     const SIGNED: &str = "a duration such as \"5s\" or \"-10m\"";
     const PPM: &str = "a whole number from -100000 to 100000";
     let ppm = |v: &Value| match v {
@@ -406,22 +419,25 @@ fn clock(section: &Section<'_>) -> Result<Clock, Refusal> {
 }
 
 /// A list of sides. A single text is one side, and all other nodes are the other.
-fn split(section: &Section<'_>, stage: &Stage<'_>) -> Result<Vec<Selection>, Refusal> {
+fn split(
+    section: &Section<'_>,
+    context: &ActionContext<'_>,
+) -> Result<Vec<Selection>, ScenarioError> {
     let item = section.item("split").expect("the verb was found");
     let refuse = |line, why: String| section.document.refuse(line, format!("at.split: {why}"));
     match &item.value {
         Value::List(sides) if sides.len() <= 1000 => sides
             .iter()
             .map(|side| {
-                Selection::of_item(side, stage.roster).map_err(|why| refuse(side.line, why))
+                Selection::of_item(side, context.roster).map_err(|why| refuse(side.line, why))
             })
             .collect(),
         Value::List(_) => Err(refuse(item.line, "expected at most 1000 sides".to_owned())),
-        _ => Ok(vec![Selection::read(section, "split", stage.roster)?]),
+        _ => Ok(vec![Selection::read(section, "split", context.roster)?]),
     }
 }
 
-fn cut(section: &Section<'_>, stage: &Stage<'_>) -> Result<What, Refusal> {
+fn cut(section: &Section<'_>, context: &ActionContext<'_>) -> Result<ActionKind, ScenarioError> {
     const ONLY: &str = "\"datagrams\" or \"streams\"";
     let shapes = |v: &Value| match value::text(v)?.as_str() {
         "datagrams" => Some((true, false)),
@@ -430,15 +446,15 @@ fn cut(section: &Section<'_>, stage: &Stage<'_>) -> Result<What, Refusal> {
     };
     let (datagrams, streams) = section.optional("only", ONLY, shapes)?.unwrap_or((true, true));
     let to = match section.item("to") {
-        Some(_) => Selection::read(section, "to", stage.roster)?,
-        None => Selection::all(stage.roster),
+        Some(_) => Selection::read(section, "to", context.roster)?,
+        None => Selection::all(context.roster),
     };
     let both = section.optional("both", "true or false", value::flag)?.unwrap_or(false);
-    let from = Selection::read(section, "cut", stage.roster)?;
-    Ok(What::Cut { from, to, both, datagrams, streams })
+    let from = Selection::read(section, "cut", context.roster)?;
+    Ok(ActionKind::Cut { from, to, both, datagrams, streams })
 }
 
-fn lie(section: &Section<'_>, stage: &Stage<'_>) -> Result<What, Refusal> {
+fn lie(section: &Section<'_>, context: &ActionContext<'_>) -> Result<ActionKind, ScenarioError> {
     const DOES: &str = "\"garbage\", \"replay\", \"flood\", \"accuse\" or \"incarnations\"";
     let kind = |v: &Value| match value::text(v)?.as_str() {
         "garbage" => Some(Lie::Garbage),
@@ -452,11 +468,11 @@ fn lie(section: &Section<'_>, stage: &Stage<'_>) -> Result<What, Refusal> {
         value::positive(v).filter(|r| *r <= 100_000.0)
     })?;
     let victims = match section.item("victims") {
-        Some(_) => Selection::read(section, "victims", stage.roster)?,
-        None => Selection::all(stage.roster),
+        Some(_) => Selection::read(section, "victims", context.roster)?,
+        None => Selection::all(context.roster),
     };
-    Ok(What::Lie {
-        who: Selection::read(section, "liar", stage.roster)?,
+    Ok(ActionKind::Lie {
+        who: Selection::read(section, "liar", context.roster)?,
         lie: section.required("does", DOES, kind)?,
         rate: rate.unwrap_or(10.0),
         victims,
@@ -464,11 +480,17 @@ fn lie(section: &Section<'_>, stage: &Stage<'_>) -> Result<What, Refusal> {
 }
 
 /// Refuses a scenario in which more nodes die than exist.
-pub fn check_deaths(top: &Section<'_>, actions: &[Action], nodes: usize) -> Result<(), Refusal> {
+pub fn check_deaths(
+    top: &Section<'_>,
+    actions: &[Action],
+    nodes: usize,
+) -> Result<(), ScenarioError> {
     let mut dead = 0;
     for action in actions {
         match &action.what {
-            What::Crash(who) | What::Destroy(who) | What::Leave(who) if action.lasts.is_none() => {
+            ActionKind::Crash(who) | ActionKind::Destroy(who) | ActionKind::Leave(who)
+                if action.lasts.is_none() =>
+            {
                 let times = action.every.map_or(1, |every| {
                     ((action.until - action.at).as_nanos() / every.as_nanos()) as usize + 1
                 });
@@ -482,7 +504,9 @@ pub fn check_deaths(top: &Section<'_>, actions: &[Action], nodes: usize) -> Resu
                     return Err(top.document.refuse(action.line, what));
                 }
             }
-            What::Restart(who) | What::Join(who) => dead = dead.saturating_sub(who.most()),
+            ActionKind::Restart(who) | ActionKind::Join(who) => {
+                dead = dead.saturating_sub(who.most())
+            }
             _ => {}
         }
     }

@@ -7,14 +7,14 @@ use toml::de::{DeTable, DeValue};
 
 /// An error in a scenario, in one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ScenarioError {
     pub file: String,
     pub line: usize,
     /// What was found and what was expected.
     pub what: String,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}", self.file, self.line, self.what)
     }
@@ -55,9 +55,9 @@ pub struct Document {
 }
 
 impl Document {
-    pub fn parse(file: &str, text: &str) -> Result<Document, Refusal> {
+    pub fn parse(file: &str, text: &str) -> Result<Document, ScenarioError> {
         let line = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
-        let table = DeTable::parse(text).map_err(|error| Refusal {
+        let table = DeTable::parse(text).map_err(|error| ScenarioError {
             file: file.to_owned(),
             line: line(error.span().map_or(0, |span| span.start)),
             what: format!("{}: expected TOML", error.message().replace('\n', " ")),
@@ -67,20 +67,20 @@ impl Document {
         Ok(Document { file: file.to_owned(), root })
     }
 
-    pub fn refuse(&self, line: usize, what: String) -> Refusal {
-        Refusal { file: self.file.clone(), line, what }
+    pub fn refuse(&self, line: usize, what: String) -> ScenarioError {
+        ScenarioError { file: self.file.clone(), line, what }
     }
 
     /// The top level of the file; `keys` are the allowed keys.
-    pub fn section<'a>(&'a self, keys: &'a [&'a str]) -> Result<Section<'a>, Refusal> {
+    pub fn section<'a>(&'a self, keys: &'a [&'a str]) -> Result<Section<'a>, ScenarioError> {
         Section::new(self, &self.root, "", keys)
     }
 
     /// Replaces the value at `path` (keys, and positions in lists from 0, separated by dots). The
     /// last key and the tables before it may be new.
-    pub fn set(&mut self, path: &str, item: Item) -> Result<(), Refusal> {
+    pub fn set(&mut self, path: &str, item: Item) -> Result<(), ScenarioError> {
         let line = item.line;
-        let refused = |what: String| Refusal { file: self.file.clone(), line, what };
+        let refused = |what: String| ScenarioError { file: self.file.clone(), line, what };
         let mut at = &mut self.root;
         for key in path.split('.') {
             at = match &mut at.value {
@@ -197,7 +197,7 @@ impl<'a> Section<'a> {
         item: &'a Item,
         path: &'a str,
         keys: &[&str],
-    ) -> Result<Section<'a>, Refusal> {
+    ) -> Result<Section<'a>, ScenarioError> {
         let Value::Table(entries) = &item.value else {
             let (path, value) = (path.trim_end_matches('.'), &item.value);
             let what = format!("{path} = {value}: expected a table of keys");
@@ -228,7 +228,7 @@ impl<'a> Section<'a> {
         key: &str,
         expected: &str,
         read: impl FnOnce(&'a Value) -> Option<T>,
-    ) -> Result<Option<T>, Refusal> {
+    ) -> Result<Option<T>, ScenarioError> {
         let Some(item) = self.item(key) else { return Ok(None) };
         read(&item.value).map(Some).ok_or_else(|| self.refuse_value(key, item, expected))
     }
@@ -238,14 +238,14 @@ impl<'a> Section<'a> {
         key: &str,
         expected: &str,
         read: impl FnOnce(&'a Value) -> Option<T>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ScenarioError> {
         self.optional(key, expected, read)?.ok_or_else(|| {
             let what = format!("{}{key} is missing: expected {expected}", self.path);
             self.document.refuse(self.line, what)
         })
     }
 
-    pub fn refuse_value(&self, key: &str, item: &Item, expected: &str) -> Refusal {
+    pub fn refuse_value(&self, key: &str, item: &Item, expected: &str) -> ScenarioError {
         let what = format!("{}{key} = {}: expected {expected}", self.path, item.value);
         self.document.refuse(item.line, what)
     }
@@ -256,7 +256,7 @@ impl<'a> Section<'a> {
         key: &str,
         path: &'a str,
         keys: &[&str],
-    ) -> Result<Option<Section<'a>>, Refusal> {
+    ) -> Result<Option<Section<'a>>, ScenarioError> {
         self.item(key).map(|item| Section::new(self.document, item, path, keys)).transpose()
     }
 
@@ -266,7 +266,7 @@ impl<'a> Section<'a> {
         key: &str,
         path: &'a str,
         keys: &[&str],
-    ) -> Result<Vec<Section<'a>>, Refusal> {
+    ) -> Result<Vec<Section<'a>>, ScenarioError> {
         match self.item(key) {
             None => Ok(Vec::new()),
             Some(Item { value: Value::List(items), .. }) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings_settings::duration;
 
-use super::document::{Refusal, Section};
+use super::document::{ScenarioError, Section};
 use super::outcome::Summary;
 use super::value::{self, DURATION};
 
@@ -25,7 +25,7 @@ pub enum Threshold {
 
 /// The result of an expectation.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
-pub struct Judged {
+pub struct ExpectationResult {
     pub line: usize,
     pub expected: String,
     pub found: String,
@@ -48,7 +48,7 @@ pub(super) const KEYS: [&str; 12] = [
 ];
 
 /// Reads `[expect]`.
-pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, Refusal> {
+pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, ScenarioError> {
     let Some(section) = top.table("expect", "expect.", &KEYS)? else { return Ok(Vec::new()) };
     let mut expectations = Vec::new();
     for entry in section.entries() {
@@ -72,18 +72,18 @@ pub fn read(top: &Section<'_>) -> Result<Vec<Expectation>, Refusal> {
 }
 
 /// Compares the results with the expectations, and checks that no rule was broken.
-pub fn judge(expectations: &[Expectation], found: &Summary) -> Vec<Judged> {
-    let mut judged: Vec<Judged> = expectations.iter().map(|e| e.judge(found)).collect();
+pub fn judge(expectations: &[Expectation], found: &Summary) -> Vec<ExpectationResult> {
+    let mut judged: Vec<ExpectationResult> = expectations.iter().map(|e| e.judge(found)).collect();
     let violations = found.violations.len();
     if violations > 0 && !expectations.iter().any(|e| e.key == "violations") {
         let (expected, found) = ("no broken rule".to_owned(), found.violations[0].clone());
-        judged.push(Judged { line: 0, expected, found, pass: false });
+        judged.push(ExpectationResult { line: 0, expected, found, pass: false });
     }
     judged
 }
 
 impl Expectation {
-    fn judge(&self, s: &Summary) -> Judged {
+    fn judge(&self, s: &Summary) -> ExpectationResult {
         // Times are `None` if the event did not happen; counts are always known.
         let (value, what) = match self.key {
             "equal_within" => (s.equal_seconds, "not equal at the end"),
@@ -106,7 +106,7 @@ impl Expectation {
                 let found =
                     if least == most { least.to_string() } else { format!("{least} to {most}") };
                 let pass = least as u64 == n && most as u64 == n;
-                return Judged { line: self.line, expected, found, pass };
+                return ExpectationResult { line: self.line, expected, found, pass };
             }
         };
         let (expected, found, pass) = match self.bound {
@@ -125,6 +125,6 @@ impl Expectation {
             ),
             Threshold::Exactly(_) => unreachable!("handled above"),
         };
-        Judged { line: self.line, expected, found, pass }
+        ExpectationResult { line: self.line, expected, found, pass }
     }
 }

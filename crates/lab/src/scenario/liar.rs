@@ -12,11 +12,11 @@ use tidings_proto::membership::record::{
 };
 use tidings_proto::wire::frame::put_frame;
 use tidings_proto::wire::packet;
-use tidings_sim::wall::Hosts;
+use tidings_sim::firewall::Hosts;
 use tidings_sim::world::World;
 
 use super::action::Lie;
-use super::play::{Play, Step};
+use super::play::{Runner, Step};
 
 /// Hosts with the same kind of attack.
 pub(super) struct Liar {
@@ -40,7 +40,7 @@ impl Liar {
     }
 }
 
-impl Play<'_> {
+impl Runner<'_> {
     /// Sends the packets of one tick to random nodes.
     pub(super) fn lie(&mut self, index: usize) {
         let liar = &mut self.liars[index];

@@ -6,40 +6,40 @@
 //! | [`value`] | the values that keys accept |
 //! | [`nodes`] | the nodes: groups, profiles, settings, versions |
 //! | [`selection`] | the nodes that an action selects |
-//! | [`weather`] | the network: delays, regions, loss |
+//! | [`network`] | the network: delays, regions, loss |
 //! | [`action`] | the actions in `[[at]]` |
 //! | [`expect`] | expected results |
 //! | [`play`] | the timeline |
-//! | `act`, `liar` | the effects of the actions |
-//! | `look`, [`follow`] | observations: samples, updates, detections |
+//! | `execute`, `liar` | the effects of the actions |
+//! | `sampler`, [`tracker`] | observations: samples, updates, detections |
 //! | [`sweep`] | a scenario with many combinations of values |
 //! | [`outcome`] | the results as numbers |
 
-mod act;
 pub mod action;
 pub mod document;
+mod execute;
 pub mod expect;
-pub mod follow;
 mod liar;
-mod look;
+pub mod network;
 pub mod nodes;
 pub mod outcome;
 pub mod play;
+mod sampler;
 pub mod selection;
 pub mod sweep;
+pub mod tracker;
 pub mod value;
-pub mod weather;
 
 use std::time::Duration;
 
 use tidings_sim::network::Conditions;
 use tidings_sim::region::Regions;
 
-use action::{Action, Stage};
-use document::{Document, Refusal, Section, Value};
+use action::{Action, ActionContext};
+use document::{Document, ScenarioError, Section, Value};
 use expect::Expectation;
-use nodes::{Cast, Loader};
-use weather::Map;
+use network::RegionMap;
+use nodes::{Loader, NodeSpecs};
 
 pub use play::run;
 
@@ -48,7 +48,7 @@ pub use play::run;
 pub struct Scenario {
     pub file: String,
     pub seed: u64,
-    pub cast: Cast,
+    pub node_specs: NodeSpecs,
     pub start: Start,
     /// The nodes that others use to join, at the start and after a restart.
     pub join_through: Vec<usize>,
@@ -60,7 +60,7 @@ pub struct Scenario {
     /// Whether the rules in `crates/sim/src/check` are checked.
     pub checks: bool,
     pub conditions: Conditions,
-    pub map: Option<Map>,
+    pub map: Option<RegionMap>,
     /// Whether a datagram to a host without a process returns as unreachable.
     pub unreachable: bool,
     pub disk_latency: Duration,
@@ -135,12 +135,12 @@ pub fn keys() -> Vec<String> {
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Reads a scenario. `file` is its name in errors, and `load` reads an agent's file.
-pub fn read(file: &str, text: &str, load: &Loader<'_>) -> Result<Scenario, Refusal> {
+pub fn read(file: &str, text: &str, load: &Loader<'_>) -> Result<Scenario, ScenarioError> {
     Scenario::of(&Document::parse(file, text)?, load)
 }
 
 impl Scenario {
-    pub fn of(document: &Document, load: &Loader<'_>) -> Result<Scenario, Refusal> {
+    pub fn of(document: &Document, load: &Loader<'_>) -> Result<Scenario, ScenarioError> {
         let top = document.section(&TOP_KEYS)?;
         let seed = top.optional("seed", "a whole number, 0 or more", value::whole(0, u64::MAX))?;
         let duration =
@@ -151,20 +151,20 @@ impl Scenario {
         let mut conditions = Conditions::lan();
         let (mut map, mut unreachable, mut disk) = (None, true, Duration::from_millis(2));
         if let Some(network) = &network {
-            conditions = weather::conditions(network, conditions)?;
-            map = weather::map(network)?;
+            conditions = network::conditions(network, conditions)?;
+            map = network::map(network)?;
             let flag = network.optional("unreachable", "true or false", value::flag)?;
             unreachable = flag.unwrap_or(true);
             let latency = network.optional("disk_latency", value::DURATION, value::duration)?;
             disk = latency.unwrap_or(disk);
         }
-        let cast = nodes::cast(&top, map.as_ref(), load)?;
-        let actions = actions(&top, &cast, duration, conditions)?;
+        let node_specs = nodes::node_specs(&top, map.as_ref(), load)?;
+        let actions = actions(&top, &node_specs, duration, conditions)?;
         let scenario = Scenario {
             file: document.file.clone(),
             seed: seed.unwrap_or(1),
-            start: start(&top, &cast, duration)?,
-            join_through: join_through(&top, &cast)?,
+            start: start(&top, &node_specs, duration)?,
+            join_through: join_through(&top, &node_specs)?,
             duration,
             sample: sample(&top, duration)?,
             record_events: record(&top)?,
@@ -175,39 +175,39 @@ impl Scenario {
             disk_latency: disk,
             actions,
             expectations: expect::read(&top)?,
-            cast,
+            node_specs,
         };
         scenario.check_calm(&top)?;
         Ok(scenario)
     }
 
     /// The time when the last action is over.
-    pub fn calm_at(&self) -> Duration {
+    pub fn actions_end_at(&self) -> Duration {
         self.actions.iter().map(Action::over).max().unwrap_or_default()
     }
 
     pub(crate) fn regions(&self) -> Option<Regions> {
         let map = self.map.as_ref()?;
-        let of = self.cast.roster.region_of.iter().map(|&region| region as u16).collect();
-        Some(Regions::new(map.names.len(), of, |from, to| map.way(from, to)))
+        let of = self.node_specs.roster.region_of.iter().map(|&region| region as u16).collect();
+        Some(Regions::new(map.names.len(), of, |from, to| map.delay_between(from, to)))
     }
 
     /// Checks that there is enough time after the last action for the expected results.
-    fn check_calm(&self, top: &Section<'_>) -> Result<(), Refusal> {
+    fn check_calm(&self, top: &Section<'_>) -> Result<(), ScenarioError> {
         let within = self.expectations.iter().find_map(|e| match (e.key, e.bound) {
             ("equal_within", expect::Threshold::Within(within)) => Some((e.line, within)),
             _ => None,
         });
         let Some((line, within)) = within else { return Ok(()) };
-        let left = self.duration.saturating_sub(self.calm_at());
+        let left = self.duration.saturating_sub(self.actions_end_at());
         if within <= left {
             return Ok(());
         }
         let show = tidings_settings::duration::show;
-        let (within, left, calm) = (show(within), show(left), show(self.calm_at()));
+        let (within, left, actions_end) = (show(within), show(left), show(self.actions_end_at()));
         let what = format!(
             "expect.equal_within = \"{within}\": expected at most the {left} after the last action \
-             at {calm}"
+             at {actions_end}"
         );
         Err(top.document.refuse(line, what))
     }
@@ -215,26 +215,30 @@ impl Scenario {
 
 fn actions(
     top: &Section<'_>,
-    cast: &Cast,
+    node_specs: &NodeSpecs,
     duration: Duration,
     conditions: Conditions,
-) -> Result<Vec<Action>, Refusal> {
-    let stage = Stage { roster: &cast.roster, duration, conditions };
+) -> Result<Vec<Action>, ScenarioError> {
+    let context = ActionContext { roster: &node_specs.roster, duration, conditions };
     let mut actions = match top.item("at").map(|item| (item, &item.value)) {
         None => Vec::new(),
         Some((_, Value::List(items))) => {
-            let actions: Result<Vec<Action>, Refusal> =
-                items.iter().map(|item| action::read(top, item, &stage)).collect();
+            let actions: Result<Vec<Action>, ScenarioError> =
+                items.iter().map(|item| action::read(top, item, &context)).collect();
             actions?
         }
         Some((item, _)) => return Err(top.refuse_value("at", item, "[[at]] tables")),
     };
     actions.sort_by_key(|a| a.at);
-    action::check_deaths(top, &actions, cast.members.len())?;
+    action::check_deaths(top, &actions, node_specs.members.len())?;
     Ok(actions)
 }
 
-fn start(top: &Section<'_>, cast: &Cast, duration: Duration) -> Result<Start, Refusal> {
+fn start(
+    top: &Section<'_>,
+    node_specs: &NodeSpecs,
+    duration: Duration,
+) -> Result<Start, ScenarioError> {
     const START: &str = "\"converged\" or \"join\"";
     let join = |v: &Value| match value::text(v)?.as_str() {
         "converged" => Some(false),
@@ -254,7 +258,7 @@ fn start(top: &Section<'_>, cast: &Cast, duration: Duration) -> Result<Start, Re
         };
     }
     let every = every.unwrap_or(Duration::from_millis(20));
-    let last = every * cast.members.len() as u32;
+    let last = every * node_specs.members.len() as u32;
     if last > duration {
         let what = format!(
             "join_every: the last node starts at {}: expected at most the duration of {}",
@@ -267,24 +271,24 @@ fn start(top: &Section<'_>, cast: &Cast, duration: Duration) -> Result<Start, Re
 }
 
 /// The first two nodes, if the scenario names none.
-fn join_through(top: &Section<'_>, cast: &Cast) -> Result<Vec<usize>, Refusal> {
+fn join_through(top: &Section<'_>, node_specs: &NodeSpecs) -> Result<Vec<usize>, ScenarioError> {
     const EXPECTED: &str = "names of nodes that are there from the start";
     let Some(item) = top.item("join_through") else {
-        let there = (0..cast.members.len()).filter(|&n| !cast.members[n].later);
+        let there = (0..node_specs.members.len()).filter(|&n| !node_specs.members[n].later);
         return Ok(there.take(2).collect());
     };
-    let selection = selection::Selection::of_item(item, &cast.roster).map_err(|why| {
+    let selection = selection::Selection::of_item(item, &node_specs.roster).map_err(|why| {
         top.document.refuse(item.line, format!("join_through = {}: {why}", item.value))
     })?;
     let mut rng = tidings_proto::base::rng::Rng::from_u64(0);
-    let nodes = selection.draw(&mut rng, |n| !cast.members[n].later);
+    let nodes = selection.draw(&mut rng, |n| !node_specs.members[n].later);
     if nodes.is_empty() {
         return Err(top.refuse_value("join_through", item, EXPECTED));
     }
     Ok(nodes)
 }
 
-fn sample(top: &Section<'_>, duration: Duration) -> Result<Duration, Refusal> {
+fn sample(top: &Section<'_>, duration: Duration) -> Result<Duration, ScenarioError> {
     let least = Duration::from_millis(10).max(duration / 100_000);
     let expected = format!("a duration of at least {}", tidings_settings::duration::show(least));
     let sample =
@@ -292,7 +296,7 @@ fn sample(top: &Section<'_>, duration: Duration) -> Result<Duration, Refusal> {
     Ok(sample.unwrap_or(Duration::from_secs(1).max(least)))
 }
 
-fn record(top: &Section<'_>) -> Result<bool, Refusal> {
+fn record(top: &Section<'_>) -> Result<bool, ScenarioError> {
     let read = |v: &Value| match value::text(v)?.as_str() {
         "summary" => Some(false),
         "events" => Some(true),

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use tidings_proto::Config;
 use tidings_settings as setting;
-use tidings_sim::dialect::Dialect;
+use tidings_sim::wire_version::WireVersion;
 
-use super::document::{Item, Refusal, Section, Value};
+use super::document::{Item, ScenarioError, Section, Value};
+use super::network::RegionMap;
 use super::selection::Roster;
 use super::value;
-use super::weather::Map;
 
 /// Reads an agent's file. The path is relative to the scenario. Errors are one line.
 pub type Loader<'a> = dyn Fn(&Path) -> Result<Config, String> + 'a;
@@ -21,14 +21,14 @@ pub struct Member {
     pub name: String,
     pub config: Config,
     pub tags: Vec<(String, String)>,
-    pub dialect: Option<Dialect>,
+    pub wire_version: Option<WireVersion>,
     /// Starts only when an action lets it join.
     pub later: bool,
 }
 
 /// All nodes.
 #[derive(Clone, Debug)]
-pub struct Cast {
+pub struct NodeSpecs {
     pub members: Vec<Member>,
     pub roster: Roster,
 }
@@ -44,16 +44,21 @@ pub(super) const GROUP_KEYS: [&str; 10] = [
 const NODES: &str = "a number of nodes from 1 to 20000, or [[nodes]] groups";
 
 /// Reads the nodes of a scenario.
-pub fn cast(top: &Section<'_>, map: Option<&Map>, load: &Loader<'_>) -> Result<Cast, Refusal> {
+pub fn node_specs(
+    top: &Section<'_>,
+    map: Option<&RegionMap>,
+    load: &Loader<'_>,
+) -> Result<NodeSpecs, ScenarioError> {
     let base = config(top, None, load)?;
     let regions = map.map_or_else(Vec::new, |m| m.names.clone());
-    let mut cast = Cast { members: Vec::new(), roster: Roster { regions, ..Roster::default() } };
+    let mut node_specs =
+        NodeSpecs { members: Vec::new(), roster: Roster { regions, ..Roster::default() } };
     let Some(item) = top.item("nodes") else {
         return Err(top.required::<()>("nodes", NODES, |_| None).expect_err("no such key"));
     };
     if let Value::List(_) = &item.value {
         for group in top.tables("nodes", "nodes.", &GROUP_KEYS)? {
-            read_group(&group, &base, load, &mut cast)?;
+            read_group(&group, &base, load, &mut node_specs)?;
         }
     } else {
         let count = value::whole(1, NODES_MAX)(&item.value)
@@ -62,31 +67,31 @@ pub fn cast(top: &Section<'_>, map: Option<&Map>, load: &Loader<'_>) -> Result<C
             name: format!("n{n}"),
             config: base.clone(),
             tags: Vec::new(),
-            dialect: None,
+            wire_version: None,
             later: false,
         };
-        cast.roster.groups.push("n".to_owned());
+        node_specs.roster.groups.push("n".to_owned());
         for member in (0..count).map(plain) {
-            cast.add(member, None);
+            node_specs.add(member, None);
         }
     }
     let refuse = |what: String| Err(top.document.refuse(item.line, what));
-    let count = cast.members.len();
+    let count = node_specs.members.len();
     if count == 0 || count as u64 > NODES_MAX {
         return refuse(format!("nodes = {count} in all groups: expected {NODES}"));
     }
-    if cast.members[0].later {
+    if node_specs.members[0].later {
         return refuse("the first node joins later: expected one to join".to_owned());
     }
-    let mut names: Vec<&String> = cast.roster.names.iter().collect();
+    let mut names: Vec<&String> = node_specs.roster.names.iter().collect();
     names.sort();
     if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
         return refuse(format!("two nodes are named {:?}: expected a name for each", twice[0]));
     }
-    Ok(cast)
+    Ok(node_specs)
 }
 
-impl Cast {
+impl NodeSpecs {
     /// Distributes nodes without a region over all regions.
     fn add(&mut self, member: Member, region: Option<usize>) {
         let number = self.members.len();
@@ -101,8 +106,8 @@ fn read_group(
     group: &Section<'_>,
     base: &Config,
     load: &Loader<'_>,
-    cast: &mut Cast,
-) -> Result<(), Refusal> {
+    node_specs: &mut NodeSpecs,
+) -> Result<(), ScenarioError> {
     const NAME: &str = "letters, digits, dashes and underscores";
     let name = group.required("name", NAME, |v| value::text(v).filter(|n| is_name(n)))?;
     let count = group.optional("count", "1 to 20000", value::whole(1, NODES_MAX))?;
@@ -110,28 +115,29 @@ fn read_group(
     let region = match group.item("region") {
         None => None,
         Some(item) => {
-            let known = cast.roster.regions.join(", ");
+            let known = node_specs.roster.regions.join(", ");
             let expected = format!("a [[network.region]]; there are: {known}");
             let found = value::text(&item.value)
-                .and_then(|name| cast.roster.regions.iter().position(|r| *r == name));
+                .and_then(|name| node_specs.roster.regions.iter().position(|r| *r == name));
             Some(found.ok_or_else(|| group.refuse_value("region", item, &expected))?)
         }
     };
-    let dialect = group.optional("version", "1, 2 to 255, or \"newer\"", dialect)?.flatten();
+    let wire_version =
+        group.optional("version", "1, 2 to 255, or \"newer\"", wire_version)?.flatten();
     let later = group.optional("later", "true or false", value::flag)?.unwrap_or(false);
     let member = Member {
         name: name.clone(),
         config: config(group, Some(base), load)?,
         tags,
-        dialect,
+        wire_version,
         later,
     };
-    cast.roster.groups.push(name.clone());
+    node_specs.roster.groups.push(name.clone());
     match count {
-        None => cast.add(member, region),
+        None => node_specs.add(member, region),
         Some(count) => {
             for n in 0..count {
-                cast.add(Member { name: format!("{name}{n}"), ..member.clone() }, region);
+                node_specs.add(Member { name: format!("{name}{n}"), ..member.clone() }, region);
             }
         }
     }
@@ -143,16 +149,16 @@ fn is_name(name: &str) -> bool {
     (1..=64).contains(&name.len()) && letters && name != "all"
 }
 
-fn dialect(value: &Value) -> Option<Option<Dialect>> {
+fn wire_version(value: &Value) -> Option<Option<WireVersion>> {
     match value {
-        Value::Text(text) if text == "newer" => Some(Some(Dialect::Newer)),
+        Value::Text(text) if text == "newer" => Some(Some(WireVersion::Newer)),
         Value::Whole(1) => Some(None),
-        Value::Whole(n @ 2..=255) => Some(Some(Dialect::Version(*n as u8))),
+        Value::Whole(n @ 2..=255) => Some(Some(WireVersion::Version(*n as u8))),
         _ => None,
     }
 }
 
-fn read_tags(group: &Section<'_>) -> Result<Vec<(String, String)>, Refusal> {
+fn read_tags(group: &Section<'_>) -> Result<Vec<(String, String)>, ScenarioError> {
     let Some(item) = group.item("tags") else { return Ok(Vec::new()) };
     let expected = "a table of texts, as in { role = \"web\" }";
     let Value::Table(entries) = &item.value else {
@@ -169,7 +175,7 @@ fn config(
     section: &Section<'_>,
     base: Option<&Config>,
     load: &Loader<'_>,
-) -> Result<Config, Refusal> {
+) -> Result<Config, ScenarioError> {
     const PROFILE: &str = "\"local\", \"lan\" or \"wan\"";
     const FILE: &str = "the path of an agent's configuration file";
     let profile = section.optional("profile", PROFILE, |v| setting::profile(&value::text(v)?))?;
@@ -198,7 +204,7 @@ fn override_settings(
     section: &Section<'_>,
     item: &Item,
     config: &mut Config,
-) -> Result<(), Refusal> {
+) -> Result<(), ScenarioError> {
     let Value::Table(entries) = &item.value else {
         return Err(section.refuse_value("settings", item, "a table of settings"));
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::expect::Judged;
+use super::expect::ExpectationResult;
 
 /// All results of a run.
 #[derive(Clone, Debug, Default)]
@@ -160,7 +160,7 @@ pub struct Summary {
     pub traffic: Traffic,
     pub commands_refused: u64,
     pub violations: Vec<String>,
-    pub expectations: Vec<Judged>,
+    pub expectations: Vec<ExpectationResult>,
     pub trace_hash: String,
 }
 

@@ -7,17 +7,17 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::CommandId;
+use tidings_sim::firewall::FirewallRuleId;
 use tidings_sim::trace::Text;
-use tidings_sim::wall::WallId;
 use tidings_sim::work::Work;
 use tidings_sim::world::{Record, World, WorldConfig};
 
 use super::Scenario;
-use super::follow::{Ledger, seconds};
 use super::liar::Liar;
-use super::look::Looks;
 use super::nodes::Member;
 use super::outcome::{Done, Line, Outcome, Summary};
+use super::sampler::Sampler;
+use super::tracker::{Tracker, seconds};
 use super::{Start, expect};
 
 /// An entry of the timeline.
@@ -42,7 +42,7 @@ pub(super) enum Undo {
     StepBack(Vec<usize>, i64),
     Drift(Vec<usize>),
     Disk(Vec<usize>),
-    Lower(Vec<WallId>),
+    RemoveFirewallRules(Vec<FirewallRuleId>),
     Lossy(Vec<usize>),
     Network,
     Churn(usize),
@@ -59,14 +59,14 @@ pub(super) struct Churning {
 }
 
 /// A command whose answer names the update to follow.
-pub(super) struct Asked {
+pub(super) struct PendingCommand {
     pub(super) command: CommandId,
     pub(super) host: usize,
     pub(super) at: Time,
-    pub(super) about: About,
+    pub(super) about: CommandSubject,
 }
 
-pub(super) enum About {
+pub(super) enum CommandSubject {
     Write {
         kind: &'static str,
         keyspace: String,
@@ -82,26 +82,26 @@ pub(super) enum About {
     Leave,
 }
 
-pub(super) struct Play<'a> {
+pub(super) struct Runner<'a> {
     pub(super) scenario: &'a Scenario,
     pub(super) world: World,
     pub(super) rng: Rng,
-    pub(super) ledger: Ledger,
-    pub(super) asked: Vec<Asked>,
+    pub(super) tracker: Tracker,
+    pub(super) asked: Vec<PendingCommand>,
     pub(super) churns: Vec<Churning>,
     pub(super) liars: Vec<Liar>,
     pub(super) refused: u64,
     pub(super) forged: u64,
     timeline: BTreeMap<(Time, u64), Step>,
     steps: u64,
-    looks: Looks,
+    sampler: Sampler,
     violations: usize,
     done: Vec<Done>,
     emit: &'a mut dyn FnMut(Line),
 }
 
 /// The maximum number of events that wait to be read.
-const HEARD_MAX: usize = 10_000;
+const UNREAD_EVENTS_MAX: usize = 10_000;
 /// In larger clusters, comparing all members of all nodes takes too long, so only fingerprints are
 /// compared.
 const COMPARED_IN_FULL_MAX: usize = 500;
@@ -111,7 +111,7 @@ const DONE_MAX: usize = 1000;
 /// Runs a scenario, and calls `emit` for each event. `work` receives the simulated milliseconds and
 /// may stop the run; then the result covers the time until then.
 pub fn run(scenario: &Scenario, seed: u64, work: &Work<'_>, emit: &mut dyn FnMut(Line)) -> Outcome {
-    let mut play = Play::new(scenario, seed, emit);
+    let mut play = Runner::new(scenario, seed, emit);
     play.set_up();
     let end = Time::ZERO + scenario.duration;
     let whole = scenario.duration.as_millis() as usize;
@@ -131,8 +131,8 @@ pub fn run(scenario: &Scenario, seed: u64, work: &Work<'_>, emit: &mut dyn FnMut
     play.finish(seed, stopped)
 }
 
-impl<'a> Play<'a> {
-    fn new(scenario: &'a Scenario, seed: u64, emit: &'a mut dyn FnMut(Line)) -> Play<'a> {
+impl<'a> Runner<'a> {
+    fn new(scenario: &'a Scenario, seed: u64, emit: &'a mut dyn FnMut(Line)) -> Runner<'a> {
         let config = WorldConfig {
             conditions: scenario.conditions,
             unreachable: scenario.unreachable,
@@ -142,11 +142,11 @@ impl<'a> Play<'a> {
             text: Text::Off,
             ..WorldConfig::default()
         };
-        Play {
+        Runner {
             scenario,
             world: World::new(seed, config),
             rng: Rng::fork(&Rng::from_u64(seed).bytes32(), "scenario"),
-            ledger: Ledger::new(scenario.record_events),
+            tracker: Tracker::new(scenario.record_events),
             asked: Vec::new(),
             churns: Vec::new(),
             liars: Vec::new(),
@@ -154,7 +154,7 @@ impl<'a> Play<'a> {
             forged: 0,
             timeline: BTreeMap::new(),
             steps: 0,
-            looks: Looks::new(scenario.sample, Time::ZERO + scenario.calm_at()),
+            sampler: Sampler::new(scenario.sample, Time::ZERO + scenario.actions_end_at()),
             violations: 0,
             done: Vec::new(),
             emit,
@@ -163,11 +163,13 @@ impl<'a> Play<'a> {
 
     fn set_up(&mut self) {
         let scenario = self.scenario;
-        for Member { name, config, tags, .. } in &scenario.cast.members {
+        for Member { name, config, tags, .. } in &scenario.node_specs.members {
             let host = self.world.place(name, config.clone());
             self.world.set_tags_at_start(host, tags);
         }
-        self.world.set_dialects(scenario.cast.members.iter().map(|m| m.dialect).collect());
+        self.world.set_wire_versions(
+            scenario.node_specs.members.iter().map(|m| m.wire_version).collect(),
+        );
         self.world.net.regions = scenario.regions();
         for host in 0..self.world.len() {
             let others = scenario.join_through.iter().copied().filter(|&to| to != host);
@@ -175,7 +177,7 @@ impl<'a> Play<'a> {
             self.world.set_join(host, &others);
         }
         let now: Vec<usize> =
-            (0..self.world.len()).filter(|&h| !scenario.cast.members[h].later).collect();
+            (0..self.world.len()).filter(|&h| !scenario.node_specs.members[h].later).collect();
         match scenario.start {
             Start::Converged => self.world.start_converged(&now),
             Start::Join { every } => {
@@ -203,7 +205,7 @@ impl<'a> Play<'a> {
             Step::Undo(undo) => self.undo(undo),
             Step::Churn(index) => self.churn(index),
             Step::Lie(index) => self.lie(index),
-            Step::Look => self.look(),
+            Step::Look => self.poll(),
         }
     }
 
@@ -211,19 +213,19 @@ impl<'a> Play<'a> {
     fn run_until(&mut self, until: Time) {
         while self.world.next_time().is_some_and(|at| at <= until) {
             self.world.step();
-            if self.world.events_waiting() >= HEARD_MAX {
-                self.take_in();
+            if self.world.events_waiting() >= UNREAD_EVENTS_MAX {
+                self.collect_outputs();
             }
         }
         self.world.run_until(until);
-        self.take_in();
+        self.collect_outputs();
     }
 
     /// Reads answers first, because they name the updates that the events belong to.
-    fn take_in(&mut self) {
+    fn collect_outputs(&mut self) {
         self.take_answers();
         for heard in self.world.take_events() {
-            self.ledger.read(&heard, &self.world, self.emit);
+            self.tracker.read(&heard, &self.world, self.emit);
         }
         let violations = self.world.violations();
         for rule in &violations[self.violations.min(violations.len())..] {
@@ -234,7 +236,7 @@ impl<'a> Play<'a> {
     }
 
     /// Reports an action.
-    pub(super) fn say(&mut self, line: usize, what: String) {
+    pub(super) fn log_action(&mut self, line: usize, what: String) {
         let done = Done { at: seconds(self.world.now()), line, what };
         (self.emit)(Line::Action(done.clone()));
         if self.done.len() < DONE_MAX {
@@ -244,28 +246,29 @@ impl<'a> Play<'a> {
 
     /// Ends the process on this host, with the function `end`.
     pub(super) fn ends(&mut self, host: usize, how: &'static str, end: fn(&mut World, usize)) {
-        self.take_in();
-        self.ledger.departs(&self.world, host, how);
+        self.collect_outputs();
+        self.tracker.departs(&self.world, host, how);
         end(&mut self.world, host);
-        self.ledger.silent(host, self.emit, &self.world);
+        self.tracker.silent(host, self.emit, &self.world);
     }
 
-    fn look(&mut self) {
-        let sample = self.looks.look(&self.world, &self.ledger);
+    fn poll(&mut self) {
+        let sample = self.sampler.poll(&self.world, &self.tracker);
         if let Some(sample) = sample {
             (self.emit)(Line::Sample(sample));
         }
-        let next = self.world.now() + self.looks.every();
+        let next = self.world.now() + self.sampler.every();
         self.at(next, Step::Look);
     }
 
     fn finish(mut self, seed: u64, stopped: bool) -> Outcome {
-        self.looks.look(&self.world, &self.ledger);
-        self.ledger.end(&self.world, self.emit);
+        self.sampler.poll(&self.world, &self.tracker);
+        self.tracker.end(&self.world, self.emit);
         let mut violations = self.world.violations().to_vec();
-        let calm = Time::ZERO + self.scenario.calm_at();
-        let equal_since = self.looks.equal_since();
-        let equal = equal_since.filter(|_| !stopped).map(|at| at.max(calm).since(calm));
+        let actions_end = Time::ZERO + self.scenario.actions_end_at();
+        let equal_since = self.sampler.equal_since();
+        let equal =
+            equal_since.filter(|_| !stopped).map(|at| at.max(actions_end).since(actions_end));
         if equal.is_some()
             && self.scenario.checks
             && self.world.len() <= COMPARED_IN_FULL_MAX
@@ -274,44 +277,44 @@ impl<'a> Play<'a> {
         {
             violations.push(broken);
         }
-        let (first, all) = self.ledger.detection();
-        let (hops_mean, hops_max) = self.ledger.hops();
+        let (first, all) = self.tracker.detection();
+        let (hops_mean, hops_max) = self.tracker.hops();
         let mut summary = Summary {
             nodes: self.world.len(),
             seed,
             virtual_seconds: seconds(self.world.now()),
             stopped,
             inputs: self.world.inputs(),
-            updates: self.ledger.updates.clone(),
-            convergence: self.ledger.convergence(),
-            delivery: self.ledger.delivery(),
+            updates: self.tracker.updates.clone(),
+            convergence: self.tracker.convergence(),
+            delivery: self.tracker.delivery(),
             hops_mean,
             hops_max,
-            joins: self.ledger.joins.clone(),
-            join_seconds: self.ledger.join_seconds(),
-            false_deaths: self.ledger.false_deaths,
-            false_deaths_confirmed: self.ledger.false_deaths_confirmed,
+            joins: self.tracker.joins.clone(),
+            join_seconds: self.tracker.join_seconds(),
+            false_deaths: self.tracker.false_deaths,
+            false_deaths_confirmed: self.tracker.false_deaths_confirmed,
             equal_seconds: equal.map(|d| d.as_secs_f64()),
-            groups_at_end: self.looks.groups(),
-            alive_at_end: self.looks.alive(),
+            groups_at_end: self.sampler.groups(),
+            alive_at_end: self.sampler.alive(),
             commands_refused: self.refused,
             violations,
             trace_hash: format!("{:032x}", self.world.trace_hash()),
             ..Summary::default()
         };
-        summary.detection.departures = self.ledger.departures.len();
-        summary.detection.undetected = self.ledger.undetected;
+        summary.detection.departures = self.tracker.departures.len();
+        summary.detection.undetected = self.tracker.undetected;
         (summary.detection.first_p50, summary.detection.first_max) = (first.p50, first.max);
         (summary.detection.all_p50, summary.detection.all_max) = (all.p50, all.max);
-        summary.traffic = self.looks.traffic(&self.world);
+        summary.traffic = self.sampler.traffic(&self.world);
         summary.traffic.forged = self.forged;
         summary.expectations = expect::judge(&self.scenario.expectations, &summary);
         Outcome {
             file: self.scenario.file.clone(),
             actions: self.done,
-            samples: self.looks.take_samples(),
-            spreads: std::mem::take(&mut self.ledger.spreads),
-            departures: std::mem::take(&mut self.ledger.departures),
+            samples: self.sampler.take_samples(),
+            spreads: std::mem::take(&mut self.tracker.spreads),
+            departures: std::mem::take(&mut self.tracker.departures),
             summary,
         }
     }

@@ -2,7 +2,7 @@
 
 use tidings_proto::base::rng::Rng;
 
-use super::document::{Item, Refusal, Section, Value};
+use super::document::{Item, ScenarioError, Section, Value};
 
 /// The nodes to choose from, by number.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,11 @@ pub const EXPECTED: &str =
 
 impl Selection {
     /// Reads the text or the list of texts of a key.
-    pub fn read(section: &Section<'_>, key: &str, roster: &Roster) -> Result<Selection, Refusal> {
+    pub fn read(
+        section: &Section<'_>,
+        key: &str,
+        roster: &Roster,
+    ) -> Result<Selection, ScenarioError> {
         let Some(item) = section.item(key) else {
             return Err(section.required::<()>(key, EXPECTED, |_| None).expect_err("no such key"));
         };

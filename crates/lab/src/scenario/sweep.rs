@@ -8,7 +8,7 @@ use serde::Serialize;
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use tidings_sim::work::Work;
 
-use super::document::{Document, Entry, Item, Refusal, Section, Value};
+use super::document::{Document, Entry, Item, ScenarioError, Section, Value};
 use super::outcome::Summary;
 use super::value;
 use super::{SWEEP_KEYS, Scenario, TOP_KEYS, play};
@@ -61,8 +61,8 @@ impl SweepPlan {
     pub fn read(
         document: &Document,
         text: &str,
-        scenario: &dyn Fn(&Document) -> Result<Scenario, Refusal>,
-    ) -> Result<SweepPlan, Refusal> {
+        scenario: &dyn Fn(&Document) -> Result<Scenario, ScenarioError>,
+    ) -> Result<SweepPlan, ScenarioError> {
         let top = document.section(&TOP_KEYS)?;
         let base = top.optional("seed", "a whole number, 0 or more", value::whole(0, u64::MAX))?;
         let Some(section) = top.table("sweep", "sweep.", &SWEEP_KEYS)? else {
@@ -205,13 +205,13 @@ fn hash(text: &str, scenarios: &[Scenario]) -> String {
     let mut hasher = SipHasher13::new();
     hasher.write(env!("CARGO_PKG_VERSION").as_bytes());
     hasher.write(text.as_bytes());
-    for member in scenarios.iter().flat_map(|s| &s.cast.members) {
+    for member in scenarios.iter().flat_map(|s| &s.node_specs.members) {
         hasher.write(format!("{:?}", member.config).as_bytes());
     }
     format!("{:032x}", hasher.finish128().as_u128())
 }
 
-fn seeds(section: &Section<'_>, base: u64) -> Result<Vec<u64>, Refusal> {
+fn seeds(section: &Section<'_>, base: u64) -> Result<Vec<u64>, ScenarioError> {
     const SEEDS: &str = "how many seeds, or a list of them";
     let read = |v: &Value| match v {
         Value::Whole(_) => {
@@ -226,7 +226,7 @@ fn seeds(section: &Section<'_>, base: u64) -> Result<Vec<u64>, Refusal> {
     Ok(section.optional("seeds", SEEDS, read)?.unwrap_or_else(|| vec![base]))
 }
 
-fn axes(section: &Section<'_>) -> Result<Vec<Dimension>, Refusal> {
+fn axes(section: &Section<'_>) -> Result<Vec<Dimension>, ScenarioError> {
     const GRID: &str = "a table of key paths, as in \"network.loss\" = [0.0, 0.1]";
     let mut axes = Vec::new();
     match section.item("grid") {
@@ -247,7 +247,7 @@ fn read_axis(
     path: &str,
     entry: &Entry,
     axes: &mut Vec<Dimension>,
-) -> Result<(), Refusal> {
+) -> Result<(), ScenarioError> {
     const VALUES: &str = "a list of values, or { from = 10, to = 100, step = 10 }";
     let refuse = |what: String| Err(section.document.refuse(entry.line, what));
     let values = match &entry.item.value {

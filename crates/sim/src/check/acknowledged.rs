@@ -16,11 +16,11 @@ use crate::world::World;
 /// The hosts that hold each write.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    held: BTreeMap<Dot, BTreeMap<usize, Copy>>,
+    held: BTreeMap<Dot, BTreeMap<usize, Durability>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Copy {
+enum Durability {
     /// The node reported to the user that the write is on disk.
     Promised,
     /// The write is in memory, and perhaps on disk.
@@ -35,7 +35,7 @@ impl Holders {
         dots: &[Dot],
         seen: &Observed,
     ) {
-        let copy = if durable { Copy::Promised } else { Copy::Kept };
+        let copy = if durable { Durability::Promised } else { Durability::Kept };
         for dot in dots.iter().filter(|dot| seen.written.contains_key(dot)) {
             self.held.entry(*dot).or_default().insert(host, copy);
         }
@@ -43,15 +43,15 @@ impl Holders {
 
     pub(super) fn event(&mut self, host: usize, event: &Event) {
         if let Event::Key { dot, .. } = event {
-            self.held.entry(*dot).or_default().entry(host).or_insert(Copy::Kept);
+            self.held.entry(*dot).or_default().entry(host).or_insert(Durability::Kept);
         }
     }
 
     /// `disk` is the state that survived the crash, if the host has a disk.
     pub(super) fn crashed(&mut self, host: usize, disk: Option<&Store>) {
         for (dot, holders) in &mut self.held {
-            let on_disk = |copy: &Copy| {
-                disk.is_some_and(|d| *copy == Copy::Promised || d.vector().covers(*dot))
+            let on_disk = |copy: &Durability| {
+                disk.is_some_and(|d| *copy == Durability::Promised || d.vector().covers(*dot))
             };
             if !holders.get(&host).is_some_and(on_disk) {
                 holders.remove(&host);
@@ -92,13 +92,14 @@ impl Holders {
                 && world.cluster(other) == world.cluster(host)
                 && world.view(other).synced()
                 && world.view(host).member_by_id(world.id(other)).is_some()
-                && world.were_in_reach(other, host, since)
+                && world.were_reachable(other, host, since)
         };
         let heirs: Vec<usize> = world.members().filter(heir).collect();
         if heirs.is_empty() {
             return Ok(());
         }
-        let alone = |holders: &BTreeMap<usize, Copy>| holders.keys().all(|&holder| holder == host);
+        let alone =
+            |holders: &BTreeMap<usize, Durability>| holders.keys().all(|&holder| holder == host);
         let mut lost = 0;
         for (dot, _) in self.held.iter().filter(|(_, h)| !h.is_empty() && alone(h)) {
             let Some(written) = world.seen().written.get(dot) else { continue };

@@ -14,11 +14,11 @@ use crate::world::World;
 /// more keys than were written.
 pub fn within_limits(world: &World, honest: bool) -> Result<(), String> {
     let all = |n: usize| if honest { n } else { usize::MAX };
-    let started = all(world.watch.identities_started());
+    let started = all(world.checker.identities_started());
     let written = all(world.commands as usize * WRITES_PER_COMMAND_MAX);
     for host in world.up() {
         for holding in world.view(host).usage() {
-            if let Some(found) = judge(&holding, started, written) {
+            if let Some(found) = check_usage(&holding, started, written) {
                 return Err(format!("rule 8: {} holds {found}", world.name(host)));
             }
         }
@@ -26,7 +26,7 @@ pub fn within_limits(world: &World, honest: bool) -> Result<(), String> {
     Ok(())
 }
 
-fn judge(holding: &Usage, started: usize, written: usize) -> Option<String> {
+fn check_usage(holding: &Usage, started: usize, written: usize) -> Option<String> {
     let explained = match holding.what {
         "members" | "removed members" | "suspicions" | "evidence" | "cursors" | "writers"
         | "event senders" => started,
@@ -40,7 +40,7 @@ fn judge(holding: &Usage, started: usize, written: usize) -> Option<String> {
 /// Checks that running nodes keep probing.
 #[derive(Debug, Default)]
 pub struct ProbeLoop {
-    looks: BTreeMap<usize, ProbeCount>,
+    probe_counts: BTreeMap<usize, ProbeCount>,
 }
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl ProbeLoop {
             let (view, sent) = (world.view(host), world.node(host).stats().probes_sent);
             let health = view.local_health();
             let look = ProbeCount { life: world.life(host), sent, since: world.now(), health };
-            let last = self.looks.entry(host).or_insert(look);
+            let last = self.probe_counts.entry(host).or_insert(look);
             let idle = view.counts().0 < 2 || view.left() || world.is_paused(host);
             if last.life != world.life(host) || last.sent != sent || idle {
                 *last = ProbeCount { life: world.life(host), sent, since: world.now(), health };
@@ -94,11 +94,11 @@ mod tests {
     #[test]
     fn a_list_that_is_too_long_is_found() {
         let of = |what, count| Usage { what, count, max: 64 };
-        assert_eq!(judge(&of("requests under way", 64), 3, 9), None);
-        assert!(judge(&of("requests under way", 65), 3, 9).is_some());
-        let found = judge(&of("members", 4), 3, 9).expect("more than ever were");
+        assert_eq!(check_usage(&of("requests under way", 64), 3, 9), None);
+        assert!(check_usage(&of("requests under way", 65), 3, 9).is_some());
+        let found = check_usage(&of("members", 4), 3, 9).expect("more than ever were");
         assert_eq!(found, "4 members: expected 3");
-        assert!(judge(&of("entries", 10), 3, 9).is_some());
+        assert!(check_usage(&of("entries", 10), 3, 9).is_some());
         let world = joined(1, WorldConfig::default(), 3, &Config::local());
         assert_eq!(within_limits(&world, true), Ok(()));
     }

@@ -9,26 +9,26 @@ use crate::world::World;
 
 /// How long the nodes took to converge, and the bound.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Healed {
+pub struct ConvergenceTime {
     pub took: Duration,
     pub bound: Duration,
 }
 
-impl Healed {
+impl ConvergenceTime {
     /// The share of the bound that was needed.
     pub fn share(&self) -> f64 {
         self.took.as_secs_f64() / self.bound.as_secs_f64().max(1e-9)
     }
 }
 
-/// Runs a world without faults until all nodes have been equal for `calm`, and checks after each
-/// `every`. Meanwhile it checks the rules that hold at any moment.
-pub fn becomes_equal(
+/// Runs a world without faults until all nodes have been equal for `stable_for`, and checks after
+/// each `every`. Meanwhile it checks the rules that hold at any moment.
+pub fn converges(
     world: &mut World,
     bound: Duration,
     every: Duration,
-    calm: Duration,
-) -> Result<Healed, String> {
+    stable_for: Duration,
+) -> Result<ConvergenceTime, String> {
     let (start, mut probing) = (world.now(), ProbeLoop::default());
     let mut equal_since = None;
     loop {
@@ -36,11 +36,11 @@ pub fn becomes_equal(
         let now = world.now();
         // Comparing all entries is expensive. Between the first and the last such comparison, it is
         // enough that the fingerprints stay equal.
-        let in_between = equal_since.is_some_and(|since| now.since(since) < calm);
-        if looks_equal(world) && (in_between || world.check_quiet().is_ok()) {
+        let in_between = equal_since.is_some_and(|since| now.since(since) < stable_for);
+        if appears_converged(world) && (in_between || world.check_quiet().is_ok()) {
             let since = *equal_since.get_or_insert(now);
-            if now.since(since) >= calm {
-                return Ok(Healed { took: since.since(start), bound });
+            if now.since(since) >= stable_for {
+                return Ok(ConvergenceTime { took: since.since(start), bound });
             }
         } else {
             equal_since = None;
@@ -52,8 +52,8 @@ pub fn becomes_equal(
     }
 }
 
-fn looks_equal(world: &World) -> bool {
-    world.all_see_their_own() && equal_fingerprints(world)
+fn appears_converged(world: &World) -> bool {
+    world.all_see_own_cluster() && equal_fingerprints(world)
 }
 
 /// Describes what is still wrong at the end.
@@ -84,10 +84,10 @@ mod tests {
         let ms = Duration::from_millis;
         let mut world = joined(1, WorldConfig::default(), 4, &Config::local());
         world.set(3, "k", "v");
-        let healed = becomes_equal(&mut world, ms(5000), ms(50), ms(1000)).expect("all is well");
+        let healed = converges(&mut world, ms(5000), ms(50), ms(1000)).expect("all is well");
         assert!(healed.took > Duration::ZERO && healed.share() < 0.5, "{healed:?}");
         world.split_off([0]);
-        let found = becomes_equal(&mut world, ms(30_000), ms(50), ms(15_000)).unwrap_err();
+        let found = converges(&mut world, ms(30_000), ms(50), ms(15_000)).unwrap_err();
         assert!(found.starts_with("rule 6: not equal within 30s"), "{found}");
     }
 }

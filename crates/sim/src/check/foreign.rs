@@ -46,12 +46,12 @@ impl Identities {
 pub fn changes_nothing(
     world: &mut World,
     host: usize,
-    hand_over: impl FnOnce(&mut World),
+    deliver: impl FnOnce(&mut World),
 ) -> Result<(), String> {
     // Let the host run its due timers first, so that only the packet can change something.
     world.tick(host);
     let before = VisibleState::of(world, host);
-    hand_over(world);
+    deliver(world);
     let after = VisibleState::of(world, host);
     if before == after {
         return Ok(());

@@ -23,7 +23,8 @@
 //!
 //! [`consistency`] checks the guarantees for clients.
 //!
-//! [`Watch`] sees every event and collects violations. The other checks are functions over a world.
+//! [`Checker`] sees every event and collects violations. The other checks are functions over a
+//! world.
 
 use std::collections::BTreeSet;
 
@@ -56,18 +57,18 @@ mod verdict;
 
 pub use accepted::packets_are_accepted;
 pub use bounds::{ProbeLoop, within_limits};
-pub use convergence::{Healed, becomes_equal};
+pub use convergence::{ConvergenceTime, converges};
 pub use equal::equal_states;
 pub use foreign::changes_nothing;
 pub use garbage::deletes_are_collected;
 pub use idle::becomes_idle;
-pub(crate) use reach::Reach;
+pub(crate) use reach::Reachability;
 pub(crate) use ready::Joining;
 pub use repeat::same_trace;
 pub use vector::vectors_hold;
 
 /// The rules that are checked at every event.
-pub struct Watch {
+pub struct Checker {
     enabled: bool,
     violations: Vec<String>,
     resurrection: resurrection::Resurrection,
@@ -83,9 +84,9 @@ pub struct Watch {
 /// The limit on stored violations. A broken run tends to repeat itself.
 const VIOLATIONS_MAX: usize = 20;
 
-impl Watch {
-    pub(crate) fn new(enabled: bool) -> Watch {
-        Watch {
+impl Checker {
+    pub(crate) fn new(enabled: bool) -> Checker {
+        Checker {
             enabled,
             violations: Vec::new(),
             resurrection: resurrection::Resurrection::default(),
@@ -180,17 +181,17 @@ impl World {
     /// Checks rule 2 in a quiet world: every running node has each acknowledged write that any host
     /// still holds, or a newer one.
     pub fn acknowledged_writes_hold(&self) -> Result<(), String> {
-        self.watch.acknowledged.hold(self)
+        self.checker.acknowledged.hold(self)
     }
 
     /// Whether some host still holds an acknowledged write.
     pub(crate) fn is_held(&self, dot: &Dot) -> bool {
-        self.watch.acknowledged.is_held(dot)
+        self.checker.acknowledged.is_held(dot)
     }
 
     /// Checks rule 2 when a member has left. `since` is when it began to leave.
     pub(crate) fn has_handed_over(&self, host: usize, since: Time) -> Result<(), String> {
-        self.watch.acknowledged.handed_over(self, host, since)
+        self.checker.acknowledged.handed_over(self, host, since)
     }
 
     /// Checks all rules that hold in a quiet world without faults.

@@ -15,16 +15,16 @@ use crate::world::World;
 
 /// The recent states of the network, and the violations.
 #[derive(Debug)]
-pub(crate) struct Reach {
+pub(crate) struct Reachability {
     now: Network,
     /// Earlier states, each with the time at which it ended, oldest first.
     before: VecDeque<(Time, Network)>,
     found: Vec<String>,
 }
 
-impl Reach {
-    pub(crate) fn new(conditions: Conditions) -> Reach {
-        Reach { now: Network::new(conditions), before: VecDeque::new(), found: Vec::new() }
+impl Reachability {
+    pub(crate) fn new(conditions: Conditions) -> Reachability {
+        Reachability { now: Network::new(conditions), before: VecDeque::new(), found: Vec::new() }
     }
 
     /// Records a changed network. Called before time advances, because tests change the network
@@ -50,10 +50,10 @@ const KEPT: Duration = Duration::from_secs(10);
 
 impl World {
     /// Checks the rule at an event of a running node.
-    pub(crate) fn check_reach(&mut self, observer: usize, event: &Event) {
+    pub(crate) fn check_reachability(&mut self, observer: usize, event: &Event) {
         let Event::Member { change: MemberChange::Failed, member } = event else { return };
         self.reach.follow(&self.net, self.now);
-        if let Some(span) = self.reached_for(observer, member)
+        if let Some(span) = self.reachable_for(observer, member)
             && self.reach.found.len() < VIOLATIONS_MAX
         {
             let (at, by) = (crate::trace::seconds(self.now), self.name(observer));
@@ -68,7 +68,7 @@ impl World {
 
     /// Returns the time span if the observer could reach the member throughout it: the last second,
     /// or the last probe period if that is longer.
-    fn reached_for(&self, observer: usize, member: &Member) -> Option<Duration> {
+    fn reachable_for(&self, observer: usize, member: &Member) -> Option<Duration> {
         let subject = *self.by_id.get(&member.id)?;
         let (seen, sees) = (&self.hosts[subject], &self.hosts[observer]);
         let span = sees.config.probe_period.clamp(Duration::from_secs(1), KEPT);
@@ -83,7 +83,7 @@ impl World {
 
     /// Whether two processes could reach each other since then. False if that is longer ago than
     /// the record goes back.
-    pub(crate) fn were_in_reach(&self, a: usize, b: usize, since: Time) -> bool {
+    pub(crate) fn were_reachable(&self, a: usize, b: usize, since: Time) -> bool {
         let prompt = |host: usize| {
             let h = &self.hosts[host];
             h.running() && !h.queues_input() && h.steady_since <= since
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Returns the first violation of rule 12. Partitions, crashes and pauses are no excuse.
-    pub fn nobody_failed_in_reach(&self) -> Result<(), String> {
+    pub fn no_reachable_member_failed(&self) -> Result<(), String> {
         self.reach.found.first().map_or(Ok(()), |found| Err(found.clone()))
     }
 }
@@ -120,11 +120,11 @@ mod tests {
         world.net.heal();
         world.run_for(Duration::from_millis(900));
         let event = failed(&world);
-        world.check_reach(0, &event);
-        assert_eq!(world.nobody_failed_in_reach(), Ok(()), "apart until 0.9 s ago");
+        world.check_reachability(0, &event);
+        assert_eq!(world.no_reachable_member_failed(), Ok(()), "apart until 0.9 s ago");
         world.run_for(Duration::from_millis(100));
-        world.check_reach(0, &event);
-        let found = world.nobody_failed_in_reach().expect_err("it was in reach for a second");
+        world.check_reachability(0, &event);
+        let found = world.no_reachable_member_failed().expect_err("it was in reach for a second");
         assert!(
             found.starts_with("rule 12: ") && found.contains("n0 declared n4 failed"),
             "{found}"

@@ -80,7 +80,7 @@ impl World {
     /// A write that all ready members had and this node lacks.
     fn lacks(&self, host: usize, joiner: &Joiner) -> Option<String> {
         let reached = |ready: &Ready, since| {
-            self.life(ready.host) == ready.life && self.were_in_reach(host, ready.host, since)
+            self.life(ready.host) == ready.life && self.were_reachable(host, ready.host, since)
         };
         let ready: Vec<&Ready> = joiner.ready.iter().filter(|r| reached(r, self.now)).collect();
         let first =
@@ -106,7 +106,7 @@ impl World {
     }
 
     /// Returns the first violation of rule 13.
-    pub fn ready_have_the_state(&self) -> Result<(), String> {
+    pub fn ready_nodes_are_synced(&self) -> Result<(), String> {
         self.joining.found.first().map_or(Ok(()), |found| Err(found.clone()))
     }
 }
@@ -133,9 +133,9 @@ mod tests {
             }
             world.run_for(Duration::from_secs(2));
             assert!(world.view(0).synced());
-            assert_eq!(world.ready_have_the_state().is_err(), more == 1);
+            assert_eq!(world.ready_nodes_are_synced().is_err(), more == 1);
         }
-        let found = world.ready_have_the_state().unwrap_err();
+        let found = world.ready_nodes_are_synced().unwrap_err();
         assert!(
             found.starts_with("rule 13: ") && found.contains("n0 is ready, one of 3, without"),
             "{found}"

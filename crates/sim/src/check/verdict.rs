@@ -30,10 +30,10 @@ impl Verdicts {
         event: &Event,
         view: &View<'_>,
     ) -> Option<String> {
-        self.judge_event((host, life), at, mono, event, view, view.alive())
+        self.check_event((host, life), at, mono, event, view, view.alive())
     }
 
-    fn judge_event(
+    fn check_event(
         &mut self,
         process: (usize, u64),
         at: Time,
@@ -58,14 +58,14 @@ impl Verdicts {
         }
         // The core counts accusers by identity. Two identities can have the same name here.
         let accusers = evidence.accusers.len();
-        let found = judge(accusers, view.config().accusers_required, before, after)?;
+        let found = check_accusers(accusers, view.config().accusers_required, before, after)?;
         let (name, id, how) = (&member.name, member.id, evidence.outcome);
         Some(format!("rule 5: {name} {id:?} was declared failed {found} ({how})"))
     }
 }
 
 /// Checks the number of accusers, given the live members before and after the call.
-fn judge(accusers: usize, asked: usize, before: usize, after: usize) -> Option<String> {
+fn check_accusers(accusers: usize, asked: usize, before: usize, after: usize) -> Option<String> {
     // The number before the verdict includes the subject.
     let others = before.saturating_sub(2).min(after.saturating_sub(1));
     let required = asked.min(others).max(1);
@@ -103,7 +103,7 @@ mod tests {
         let mut rule = Verdicts::default();
         for (after, expected) in [(2, None), (8, Some(" of 7 accusers"))] {
             rule.alive.insert((0, 1), Alive { at: Time::ZERO, before: 9, after: 9 });
-            let found = rule.judge_event((0, 1), at, decided, event, &view, after);
+            let found = rule.check_event((0, 1), at, decided, event, &view, after);
             let named = found.as_deref().zip(expected).is_some_and(|(f, e)| f.contains(e));
             assert!(named || found.is_none() && expected.is_none(), "{found:?}");
         }

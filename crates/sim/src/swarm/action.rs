@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-pub const STRANGERS: usize = 1000;
-pub const NEWCOMERS: usize = 2000;
+pub const FIRST_FOREIGN_NODE: usize = 1000;
+pub const FIRST_ADDED_NODE: usize = 2000;
 
 /// One action. Hosts are given by number. An action that is impossible at the moment, such as a
 /// crash of a host that is down, does nothing.
@@ -278,15 +278,15 @@ impl Action {
     }
 
     /// Whether this is a normal user operation, which cannot affect membership.
-    pub(super) fn is_a_users(&self) -> bool {
+    pub(super) fn is_user_operation(&self) -> bool {
         use Action::*;
         matches!(self, Set { .. } | Delete { .. } | Group { .. } | Burst { .. })
             || matches!(self, Count { .. } | Clash { .. } | Feature { .. })
     }
 
     /// The numbers of the hosts in this action. Nodes are numbered from 0, nodes of the second
-    /// cluster from [`STRANGERS`], and nodes that are added later from [`NEWCOMERS`], so that
-    /// removing one does not renumber the others.
+    /// cluster from [`FIRST_FOREIGN_NODE`], and nodes that are added later from
+    /// [`FIRST_ADDED_NODE`], so that removing one does not renumber the others.
     pub fn hosts_mut(&mut self) -> Vec<&mut usize> {
         use Action::*;
         match self {

@@ -8,10 +8,10 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::base::session::Session;
 use tidings_proto::io::{Command, CommandError, CommandId, Reply};
 
-use super::action::{Action, NEWCOMERS, STRANGERS};
+use super::action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::options::Step;
 use super::run::Run;
-use crate::check::consistency::{Act, Did, History, Version, sessions_hold};
+use crate::check::consistency::{ClientOp, History, OpKind, Version, sessions_hold};
 
 /// The number of clients, and of keys that only they write and that are never deleted.
 const CLIENTS: u64 = 3;
@@ -40,7 +40,7 @@ pub(super) fn draw_share(seed: u64) -> u64 {
 
 pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
     let mut known = run.known();
-    known.retain(|node| !(STRANGERS..NEWCOMERS).contains(node));
+    known.retain(|node| !(FIRST_FOREIGN_NODE..FIRST_ADDED_NODE).contains(node));
     let host = known[rng.index(known.len())];
     let (client, key, write) = (rng.below(CLIENTS), rng.below(KEYS), rng.chance(0.5));
     let period_ms = run.period().as_millis() as u64;
@@ -71,31 +71,32 @@ impl Run<'_> {
             _ => return Ok(()),
         }
         let key_bytes = format!("session {key}").into_bytes();
-        let act = match write {
+        let op = match write {
             true => self.client_writes(host, client, key_bytes),
             false => self.client_reads(host, client, &key_bytes),
         };
-        let Some((did, version)) = act else { return Ok(()) };
+        let Some((kind, version)) = op else { return Ok(()) };
         self.clients.served += 1;
         let client = (client + CLIENTS * self.clients.renewed) as usize;
-        self.clients.history.acts.push(Act { client, key, did, version });
+        self.clients.history.ops.push(ClientOp { client, key, kind, version });
         // Nodes accept what a malicious member sends, so nothing is guaranteed.
         if self.options.liar.is_some() {
             return Ok(());
         }
-        sessions_hold(&self.clients.history)
-            .map_err(|broken| format!("rule of sessions: {broken}, at {}", self.world.name(host)))
+        sessions_hold(&self.clients.history).map_err(|violation| {
+            format!("rule of sessions: {violation}, at {}", self.world.name(host))
+        })
     }
 
     fn client_reads(&mut self, host: usize, client: u64, key: &[u8]) -> Done {
         let view = self.world.view(host);
-        let Some(entry) = view.entry(KEYSPACE, key) else { return Some((Did::Read, None)) };
+        let Some(entry) = view.entry(KEYSPACE, key) else { return Some((OpKind::Read, None)) };
         let session = self.clients.sessions.entry(client).or_default();
         if view.add_to_session(&entry, session).is_err() {
-            self.clients.begin_anew();
+            self.clients.restart_sessions();
             return None;
         }
-        Some((Did::Read, Some((entry.timestamp, entry.dot))))
+        Some((OpKind::Read, Some((entry.timestamp, entry.dot))))
     }
 
     fn client_writes(&mut self, host: usize, client: u64, key: Vec<u8>) -> Done {
@@ -107,10 +108,10 @@ impl Run<'_> {
         };
         let session = self.clients.sessions.entry(client).or_default();
         if !session.add(dots[0]) {
-            self.clients.begin_anew();
+            self.clients.restart_sessions();
             return None;
         }
-        Some((Did::Wrote, Some((timestamp, dots[0]))))
+        Some((OpKind::Wrote, Some((timestamp, dots[0]))))
     }
 
     /// `None` means no answer within a probe period, for example because the disk failed or the
@@ -125,11 +126,11 @@ impl Run<'_> {
 }
 
 /// The operation, and the version that was written or read.
-type Done = Option<(Did, Option<Version>)>;
+type Done = Option<(OpKind, Option<Version>)>;
 
 impl Clients {
     /// Starts new sessions for all clients. The history treats them as different clients.
-    fn begin_anew(&mut self) {
+    fn restart_sessions(&mut self) {
         self.sessions.clear();
         self.renewed += 1;
     }

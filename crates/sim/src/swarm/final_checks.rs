@@ -8,10 +8,10 @@ use tidings_proto::Config;
 use tidings_proto::base::clocks::Dot;
 use tidings_proto::io::{CommandError, Reply};
 
-use super::options::Lasting;
-use super::processes::Double;
+use super::options::PermanentFault;
+use super::processes::DuplicateProcess;
 use super::run::Run;
-use crate::check::{Healed, becomes_equal, becomes_idle, deletes_are_collected};
+use crate::check::{ConvergenceTime, becomes_idle, converges, deletes_are_collected};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -21,11 +21,11 @@ const BUSY_HOUR: Duration = Duration::from_secs(180);
 const DEATH_EVERY: Duration = Duration::from_secs(300);
 
 impl Run<'_> {
-    pub(super) fn final_checks(&mut self) -> Result<Option<Healed>, String> {
+    pub(super) fn final_checks(&mut self) -> Result<Option<ConvergenceTime>, String> {
         self.end_faults();
-        self.free_names()?;
+        self.resolve_name_conflicts()?;
         let healed = self.all_become_members()?;
-        self.lives_hold()?;
+        self.check_processes()?;
         self.end_aggregates();
         self.world.run_for(MINUTE + self.time_for_rejected_entries());
         becomes_idle(&mut self.world, 20)?;
@@ -50,22 +50,24 @@ impl Run<'_> {
         MINUTE * 2 * views().count() as u32 + Duration::from_millis(to_read.max().unwrap_or(0))
     }
 
-    fn lives_hold(&mut self) -> Result<(), String> {
+    fn check_processes(&mut self) -> Result<(), String> {
         self.check()?;
         // A member at its limits may not be able to store the counter.
-        if self.is_full() { Ok(()) } else { self.counts_hold() }
+        if self.is_full() { Ok(()) } else { self.check_counter() }
     }
 
     /// Stops one of two processes with the same name. The other one must then become a member.
-    fn free_names(&mut self) -> Result<(), String> {
+    fn resolve_name_conflicts(&mut self) -> Result<(), String> {
         let within = self.bound_or_minute();
-        for Double { holder, double, .. } in std::mem::take(&mut self.processes.doubles) {
+        for DuplicateProcess { holder, double, .. } in
+            std::mem::take(&mut self.processes.duplicates)
+        {
             self.world.run_for(within);
             self.check()?;
             let ended = if self.options.seed.is_multiple_of(2) { holder } else { double };
             if !self.gone[ended] {
-                self.world.say(&format!("the operator stops host {ended}"));
-                self.stop_for_good(ended)?;
+                self.world.annotate(&format!("the operator stops host {ended}"));
+                self.stop_permanently(ended)?;
             }
         }
         // The remaining nodes may only know seeds that were stopped.
@@ -74,7 +76,7 @@ impl Run<'_> {
     }
 
     /// Checks that all nodes are members, ready and equal within the bound.
-    fn all_become_members(&mut self) -> Result<Option<Healed>, String> {
+    fn all_become_members(&mut self) -> Result<Option<ConvergenceTime>, String> {
         let (bound, every) = (self.bound_or_minute(), self.period() / 5);
         let start = self.world.now();
         loop {
@@ -96,7 +98,7 @@ impl Run<'_> {
             return Ok(None);
         }
         let calm = self.period() * 6;
-        match becomes_equal(&mut self.world, bound, every, calm) {
+        match converges(&mut self.world, bound, every, calm) {
             // A limit was reached in the meantime.
             Err(found) if found.starts_with("rule 6") && self.is_full() => Ok(None),
             healed => healed.map(Some),
@@ -157,9 +159,12 @@ impl Run<'_> {
 
     fn collect(&mut self) -> Result<(), String> {
         let lasts = |what| self.options.lasting.contains(&what);
-        let (contest, dying, absent) =
-            (lasts(Lasting::Contest), lasts(Lasting::Dying), lasts(Lasting::Absent));
-        let away = if absent { self.dies_alone() } else { None };
+        let (contest, dying, absent) = (
+            lasts(PermanentFault::Contest),
+            lasts(PermanentFault::Dying),
+            lasts(PermanentFault::Absent),
+        );
+        let away = if absent { self.die_with_unreplicated_write() } else { None };
         let within = match contest {
             // The tombstones of entries that a full member could not store are collected later,
             // after it has requested them again.
@@ -168,7 +173,7 @@ impl Run<'_> {
             false => HOUR,
         };
         let every = if contest { Duration::from_millis(100) } else { self.period() };
-        let mortal = dying.then(|| self.mortal());
+        let churn_host = dying.then(|| self.add_churn_host());
         let (mut values, mut died) = (self.values, self.world.now());
         deletes_are_collected(&mut self.world, within, every, &mut |world| {
             if contest {
@@ -178,7 +183,7 @@ impl Run<'_> {
                     world.set(host, "hot", format!("v{values}"));
                 }
             }
-            if let Some(host) = mortal
+            if let Some(host) = churn_host
                 && world.now().since(died) >= DEATH_EVERY
             {
                 died = world.now();
@@ -194,10 +199,10 @@ impl Run<'_> {
     }
 
     /// Adds a host for members with new names that join and die. The first one joins and dies here.
-    fn mortal(&mut self) -> usize {
+    fn add_churn_host(&mut self) -> usize {
         let config = Config { durable: false, ..self.config(0) };
         let host = self.world.place("x0", config);
-        self.settle_in(self.next_newcomer(), host);
+        self.register_host(self.next_added_node(), host);
         self.gone[host] = true;
         let join: Vec<usize> = self.world.members().take(3).collect();
         self.world.set_join(host, &join);
@@ -208,7 +213,7 @@ impl Run<'_> {
     }
 
     /// One member writes a key that no other receives, and dies.
-    fn dies_alone(&mut self) -> Option<usize> {
+    fn die_with_unreplicated_write(&mut self) -> Option<usize> {
         let host = self.world.members().last()?;
         // Let the others receive its deletes first. Without a disk they would be lost with the
         // member.
@@ -226,7 +231,7 @@ impl Run<'_> {
     fn stays_deleted(&mut self, deleted: &[(Vec<u8>, Dot)]) -> Result<(), String> {
         let (bound, period) = (self.bound_or_minute(), self.period());
         if !self.is_full() {
-            becomes_equal(&mut self.world, bound, period / 5, period * 6)?;
+            converges(&mut self.world, bound, period / 5, period * 6)?;
         }
         for host in self.world.members() {
             let view = self.world.view(host);
@@ -242,10 +247,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn stop_for_good(&mut self, host: usize) -> Result<(), String> {
+    fn stop_permanently(&mut self, host: usize) -> Result<(), String> {
         let stays = self.world.is_up(host) && !self.world.view(host).left();
         let left = if stays { self.stop(host) } else { Ok(()) };
-        self.lose(host);
+        self.destroy_host(host);
         left
     }
 }

@@ -6,29 +6,29 @@
 //! |---|---|
 //! | `options` | the options of a scenario, and its file format |
 //! | `settings` | draws node settings |
-//! | `first`, `second`, `fourth` | draw the scenarios of each generation |
-//! | `action`, `carry` | the actions, and how they are executed |
+//! | `gen1`, `gen2`, `gen4` | draw the scenarios of each generation |
+//! | `action`, `execute` | the actions, and how they are executed |
 //! | `features` | commands that are rare in practice |
 //! | `clients` | clients with sessions, and their guarantees |
 //! | `processes`, `final_checks` | starts, stops, copies and name conflicts; the final checks of generation 4 |
 //! | `run` | runs the phases of a scenario |
 //! | `shrink` | makes a failing scenario smaller |
-//! | `hunt` | runs many seeds and summarizes the results |
+//! | `batch` | runs many seeds and summarizes the results |
 //! | `panics` | turns panics into failures |
 
 mod action;
-mod carry;
+mod batch;
 mod clients;
+mod execute;
 mod features;
 mod final_checks;
-mod first;
-mod fourth;
-mod hunt;
+mod gen1;
+mod gen2;
+mod gen4;
 mod options;
 mod panics;
 mod processes;
 mod run;
-mod second;
 mod settings;
 mod shrink;
 
@@ -37,13 +37,14 @@ use std::fmt;
 use crate::trace::Text;
 use crate::world::World;
 
-pub use action::{Action, NEWCOMERS, STRANGERS};
-pub use hunt::{Tally, hunt};
+pub use action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
+pub use batch::{BatchResults, run_seeds};
 pub use options::{
-    Delay, Disks, GENERATIONS, Ground, NEWEST, Options, Profile, Scenario, Step, Weather,
+    DEFAULT_GENERATION, Delay, Disks, GENERATIONS, HostOptions, NetworkOptions, Options, Profile,
+    Scenario, Step,
 };
 pub use run::Passed;
-pub use shrink::{Smaller, shrink};
+pub use shrink::{Shrunk, shrink};
 
 /// An additional rule that is checked after every step. Used by tests.
 pub type Rule<'a> = &'a (dyn Fn(&World) -> Result<(), String> + Sync);
@@ -53,7 +54,7 @@ pub const NO_RULE: Rule<'static> = &|_| Ok(());
 
 /// A violated rule, and how to reproduce it.
 #[derive(Clone, Debug)]
-pub struct Broken {
+pub struct Violation {
     /// The options, with the steps up to the failure.
     pub scenario: Scenario,
     pub rule: String,
@@ -61,16 +62,16 @@ pub struct Broken {
     pub lines: Vec<String>,
 }
 
-impl Broken {
+impl Violation {
     /// The name of the rule: `rule 6` for `rule 6: not equal within ...`, even if a time and a host
     /// come first.
-    pub fn which(&self) -> &str {
+    pub fn rule_name(&self) -> &str {
         let rule = &self.rule[self.rule.find("rule ").unwrap_or(0)..];
         rule.split(':').next().unwrap_or(rule)
     }
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seed, generation) = (self.scenario.options.seed, self.scenario.options.generation);
         write!(
@@ -85,8 +86,8 @@ impl fmt::Display for Broken {
 }
 
 /// Runs the scenario of a seed. A failure contains the command that replays it.
-pub fn run(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Broken>> {
-    run_scenario(&Scenario::drawn(generation, seed), text, NO_RULE)
+pub fn run(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
+    run_scenario(&Scenario::from_seed(generation, seed), text, NO_RULE)
 }
 
 /// Runs a scenario with an additional rule.
@@ -94,6 +95,6 @@ pub fn run_scenario(
     scenario: &Scenario,
     text: Text,
     rule: Rule<'_>,
-) -> Result<Passed, Box<Broken>> {
-    panics::watched(|| run::run_scenario(scenario, text, rule))
+) -> Result<Passed, Box<Violation>> {
+    panics::capture(|| run::run_scenario(scenario, text, rule))
 }

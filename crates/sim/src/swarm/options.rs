@@ -21,7 +21,7 @@ use crate::world::WorldConfig;
 /// them.
 pub const GENERATIONS: [u32; 4] = [1, 2, 3, 4];
 /// The default generation.
-pub const NEWEST: u32 = 3;
+pub const DEFAULT_GENERATION: u32 = 3;
 
 /// The options of a run, without its actions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,8 +38,9 @@ pub struct Options {
     /// The settings that differ from the profile, in the format of settings files.
     pub settings: BTreeMap<String, String>,
     pub disks: Disks,
-    pub weather: Weather,
-    pub world: Ground,
+    #[serde(rename = "weather")]
+    pub network: NetworkOptions,
+    pub world: HostOptions,
     /// Nodes with odd numbers use a newer protocol version, whose additional frames and fields the
     /// others skip.
     pub mixed: bool,
@@ -53,15 +54,15 @@ pub struct Options {
     #[serde(default)]
     pub clients: u64,
     #[serde(default)]
-    pub limits: Option<Lowered>,
+    pub limits: Option<LoweredLimits>,
     #[serde(default)]
-    pub lasting: Vec<Lasting>,
+    pub lasting: Vec<PermanentFault>,
 }
 
 /// Limits that are low enough to be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Lowered {
+pub struct LoweredLimits {
     pub keyspaces: usize,
     pub entries: usize,
     pub writers: usize,
@@ -70,7 +71,7 @@ pub struct Lowered {
 /// Faults that never end. The rules must hold anyway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Lasting {
+pub enum PermanentFault {
     /// All nodes have a seed that never answers.
     DeadSeed,
     /// The only seed of the first node is the node itself, under another address.
@@ -104,7 +105,7 @@ pub enum Disks {
 /// [`Conditions`] as plain numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Weather {
+pub struct NetworkOptions {
     pub latency: Delay,
     pub loss: f64,
     pub duplication: f64,
@@ -129,7 +130,7 @@ pub enum Delay {
 /// The properties of hosts and disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Ground {
+pub struct HostOptions {
     pub unreachable: bool,
     pub disk_latency_ms: u64,
     pub socket_buffer_bytes: usize,
@@ -155,13 +156,13 @@ impl Options {
     /// The options of a seed. They never change.
     pub fn draw(generation: u32, seed: u64) -> Options {
         match generation {
-            1 => super::first::draw(seed),
-            2 => super::second::draw(seed),
+            1 => super::gen1::draw(seed),
+            2 => super::gen2::draw(seed),
             3 => {
                 let clients = super::clients::draw_share(seed);
-                Options { generation: 3, clients, ..super::second::draw(seed) }
+                Options { generation: 3, clients, ..super::gen2::draw(seed) }
             }
-            4 => super::fourth::draw(seed),
+            4 => super::gen4::draw(seed),
             other => panic!("generation {other}: expected one of {GENERATIONS:?}"),
         }
     }
@@ -179,7 +180,7 @@ impl Options {
             Disks::All => true,
             Disks::Half => host.is_multiple_of(2),
         };
-        if let Some(Lowered { keyspaces, entries, writers }) = self.limits {
+        if let Some(LoweredLimits { keyspaces, entries, writers }) = self.limits {
             config.limits = Limits { keyspaces, entries, writers };
         }
         config.check().map_err(|e| e.to_string())?;
@@ -202,7 +203,7 @@ impl Options {
     }
 }
 
-impl Weather {
+impl NetworkOptions {
     pub fn conditions(&self) -> Conditions {
         let us = Duration::from_micros;
         let latency = match self.latency {
@@ -231,7 +232,7 @@ impl Weather {
 }
 
 impl Scenario {
-    pub fn drawn(generation: u32, seed: u64) -> Scenario {
+    pub fn from_seed(generation: u32, seed: u64) -> Scenario {
         Scenario { options: Options::draw(generation, seed), steps: None }
     }
 
@@ -259,7 +260,7 @@ impl Scenario {
         let counts = [
             ("nodes", options.nodes, 2, 1000),
             ("strangers", options.strangers, 0, 1000),
-            ("places", options.weather.places, 1, 1000),
+            ("places", options.network.places, 1, 1000),
         ];
         for (what, count, min, max) in counts {
             if !(min..=max).contains(&count) {
@@ -267,10 +268,10 @@ impl Scenario {
             }
         }
         let shares = [
-            ("loss", options.weather.loss),
-            ("duplication", options.weather.duplication),
-            ("corruption", options.weather.corruption),
-            ("reordering", options.weather.reordering),
+            ("loss", options.network.loss),
+            ("duplication", options.network.duplication),
+            ("corruption", options.network.corruption),
+            ("reordering", options.network.reordering),
         ];
         for (what, share) in shares {
             if !(0.0..=1.0).contains(&share) {

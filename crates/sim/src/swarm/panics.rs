@@ -14,7 +14,7 @@ thread_local! {
 static HOOK: Once = Once::new();
 
 /// Runs a scenario in which a panic counts as a failure. It is stored instead of printed.
-pub(super) fn watched<T>(run: impl FnOnce() -> T) -> T {
+pub(super) fn capture<T>(run: impl FnOnce() -> T) -> T {
     HOOK.call_once(|| {
         let usual = take_hook();
         set_hook(Box::new(move |panic| {

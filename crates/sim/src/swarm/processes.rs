@@ -22,7 +22,7 @@ use super::run::Run;
 pub(super) struct Processes {
     /// Copies of data directories, by host.
     backups: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<u8>>>,
-    pub(super) doubles: Vec<Double>,
+    pub(super) duplicates: Vec<DuplicateProcess>,
     counts: Vec<(CommandId, i64)>,
     /// The time of the last action that was not a normal user operation.
     disturbed: Time,
@@ -30,7 +30,7 @@ pub(super) struct Processes {
 
 /// A process that was started with the name of another one.
 #[derive(Clone, Copy)]
-pub(super) struct Double {
+pub(super) struct DuplicateProcess {
     pub(super) holder: usize,
     pub(super) double: usize,
     since: Time,
@@ -43,17 +43,17 @@ pub(super) struct Double {
 const LEAVING: Duration = Duration::from_secs(5);
 /// How often a node without a data directory is restarted at most. Each time it becomes a new
 /// member with the same name.
-const NAMESAKES: usize = 60;
+const CRASH_LOOPS_MAX: usize = 60;
 const COUNTER: &[u8] = b"hits";
 
 impl Run<'_> {
-    pub(super) fn live(&mut self, action: Action) -> Result<(), String> {
+    pub(super) fn lifecycle(&mut self, action: Action) -> Result<(), String> {
         match action {
             Action::Stop { host } if self.is_running(host) => return self.stop(host),
-            Action::Leave { host } if self.is_running(host) && self.enough_stay() => {
+            Action::Leave { host } if self.is_running(host) && self.enough_hosts_remain() => {
                 let left = self.stop(host);
                 self.left[host] = true;
-                self.lose(host);
+                self.destroy_host(host);
                 return left;
             }
             Action::StartApart { host } if !self.world.is_up(host) && self.may_start(host) => {
@@ -66,7 +66,7 @@ impl Run<'_> {
                 down.into_iter().for_each(|host| self.world.restart(host));
             }
             Action::CrashLoop { host, times, every_ms } if self.is_running(host) => {
-                let most = if self.world.is_durable(host) { usize::MAX } else { NAMESAKES };
+                let most = if self.world.is_durable(host) { usize::MAX } else { CRASH_LOOPS_MAX };
                 for _ in 0..times.min(most) {
                     self.world.crash(host);
                     self.world.restart(host);
@@ -78,7 +78,7 @@ impl Run<'_> {
                 }
             }
             Action::Double { host, other, new, directory } => {
-                self.double(host, other, new, directory);
+                self.start_duplicate(host, other, new, directory);
             }
             Action::Backup { host } if self.world.is_durable(host) => {
                 self.processes.backups.insert(host, self.world.disk(host).snapshot());
@@ -92,14 +92,14 @@ impl Run<'_> {
                     self.world.set(host, format!("b{}-{i}", self.values), vec![b'v'; bytes]);
                 }
             }
-            Action::Contest { key, times } => self.contest(key, times),
+            Action::Contest { key, times } => self.write_contended_key(key, times),
             Action::Count { host, by } if self.is_running(host) => {
                 let (keyspace, key) = ("kv".to_owned(), COUNTER.to_vec());
                 let (kind, operation) = (Kind::Counter, Operation::Add(by));
                 let update = Command::Update { keyspace, key, kind, operation };
                 self.processes.counts.push((self.world.command(host, update), by));
             }
-            Action::Clash { key, first } => self.clash(key, first),
+            Action::Clash { key, first } => self.write_mixed_kinds(key, first),
             Action::Keyspaces { host, count } if self.is_running(host) => {
                 for i in 0..count {
                     let writes = vec![(b"k".to_vec(), Some(vec![b'v'; 1000]))];
@@ -111,7 +111,7 @@ impl Run<'_> {
                 self.feature(host, other, number);
             }
             Action::Ahead { host, key, years } if self.is_running(host) => {
-                self.ahead(host, key, years);
+                self.inject_future_entry(host, key, years);
             }
             _ => {}
         }
@@ -139,7 +139,7 @@ impl Run<'_> {
         handed_over
     }
 
-    fn contest(&mut self, key: u64, times: u64) {
+    fn write_contended_key(&mut self, key: u64, times: u64) {
         for _ in 0..times {
             for host in 0..self.world.len() {
                 if self.is_running(host) {
@@ -151,7 +151,7 @@ impl Run<'_> {
         }
     }
 
-    fn clash(&mut self, key: u64, first: usize) {
+    fn write_mixed_kinds(&mut self, key: u64, first: usize) {
         for host in (0..self.world.len()).filter(|&host| self.is_running(host)).collect::<Vec<_>>()
         {
             self.values += 1;
@@ -187,11 +187,11 @@ impl Run<'_> {
         }
     }
 
-    fn double(&mut self, host: usize, other: usize, new: usize, directory: bool) {
+    fn start_duplicate(&mut self, host: usize, other: usize, new: usize, directory: bool) {
         let durable = self.world.is_durable(host);
         // Two processes with one name are enough to test who keeps it.
-        let mut doubles = self.processes.doubles.iter();
-        if doubles.any(|known| known.holder == host || known.double == host) {
+        let mut duplicates = self.processes.duplicates.iter();
+        if duplicates.any(|known| known.holder == host || known.double == host) {
             return;
         }
         if self.gone[host] || self.left[host] || directory && !durable {
@@ -207,31 +207,31 @@ impl Run<'_> {
         let (name, at) = (self.world.name(host).to_owned(), self.world.len());
         let config = Config { durable, ..self.config(0) };
         let double = match directory {
-            true => self.world.place_copy(host),
+            true => self.world.clone_host(host),
             false => self.world.place(&name, config),
         };
         let seeds = (0..self.options.nodes.min(3)).chain([other]).filter(|&seed| seed != host);
         let seeds: Vec<usize> = seeds.collect();
         self.world.set_join(double, &seeds);
-        self.settle_in(new, double);
+        self.register_host(new, double);
         // The second process can only learn that the name is taken from a member that it reaches.
         let finds =
             |&seed: &usize| self.world.is_up(seed) && self.world.net.is_reliable(double, seed);
-        let in_place = self.is_whole()
-            && self.is_in_place(host, |other| other != at)
+        let in_place = self.is_fault_free()
+            && self.owns_name(host, |other| other != at)
             && seeds.iter().any(finds);
         self.world.start(double);
         let since = self.world.now();
-        self.processes.doubles.push(Double { holder: host, double, since, in_place });
+        self.processes.duplicates.push(DuplicateProcess { holder: host, double, since, in_place });
     }
 
     /// Injects an entry that no node has written, as a faulty or malicious process could.
-    fn ahead(&mut self, host: usize, key: u64, years: u64) {
+    fn inject_future_entry(&mut self, host: usize, key: u64, years: u64) {
         let cluster = self.world.cluster(host).to_owned();
         let hash = HashKey::for_cluster(&cluster);
         self.values += 1;
         let origin = NodeId::from_u128(u128::from(self.values) << 64 | 1);
-        self.world.watch.identity_started(origin, &cluster);
+        self.world.checker.identity_started(origin, &cluster);
         let now = self.world.clock(host).now(self.world.now());
         let entry = Entry {
             keyspace: "kv".into(),
@@ -253,15 +253,15 @@ impl Run<'_> {
 
     // The checks.
 
-    pub(super) fn disturbed(&mut self) {
+    pub(super) fn record_disruption(&mut self) {
         self.processes.disturbed = self.world.now();
     }
 
     /// Rule 16: a process keeps its name against a later one, and only one of the two accepts
     /// writes.
-    pub(super) fn names_hold(&self) -> Result<(), String> {
+    pub(super) fn check_names(&self) -> Result<(), String> {
         let patience = self.period() * 8;
-        for &Double { holder, double, since, in_place } in &self.processes.doubles {
+        for &DuplicateProcess { holder, double, since, in_place } in &self.processes.duplicates {
             let quiet = in_place && self.processes.disturbed <= since;
             let judged = quiet && self.world.now().since(since) >= patience;
             if !judged || !self.world.is_up(holder) || !self.world.is_up(double) {
@@ -270,7 +270,7 @@ impl Run<'_> {
             let name = self.world.name(holder);
             // A process that was refused another name knows no members.
             let admitted = |other| other != double && self.world.view(other).synced();
-            if !self.is_in_place(holder, admitted) {
+            if !self.owns_name(holder, admitted) {
                 return Err(format!(
                     "rule 16: {name} was displaced by a later process with its name"
                 ));
@@ -287,7 +287,7 @@ impl Run<'_> {
     }
 
     /// Whether all members except `but` agree that this host has the name.
-    fn is_in_place(&self, host: usize, counts: impl Fn(usize) -> bool) -> bool {
+    fn owns_name(&self, host: usize, counts: impl Fn(usize) -> bool) -> bool {
         let (name, addr) = (self.world.name(host), self.world.addr(host));
         self.world.is_up(host)
             && self.world.view(host).synced()
@@ -298,15 +298,15 @@ impl Run<'_> {
     }
 
     /// Whether no host is cut off, stopped or slow.
-    fn is_whole(&self) -> bool {
+    fn is_fault_free(&self) -> bool {
         let up: Vec<usize> = self.world.up().collect();
-        let prompt = up.iter().all(|&host| self.world.is_prompt(host));
+        let prompt = up.iter().all(|&host| self.world.is_responsive(host));
         prompt && up.iter().all(|&a| up.iter().all(|&b| self.world.net.is_reliable(a, b)))
     }
 
     /// Checks rule 2 for the counter, if no data directory was lost: all acknowledged increments
     /// are included.
-    pub(super) fn counts_hold(&self) -> Result<(), String> {
+    pub(super) fn check_counter(&self) -> Result<(), String> {
         let all = (0..self.world.len()).all(|host| self.world.is_durable(host) && !self.gone[host]);
         if !all || self.processes.counts.is_empty() {
             return Ok(());

@@ -12,15 +12,15 @@ use tidings_proto::flow;
 use tidings_proto::io::{Command, CommandError};
 use tidings_proto::{Config, Time};
 
-use super::action::{NEWCOMERS, STRANGERS};
+use super::action::{FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::clients::{self, Clients};
-use super::options::{Lasting, Options, Scenario, Step};
+use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
-use super::{Broken, Rule, features, first, fourth, second};
-use crate::check::{Healed, becomes_equal, packets_are_accepted, within_limits};
-use crate::dialect::Dialect;
+use super::{Rule, Violation, features, gen1, gen2, gen4};
+use crate::check::{ConvergenceTime, converges, packets_are_accepted, within_limits};
 use crate::network::Conditions;
 use crate::trace::Text;
+use crate::wire_version::WireVersion;
 use crate::world::{World, WorldConfig};
 
 /// The result of a scenario without violations.
@@ -29,7 +29,7 @@ pub struct Passed {
     /// The hash of the trace.
     pub trace: u128,
     /// How the nodes converged. `None` if this scenario cannot require it.
-    pub healed: Option<Healed>,
+    pub healed: Option<ConvergenceTime>,
     /// The number of inputs that all nodes handled.
     pub inputs: u64,
     /// Client operations that succeeded, and those that were refused as stale.
@@ -42,7 +42,7 @@ pub(super) fn run_scenario(
     scenario: &Scenario,
     text: Text,
     rule: Rule<'_>,
-) -> Result<Passed, Box<Broken>> {
+) -> Result<Passed, Box<Violation>> {
     let mut steps = Vec::new();
     let mut lines = Vec::new();
     let attempt = AssertUnwindSafe(|| {
@@ -57,7 +57,7 @@ pub(super) fn run_scenario(
     let result = catch_unwind(attempt).unwrap_or_else(|panic| Err(super::panics::rule(&*panic)));
     result.map_err(|rule| {
         let options = scenario.options.clone();
-        Box::new(Broken { scenario: Scenario { options, steps: Some(steps) }, rule, lines })
+        Box::new(Violation { scenario: Scenario { options, steps: Some(steps) }, rule, lines })
     })
 }
 
@@ -82,11 +82,11 @@ pub(super) struct Run<'a> {
 /// How often a command is retried, every 100 ms.
 const COMMAND_TRIES: usize = 100;
 /// The limit on nodes that are added during a run.
-const NEWCOMERS_MAX: usize = 20;
+const ADDED_NODES_MAX: usize = 20;
 
 impl<'a> Run<'a> {
     fn begin(options: &'a Options, text: Text, rule: Rule<'a>) -> Run<'a> {
-        let fair = Conditions { loss: 0.0, corruption: 0.0, ..options.weather.conditions() };
+        let fair = Conditions { loss: 0.0, corruption: 0.0, ..options.network.conditions() };
         let config = WorldConfig { conditions: fair, text, ..options.world() };
         let world = World::new(options.seed, config);
         Run {
@@ -105,7 +105,7 @@ impl<'a> Run<'a> {
 
     fn all(&mut self, list: Option<&[Step]>, done: &mut Vec<Step>) -> Result<Passed, String> {
         self.start()?;
-        self.world.net.conditions = self.options.weather.conditions();
+        self.world.net.conditions = self.options.network.conditions();
         match list {
             Some(list) => {
                 for step in list {
@@ -116,9 +116,9 @@ impl<'a> Run<'a> {
         }
         self.check()?;
         let healed = match self.options.generation {
-            1 => self.first_calm()?,
+            1 => self.recovery_phase_gen1()?,
             4 => self.final_checks()?,
-            _ => self.calm()?,
+            _ => self.recovery_phase()?,
         };
         let (trace, inputs) = (self.world.trace_hash(), self.world.inputs());
         let Clients { served, stale, .. } = self.clients;
@@ -129,15 +129,15 @@ impl<'a> Run<'a> {
 
     fn start(&mut self) -> Result<(), String> {
         let nodes = self.options.nodes;
-        self.name_versions_and_places();
+        self.assign_versions_and_regions();
         for i in 0..nodes {
             let config = self.config(i);
             let tags = tags_of(&config, i);
             let host = self.world.add_node_with(&format!("n{i}"), config, tags, &[]);
-            self.settle_in(i, host);
+            self.register_host(i, host);
             if host > 0 {
                 self.world.join(host, &[0]);
-            } else if self.options.lasting.contains(&Lasting::OwnSeed) {
+            } else if self.options.lasting.contains(&PermanentFault::OwnSeed) {
                 self.join_itself(host)?;
             }
             // Each node has two other seeds, because one of them may be down.
@@ -145,10 +145,10 @@ impl<'a> Run<'a> {
             self.world.set_join(host, &seeds);
         }
         for i in 0..self.options.strangers {
-            let config = self.config(STRANGERS + i);
+            let config = self.config(FIRST_FOREIGN_NODE + i);
             let tags = tags_of(&config, i);
             let host = self.world.add_node_with(&format!("s{i}"), config, tags, &[]);
-            self.settle_in(STRANGERS + i, host);
+            self.register_host(FIRST_FOREIGN_NODE + i, host);
             if i > 0 {
                 self.world.join(host, &[nodes]);
             }
@@ -157,9 +157,13 @@ impl<'a> Run<'a> {
         if self.options.generation == 1 {
             self.world.run_for(Duration::from_secs(3));
         } else if self.options.calm_start {
-            self.meet()?;
+            self.await_cluster()?;
         }
-        let dead = self.options.lasting.contains(&Lasting::DeadSeed).then(|| self.nowhere());
+        let dead = self
+            .options
+            .lasting
+            .contains(&PermanentFault::DeadSeed)
+            .then(|| self.add_dead_address());
         let first: Vec<usize> = (0..nodes.min(3)).collect();
         for host in 0..nodes {
             let others = first.iter().copied().filter(|&s| s != host);
@@ -186,47 +190,51 @@ impl<'a> Run<'a> {
     }
 
     /// Adds an address that never answers.
-    fn nowhere(&mut self) -> usize {
+    fn add_dead_address(&mut self) -> usize {
         let host = self.world.place("nowhere", self.config(0));
         self.left.push(true);
         self.gone.push(true);
         host
     }
 
-    fn name_versions_and_places(&mut self) {
-        let hosts = self.options.nodes + self.options.strangers + NEWCOMERS_MAX;
+    fn assign_versions_and_regions(&mut self) {
+        let hosts = self.options.nodes + self.options.strangers + ADDED_NODES_MAX;
         if self.options.mixed {
-            let newer = |host: usize| (host % 2 == 1).then_some(Dialect::Newer);
-            self.world.set_dialects((0..hosts).map(newer).collect());
+            let newer = |host: usize| (host % 2 == 1).then_some(WireVersion::Newer);
+            self.world.set_wire_versions((0..hosts).map(newer).collect());
         }
-        if self.options.weather.places > 1 {
-            self.world.net.regions = Some(self.options.weather.regions(hosts));
+        if self.options.network.places > 1 {
+            self.world.net.regions = Some(self.options.network.regions(hosts));
         }
     }
 
-    fn meet(&mut self) -> Result<(), String> {
+    fn await_cluster(&mut self) -> Result<(), String> {
         let bound = self.bound();
         let within = bound.unwrap_or(self.period() * 20);
-        let met = self.world.run_while(within, self.period() / 5, |w| !w.all_see_their_own());
+        let met = self.world.run_while(within, self.period() / 5, |w| !w.all_see_own_cluster());
         if met.is_none() && bound.is_some() {
             let nodes = self.world.len();
-            return Err(format!("rule 6: {nodes} nodes did not meet within {within:?}"));
+            return Err(format!("rule 6: {nodes} nodes did not form a cluster within {within:?}"));
         }
         Ok(())
     }
 
     /// The settings of a node.
     pub(super) fn config(&self, node: usize) -> Config {
-        let config =
-            self.options.config(node % STRANGERS).expect("a scenario's settings are valid");
+        let config = self
+            .options
+            .config(node % FIRST_FOREIGN_NODE)
+            .expect("a scenario's settings are valid");
         match node {
-            STRANGERS..NEWCOMERS => Config { cluster: "strangers".to_owned(), ..config },
+            FIRST_FOREIGN_NODE..FIRST_ADDED_NODE => {
+                Config { cluster: "strangers".to_owned(), ..config }
+            }
             _ => config,
         }
     }
 
-    pub(super) fn settle_in(&mut self, node: usize, host: usize) {
-        assert_eq!(host, self.left.len(), "hosts come one after the other");
+    pub(super) fn register_host(&mut self, node: usize, host: usize) {
+        assert_eq!(host, self.left.len(), "hosts are registered in order");
         self.hosts.insert(node, host);
         self.left.push(false);
         self.gone.push(false);
@@ -251,9 +259,9 @@ impl<'a> Run<'a> {
                 self.step(step, done)?;
             }
             let draw_step = match self.options.generation {
-                1 => first::draw_step,
-                4 => fourth::draw_step,
-                _ => second::draw_step,
+                1 => gen1::draw_step,
+                4 => gen4::draw_step,
+                _ => gen2::draw_step,
             };
             let step = draw_step(self, &mut rng);
             self.step(step, done)?;
@@ -264,10 +272,10 @@ impl<'a> Run<'a> {
     fn step(&mut self, step: Step, done: &mut Vec<Step>) -> Result<(), String> {
         let (action, then) = (step.action.clone(), Duration::from_millis(step.then_ms));
         done.push(step);
-        self.world.say(&format!("{action:?}"));
+        self.world.annotate(&format!("{action:?}"));
         self.act(action)?;
         self.world.run_for(then);
-        self.end_the_dying();
+        self.stop_dying_hosts();
         // Comparing all nodes is expensive in large clusters.
         if self.options.nodes < 20 || done.len().is_multiple_of(8) {
             self.check()?;
@@ -275,12 +283,12 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn end_the_dying(&mut self) {
+    fn stop_dying_hosts(&mut self) {
         let now = self.world.now();
         for at in (0..self.dying.len()).rev() {
             if self.dying[at].1 <= now {
                 let (host, _) = self.dying.swap_remove(at);
-                self.lose(host);
+                self.destroy_host(host);
             }
         }
         // A process ends when it has left the cluster, either on request or because another one won
@@ -296,7 +304,7 @@ impl<'a> Run<'a> {
     }
 
     /// Destroys a host. It never starts again.
-    pub(super) fn lose(&mut self, host: usize) {
+    pub(super) fn destroy_host(&mut self, host: usize) {
         if self.world.is_up(host) {
             self.world.crash(host);
         }
@@ -314,16 +322,16 @@ impl<'a> Run<'a> {
         within_limits(&self.world, honest)?;
         packets_are_accepted(&self.world)?;
         if self.options.generation >= 4 {
-            self.world.nobody_failed_in_reach()?;
-            self.world.ready_have_the_state()?;
-            self.names_hold()?;
+            self.world.no_reachable_member_failed()?;
+            self.world.ready_nodes_are_synced()?;
+            self.check_names()?;
         }
         (self.rule)(&self.world)
     }
 
     // The second phase: all faults end and all nodes run.
 
-    fn calm(&mut self) -> Result<Option<Healed>, String> {
+    fn recovery_phase(&mut self) -> Result<Option<ConvergenceTime>, String> {
         self.end_faults();
         let every = self.period() / 5;
         let bound = self.bound().filter(|_| self.options.liar.is_none());
@@ -335,7 +343,7 @@ impl<'a> Run<'a> {
             return Ok(None);
         };
         let calm = self.period() * 6;
-        let healed = becomes_equal(&mut self.world, bound, every, calm)?;
+        let healed = converges(&mut self.world, bound, every, calm)?;
         (self.rule)(&self.world)?;
         Ok(Some(healed))
     }
@@ -346,7 +354,7 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn end_faults(&mut self) {
-        self.world.net.calm();
+        self.world.net.clear_faults();
         let latency = Duration::from_millis(self.options.world.disk_latency_ms);
         let now = self.world.now();
         for host in 0..self.world.len() {
@@ -359,11 +367,11 @@ impl<'a> Run<'a> {
             }
             // Data that only leaving nodes held is lost with them.
             if self.left[host] && !self.gone[host] {
-                self.lose(host);
+                self.destroy_host(host);
             }
         }
         let dying: Vec<usize> = self.dying.drain(..).map(|d| d.0).collect();
-        dying.into_iter().for_each(|host| self.lose(host));
+        dying.into_iter().for_each(|host| self.destroy_host(host));
         self.repair_seeds();
         for host in 0..self.world.len() {
             if !self.world.is_up(host) && self.may_start(host) {
@@ -433,8 +441,8 @@ impl<'a> Run<'a> {
     }
 
     /// The second phase of generation 1, in which leaving nodes run for ten more seconds.
-    fn first_calm(&mut self) -> Result<Option<Healed>, String> {
-        self.world.net.calm();
+    fn recovery_phase_gen1(&mut self) -> Result<Option<ConvergenceTime>, String> {
+        self.world.net.clear_faults();
         let stay: Vec<usize> = (0..self.world.len()).filter(|&h| !self.left[h]).collect();
         let seeds_left = self.left.iter().take(3).all(|&left| left);
         for host in 0..self.world.len() {
@@ -463,7 +471,7 @@ impl<'a> Run<'a> {
         }
         let every = Duration::from_millis(500);
         let bound = Duration::from_secs(60);
-        becomes_equal(&mut self.world, bound, every, Duration::ZERO).map(Some)
+        converges(&mut self.world, bound, every, Duration::ZERO).map(Some)
     }
 
     // What the random choice of actions may use.
@@ -477,12 +485,15 @@ impl<'a> Run<'a> {
         self.hosts.keys().copied().collect()
     }
 
-    pub(super) fn may_come(&self) -> bool {
-        self.next_newcomer() < NEWCOMERS + NEWCOMERS_MAX
+    pub(super) fn can_add_node(&self) -> bool {
+        self.next_added_node() < FIRST_ADDED_NODE + ADDED_NODES_MAX
     }
 
-    pub(super) fn next_newcomer(&self) -> usize {
-        self.hosts.keys().next_back().map_or(NEWCOMERS, |&last| (last + 1).max(NEWCOMERS))
+    pub(super) fn next_added_node(&self) -> usize {
+        self.hosts
+            .keys()
+            .next_back()
+            .map_or(FIRST_ADDED_NODE, |&last| (last + 1).max(FIRST_ADDED_NODE))
     }
 
     pub(super) fn runs(&self, node: usize) -> bool {

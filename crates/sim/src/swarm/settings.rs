@@ -26,7 +26,7 @@ pub(super) fn set(config: &mut Config, values: &BTreeMap<String, String>) -> Res
 
 /// Settings that were added after the first seeds were recorded. Each uses its own random stream,
 /// so that old seeds still produce the same scenarios. Add every new setting here.
-const LATER: &[&str] = &[
+const ADDED_LATER: &[&str] = &[
     "damping",
     "damping_threshold",
     "pull_interval",
@@ -51,8 +51,8 @@ const LATER: &[&str] = &[
     "bytes_per_second",
 ];
 
-pub(super) fn is_later(name: &str) -> bool {
-    LATER.contains(&name)
+pub(super) fn was_added_later(name: &str) -> bool {
+    ADDED_LATER.contains(&name)
 }
 
 /// Draws a value that fits the settings before it.
@@ -123,7 +123,7 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "events_per_origin" => whole(rng, 1, 32).to_string(),
         "clock_bound" => ms(scaled(rng, 1, 600_000)),
         "gc_interval" => ms(if rng.chance(0.3) { 0 } else { scaled(rng, period, 100 * period) }),
-        other => panic!("{other} is a setting that nobody draws"),
+        other => panic!("{other} is a setting without a random generator"),
     }
 }
 
@@ -154,14 +154,14 @@ fn scaled(rng: &mut Rng, min: u64, max: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::swarm::{NEWEST, Options};
+    use crate::swarm::{DEFAULT_GENERATION, Options};
 
     #[test]
     fn every_setting_varies_in_some_seeds_and_every_draw_is_valid() {
         let mut varied: BTreeMap<&str, u32> = BTreeMap::new();
         let mut durable = [0; 2];
         for seed in 0..2000 {
-            let options = Options::draw(NEWEST, seed);
+            let options = Options::draw(DEFAULT_GENERATION, seed);
             let config = options.config(0).expect("a drawn configuration is valid");
             durable[usize::from(config.durable)] += 1;
             for setting in SETTINGS {

@@ -2,14 +2,14 @@
 //! steps, nodes, faults and changed settings and shortens waits, as long as the same rule is still
 //! violated. The number of attempts is limited.
 
-use super::action::STRANGERS;
+use super::action::FIRST_FOREIGN_NODE;
 use super::options::{Delay, Disks, Scenario, Step};
-use super::{Broken, Rule, run_scenario};
+use super::{Rule, Violation, run_scenario};
 use crate::trace::Text;
 
 /// The smallest failing scenario that was found.
 #[derive(Debug)]
-pub struct Smaller {
+pub struct Shrunk {
     pub scenario: Scenario,
     pub rule: String,
     pub tries: usize,
@@ -21,37 +21,32 @@ pub struct Smaller {
 
 /// Makes a failing scenario smaller in at most `tries` runs, or until `stopped`.
 pub fn shrink(
-    broken: &Broken,
+    violation: &Violation,
     tries: usize,
     rule: Rule<'_>,
     stopped: &dyn Fn() -> bool,
-) -> Smaller {
+) -> Shrunk {
     let mut search = Search {
-        best: broken.scenario.clone(),
-        which: broken.which().to_owned(),
-        found: broken.rule.clone(),
+        best: violation.scenario.clone(),
+        rule_name: violation.rule_name().to_owned(),
+        found: violation.rule.clone(),
         left: tries,
         rule,
         stopped,
     };
     let before = search.steps().len();
     // Start from what the saved file would contain.
-    let start = Scenario::parse(&broken.scenario.to_text()).unwrap_or(broken.scenario.clone());
+    let start =
+        Scenario::parse(&violation.scenario.to_text()).unwrap_or(violation.scenario.clone());
     let repeats = search.fails(start);
     while repeats && search.round() {}
     let steps = (before, search.steps().len());
-    Smaller {
-        tries: tries - search.left,
-        rule: search.found,
-        scenario: search.best,
-        steps,
-        repeats,
-    }
+    Shrunk { tries: tries - search.left, rule: search.found, scenario: search.best, steps, repeats }
 }
 
 struct Search<'a> {
     best: Scenario,
-    which: String,
+    rule_name: String,
     found: String,
     left: usize,
     rule: Rule<'a>,
@@ -81,9 +76,9 @@ impl Search<'_> {
         }
         self.left -= 1;
         match run_scenario(&candidate, Text::Off, self.rule) {
-            Err(broken) if broken.which() == self.which => {
-                self.found.clone_from(&broken.rule);
-                self.best = broken.scenario;
+            Err(violation) if violation.rule_name() == self.rule_name => {
+                self.found.clone_from(&violation.rule);
+                self.best = violation.scenario;
                 true
             }
             _ => false,
@@ -140,14 +135,14 @@ impl Search<'_> {
         let changes: [fn(&mut Scenario); 12] = [
             |s| s.options.strangers = 0,
             |s| s.options.liar = None,
-            |s| s.options.weather.loss = 0.0,
-            |s| s.options.weather.duplication = 0.0,
-            |s| s.options.weather.corruption = 0.0,
-            |s| s.options.weather.reordering = 0.0,
-            |s| s.options.weather.places = 1,
+            |s| s.options.network.loss = 0.0,
+            |s| s.options.network.duplication = 0.0,
+            |s| s.options.network.corruption = 0.0,
+            |s| s.options.network.reordering = 0.0,
+            |s| s.options.network.places = 1,
             |s| s.options.mixed = false,
-            |s| s.options.weather.latency = Delay::Constant(1000),
-            |s| s.options.weather.stream_bytes_per_second = 100_000_000,
+            |s| s.options.network.latency = Delay::Constant(1000),
+            |s| s.options.network.stream_bytes_per_second = 100_000_000,
             |s| s.options.disks = Disks::None,
             |s| s.options.calm_start = true,
         ];
@@ -167,7 +162,7 @@ impl Search<'_> {
         for node in steps.iter_mut().flat_map(|s| s.action.hosts_mut()) {
             used.push(*node);
         }
-        used.retain(|&node| node < STRANGERS);
+        used.retain(|&node| node < FIRST_FOREIGN_NODE);
         used.sort_unstable();
         used.dedup();
         for node in steps.iter_mut().flat_map(|s| s.action.hosts_mut()) {
@@ -194,7 +189,9 @@ impl Search<'_> {
 
     fn with_nodes(&self, nodes: usize) -> Scenario {
         let mut steps = self.steps().to_vec();
-        steps.retain_mut(|s| s.action.hosts_mut().iter().all(|n| **n < nodes || **n >= STRANGERS));
+        steps.retain_mut(|s| {
+            s.action.hosts_mut().iter().all(|n| **n < nodes || **n >= FIRST_FOREIGN_NODE)
+        });
         let mut candidate = self.with_steps(steps);
         candidate.options.nodes = nodes;
         candidate.options.liar = candidate.options.liar.filter(|&liar| liar < nodes);
@@ -224,7 +221,7 @@ impl Search<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Action, NEWEST, NO_RULE};
+    use super::super::{Action, DEFAULT_GENERATION, NO_RULE};
     use super::*;
     use crate::world::World;
 
@@ -240,10 +237,10 @@ mod tests {
             if ahead && holds { Err("rule 12: planted".to_owned()) } else { Ok(()) }
         };
         let failure = (0..400).find_map(|seed| {
-            run_scenario(&Scenario::drawn(NEWEST, seed), Text::Off, &planted).err()
+            run_scenario(&Scenario::from_seed(DEFAULT_GENERATION, seed), Text::Off, &planted).err()
         });
-        let broken = failure.expect("some seed steps a clock by years");
-        let smaller = shrink(&broken, 400, &planted, &|| false);
+        let violation = failure.expect("some seed steps a clock by years");
+        let smaller = shrink(&violation, 400, &planted, &|| false);
         assert!(smaller.repeats && smaller.rule == "rule 12: planted");
         let steps = smaller.scenario.steps.as_deref().expect("listed");
         assert_eq!(steps.len(), 2, "{}", smaller.scenario.to_text());
@@ -268,12 +265,12 @@ mod tests {
             Ok(())
         };
         let failure = (0..50).find_map(|seed| {
-            run_scenario(&Scenario::drawn(NEWEST, seed), Text::Off, &planted).err()
+            run_scenario(&Scenario::from_seed(DEFAULT_GENERATION, seed), Text::Off, &planted).err()
         });
-        let broken = failure.expect("some seed crashes a node");
-        assert_eq!(broken.which(), "rule 8");
-        assert!(broken.rule.contains("shrink.rs") && broken.rule.ends_with("planted panic"));
-        let smaller = shrink(&broken, 200, &planted, &|| false);
+        let violation = failure.expect("some seed crashes a node");
+        assert_eq!(violation.rule_name(), "rule 8");
+        assert!(violation.rule.contains("shrink.rs") && violation.rule.ends_with("planted panic"));
+        let smaller = shrink(&violation, 200, &planted, &|| false);
         assert_eq!(smaller.steps.1, 1, "{}", smaller.scenario.to_text());
     }
 }

@@ -15,7 +15,7 @@ use tidings_settings::duration;
 use tidings_sim::work::Work;
 
 use self::rules::{
-    Advice, Choice, Consistency, Deadline, Means, Need, Partition, Recommendation, Requirements,
+    Advice, Choice, Consistency, Deadline, Mechanism, Need, Partition, Recommendation, Requirements,
 };
 use super::plan::cluster;
 use super::{print, print_line};
@@ -58,7 +58,7 @@ pub(crate) struct Flags {
 }
 
 /// A profile and its calculated spread times.
-struct Offer {
+struct ProfileEstimate {
     profile: &'static str,
     plan: Plan,
 }
@@ -84,7 +84,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     requirements.needs.sort_unstable();
     requirements.needs.dedup();
     let mut advice = rules::advise(&requirements);
-    let gossips = |advice: &Advice| advice.needs.iter().any(|v| v.means == Means::Gossip);
+    let gossips = |advice: &Advice| advice.needs.iter().any(|v| v.means == Mechanism::Gossip);
     let mut offer = gossips(&advice).then(|| offer(flags));
     if let (Some(offer), Some(most)) = (&offer, flags.staleness) {
         requirements.staleness = Some((most.as_secs_f64(), offer.p99()));
@@ -97,14 +97,14 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     }
 }
 
-impl Offer {
+impl ProfileEstimate {
     fn p99(&self) -> f64 {
         self.plan.seconds(self.plan.within(0.99))
     }
 }
 
 /// The profile for this network, or a faster one if its spread time is too long.
-fn offer(flags: &Flags) -> Offer {
+fn offer(flags: &Flags) -> ProfileEstimate {
     let far = flags.rtt >= Duration::from_millis(20);
     let profiles: &[(&'static str, Config)] = match far {
         true => &[("wan", Config::wan())],
@@ -112,9 +112,10 @@ fn offer(flags: &Flags) -> Offer {
     };
     let offers = profiles.iter().map(|(profile, config)| {
         let plan = tidings_lab::plan::plan(&timers(flags, config), &Work::quiet(1));
-        Offer { profile, plan: plan.expect("nothing stops this work") }
+        ProfileEstimate { profile, plan: plan.expect("nothing stops this work") }
     });
-    let enough = |offer: &Offer| flags.staleness.is_none_or(|s| offer.p99() <= s.as_secs_f64());
+    let enough =
+        |offer: &ProfileEstimate| flags.staleness.is_none_or(|s| offer.p99() <= s.as_secs_f64());
     let mut best = None;
     for offer in offers {
         let fits = enough(&offer);
@@ -137,11 +138,11 @@ fn timers<'a>(flags: &Flags, config: &'a Config) -> Timers<'a> {
     Timers::Synchronous(Gossip { setting, interval: config.tick, rtt })
 }
 
-fn as_json(flags: &Flags, advice: &Advice, offer: Option<&Offer>) -> serde_json::Value {
+fn as_json(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> serde_json::Value {
     let mut json = json!(advice);
     json["nodes"] = json!(flags.nodes);
     json["profile"] = json!(offer.map(|o| o.profile));
-    json["plan"] = json!(offer.map(|Offer { plan, .. }| json!({
+    json["plan"] = json!(offer.map(|ProfileEstimate { plan, .. }| json!({
         "seconds_expected": plan.seconds(plan.expected()),
         "seconds_p50": plan.seconds(plan.median()),
         "seconds_p99": plan.seconds(plan.within(0.99)),
@@ -151,7 +152,7 @@ fn as_json(flags: &Flags, advice: &Advice, offer: Option<&Offer>) -> serde_json:
     json
 }
 
-fn as_text(flags: &Flags, advice: &Advice, offer: Option<&Offer>) -> String {
+fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> String {
     let title = match advice.recommendation {
         Recommendation::Gossip => "gossip",
         Recommendation::Consensus => "consensus",
@@ -161,9 +162,9 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&Offer>) -> String {
     let mut lines = vec![format!("Recommendation: {title}"), String::new()];
     for verdict in &advice.needs {
         let means = match verdict.means {
-            Means::Gossip => "gossip",
-            Means::Consensus => "consensus",
-            Means::Neither => "neither",
+            Mechanism::Gossip => "gossip",
+            Mechanism::Consensus => "consensus",
+            Mechanism::Neither => "neither",
         };
         lines.push(format!("{:<19}{means}", name(verdict.need)));
         if verdict.refused_by_gossip {
@@ -176,7 +177,7 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&Offer>) -> String {
         lines.push(String::new());
         lines.extend(advice.reasons.iter().cloned());
     }
-    if let Some(Offer { profile, plan }) = offer {
+    if let Some(ProfileEstimate { profile, plan }) = offer {
         let rtt = duration::show(flags.rtt);
         lines.push(String::new());
         lines.push(format!(

@@ -87,7 +87,7 @@ pub(super) struct Requirements {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Means {
+pub(super) enum Mechanism {
     Gossip,
     Consensus,
     Neither,
@@ -108,7 +108,7 @@ pub(super) enum Recommendation {
 pub(super) struct Verdict {
     pub(super) need: Need,
     #[serde(rename = "use")]
-    pub(super) means: Means,
+    pub(super) means: Mechanism,
     /// Gossip cannot provide this, whatever the other requirements are.
     pub(super) refused_by_gossip: bool,
     pub(super) why: String,
@@ -132,7 +132,7 @@ const EVENTS: &str = "docs/protocol/dissemination.md";
 /// The recommendation for a need without other requirements.
 struct Rule {
     need: Need,
-    fits: Means,
+    fits: Mechanism,
     why: &'static str,
     /// The page with details.
     see: &'static str,
@@ -140,7 +140,7 @@ struct Rule {
 
 /// The recommendation for each need.
 const RULES: [Rule; 16] = {
-    use Means::{Consensus, Gossip};
+    use Mechanism::{Consensus, Gossip};
     use Need::*;
     [
         Rule {
@@ -262,7 +262,7 @@ const RULES: [Rule; 16] = {
 pub(super) fn advise(asked: &Requirements) -> Advice {
     let needs: Vec<Verdict> = asked.needs.iter().map(|&need| decide(need, asked)).collect();
     let used = |means| needs.iter().any(|verdict| verdict.means == means);
-    let recommendation = match (used(Means::Gossip), used(Means::Consensus)) {
+    let recommendation = match (used(Mechanism::Gossip), used(Mechanism::Consensus)) {
         (true, true) => Recommendation::Both,
         (true, false) => Recommendation::Gossip,
         (false, true) => Recommendation::Consensus,
@@ -276,15 +276,17 @@ pub(super) fn advise(asked: &Requirements) -> Advice {
 fn decide(need: Need, asked: &Requirements) -> Verdict {
     let rule = RULES.iter().find(|rule| rule.need == need).expect("every need has its rule");
     let Rule { fits, why, see, .. } = *rule;
-    let refused = fits == Means::Consensus;
+    let refused = fits == Mechanism::Consensus;
     let wanted = match fits {
-        Means::Gossip if is_data(need) && asked.consistency == Consistency::Linearizable => {
-            Some((Means::Consensus, "linearizable reads: data that gossip spreads can be old"))
+        Mechanism::Gossip if is_data(need) && asked.consistency == Consistency::Linearizable => {
+            Some((Mechanism::Consensus, "linearizable reads: data that gossip spreads can be old"))
         }
-        Means::Gossip if is_data(need) && asked.partition == Some(Partition::Consistent) => Some((
-            Means::Consensus,
-            "a side without a majority must stop, but gossip always continues",
-        )),
+        Mechanism::Gossip if is_data(need) && asked.partition == Some(Partition::Consistent) => {
+            Some((
+                Mechanism::Consensus,
+                "a side without a majority must stop, but gossip always continues",
+            ))
+        }
         _ => None,
     };
     let (means, why) = wanted.unwrap_or((fits, why));
@@ -301,8 +303,8 @@ fn is_data(need: Need) -> bool {
 }
 
 /// Requirements that neither gossip nor consensus can meet, with the reason.
-fn veto(means: Means, need: Need, asked: &Requirements) -> Option<(Means, String)> {
-    let neither = |why: &str| Some((Means::Neither, why.to_owned()));
+fn veto(means: Mechanism, need: Need, asked: &Requirements) -> Option<(Mechanism, String)> {
+    let neither = |why: &str| Some((Mechanism::Neither, why.to_owned()));
     if asked.deadline == Deadline::Hard {
         return neither(
             "a hard deadline: gossip is sometimes late, and consensus stops while it elects a \
@@ -317,7 +319,7 @@ fn veto(means: Means, need: Need, asked: &Requirements) -> Option<(Means, String
              both (CAP). Use --partition-behaviour consistent or a weaker --consistency",
         );
     }
-    if means == Means::Consensus && asked.coordinator == Some(Choice::No) {
+    if means == Mechanism::Consensus && asked.coordinator == Some(Choice::No) {
         return neither(
             "this needs agreement by a majority with a leader, which you excluded: change the \
              requirements, or accept a coordinator",
@@ -331,8 +333,8 @@ fn veto(means: Means, need: Need, asked: &Requirements) -> Option<(Means, String
         );
     }
     match asked.staleness {
-        Some((most, p99)) if means == Means::Gossip && is_data(need) && p99 > most => Some((
-            Means::Neither,
+        Some((most, p99)) if means == Mechanism::Gossip && is_data(need) && p99 > most => Some((
+            Mechanism::Neither,
             format!(
                 "{most} s old at most: in this cluster, gossip takes at least {p99:.3} s in one \
                  of 100 cases. Read from the node that writes, or accept older data"

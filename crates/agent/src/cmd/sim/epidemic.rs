@@ -18,9 +18,9 @@ const NODE_LEVEL_WORK: u64 = 100_000_000;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// How the update spreads. Broadcast and sequential are baselines for comparison.
-    #[arg(long, value_name = "MODE", default_value = "push-pull", value_parser = way)]
+    #[arg(long, value_name = "MODE", default_value = "push-pull", value_parser = strategy)]
     #[arg(help = "push, pull or push-pull; or broadcast or sequential, for comparison")]
-    mode: Way,
+    mode: Strategy,
     /// Peers that a node contacts per round.
     #[arg(long, value_name = "K", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(FANOUT_MAX)))]
@@ -52,7 +52,7 @@ pub(crate) struct Flags {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum Strategy {
     Gossip(Mode),
     Broadcast,
     Sequential,
@@ -71,11 +71,11 @@ enum Level {
     Chain,
 }
 
-fn way(text: &str) -> Result<Way, String> {
+fn strategy(text: &str) -> Result<Strategy, String> {
     match text {
-        "broadcast" => Ok(Way::Broadcast),
-        "sequential" => Ok(Way::Sequential),
-        _ => text.parse().map(Way::Gossip).map_err(|_: String| {
+        "broadcast" => Ok(Strategy::Broadcast),
+        "sequential" => Ok(Strategy::Sequential),
+        _ => text.parse().map(Strategy::Gossip).map_err(|_: String| {
             "expected push, pull, push-pull, broadcast or sequential".to_owned()
         }),
     }
@@ -107,8 +107,8 @@ pub(super) fn loss(text: &str) -> Result<f64, String> {
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let (engine, level) = engine(flags).map_err(Failure::Misuse)?;
     let mode = match flags.mode {
-        Way::Gossip(mode) => mode,
-        Way::Broadcast | Way::Sequential => Mode::Push,
+        Strategy::Gossip(mode) => mode,
+        Strategy::Broadcast | Strategy::Sequential => Mode::Push,
     };
     let setting = Setting { mode, nodes: flags.nodes, fanout: flags.fanout, loss: flags.loss };
     setting.check().map_err(Failure::Misuse)?;
@@ -126,10 +126,10 @@ fn engine(flags: &Flags) -> Result<(Engine, &'static str), String> {
         Err(format!("--nodes {}: expected 1 to {NODE_LEVEL_MAX} with {flag}", flags.nodes))
     };
     match flags.mode {
-        Way::Broadcast => return Ok((baseline::broadcast, "chain")),
-        Way::Sequential if !few => return too_many("--mode sequential"),
-        Way::Sequential => return Ok((baseline::sequential, "chain")),
-        Way::Gossip(_) => {}
+        Strategy::Broadcast => return Ok((baseline::broadcast, "chain")),
+        Strategy::Sequential if !few => return too_many("--mode sequential"),
+        Strategy::Sequential => return Ok((baseline::sequential, "chain")),
+        Strategy::Gossip(_) => {}
     }
     match (flags.timers, flags.level) {
         (Timers::Jittered, Level::Chain) => {

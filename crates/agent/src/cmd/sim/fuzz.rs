@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidings_sim::statistics::Summary;
 use tidings_sim::swarm::{
-    Broken, GENERATIONS, NEWEST, NO_RULE, Passed, Scenario, Tally, hunt, run_scenario, shrink,
+    BatchResults, DEFAULT_GENERATION, GENERATIONS, NO_RULE, Passed, Scenario, Violation,
+    run_scenario, run_seeds, shrink,
 };
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
@@ -25,7 +26,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "A..B", value_parser = seeds, required_unless_present = "replay")]
     seeds: Option<Range<u64>>,
     /// Version of the scenario generator, as a replay command names it.
-    #[arg(long, value_name = "N", default_value_t = NEWEST)]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_GENERATION)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=GENERATIONS.len() as i64))]
     generation: u32,
     /// Run the scenario of a file that --shrink wrote.
@@ -59,12 +60,12 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let effort = Effort { jobs: flags.jobs, seed: 0 };
     match &flags.replay {
         Some(path) => replay(flags, &effort, path),
-        None => effort.work(false, |work| many(flags, work)),
+        None => effort.work(false, |work| run_batch(flags, work)),
     }
 }
 
 /// Ignores errors of standard output, so they do not end a long run.
-fn say(text: &str) {
+fn print_or_ignore(text: &str) {
     let _ = print_line(text);
 }
 
@@ -72,70 +73,74 @@ fn text(flags: &Flags) -> Text {
     if flags.text { Text::Events } else { Text::Off }
 }
 
-fn many(flags: &Flags, work: &Work<'_>) -> Result<(), Failure> {
+fn run_batch(flags: &Flags, work: &Work<'_>) -> Result<(), Failure> {
     let started = Instant::now();
     let range = flags.seeds.clone().expect("clap asks for seeds or a file");
     let asked = range.end - range.start;
-    let tally = hunt(work, flags.generation, range, text(flags), &|broken| report(flags, broken));
-    summarize(flags, &tally, asked, started.elapsed());
+    let results = run_seeds(work, flags.generation, range, text(flags), &|violation| {
+        report(flags, violation)
+    });
+    summarize(flags, &results, asked, started.elapsed());
     if flags.shrink {
-        for broken in tally.broken.iter().take(SHRUNK_MAX) {
-            make_smaller(flags, work, broken)?;
+        for violation in results.violations.iter().take(SHRUNK_MAX) {
+            shrink_and_report(flags, work, violation)?;
         }
     }
-    match tally.broken.len() {
+    match results.violations.len() {
         0 => Ok(()),
-        n => Err(Failure::Failed(format!("{n} of {} scenarios broke a rule", tally.run))),
+        n => Err(Failure::Failed(format!("{n} of {} scenarios broke a rule", results.run))),
     }
 }
 
 /// Prints a failure as soon as it is found.
-fn report(flags: &Flags, broken: &Broken) {
+fn report(flags: &Flags, violation: &Violation) {
     if flags.json {
-        let options = &broken.scenario.options;
-        let lines = if flags.text { json!(broken.lines) } else { json!(null) };
-        let command = broken.to_string();
+        let options = &violation.scenario.options;
+        let lines = if flags.text { json!(violation.lines) } else { json!(null) };
+        let command = violation.to_string();
         let replay = command.split(" #").next().unwrap_or_default();
-        say(&json!({"failure": {
-            "seed": options.seed, "generation": options.generation, "rule": broken.rule,
-            "replay": replay, "lines": lines,
-        }})
-        .to_string());
+        print_or_ignore(
+            &json!({"failure": {
+                "seed": options.seed, "generation": options.generation, "rule": violation.rule,
+                "replay": replay, "lines": lines,
+            }})
+            .to_string(),
+        );
         return;
     }
-    let lines = if flags.text { broken.lines.as_slice() } else { &[] };
-    let shown_lines: Vec<String> = lines.iter().cloned().chain([broken.to_string()]).collect();
-    say(&shown_lines.join("\n"));
+    let lines = if flags.text { violation.lines.as_slice() } else { &[] };
+    let shown_lines: Vec<String> = lines.iter().cloned().chain([violation.to_string()]).collect();
+    print_or_ignore(&shown_lines.join("\n"));
 }
 
-fn summarize(flags: &Flags, tally: &Tally, asked: u64, took: Duration) {
+fn summarize(flags: &Flags, results: &BatchResults, asked: u64, took: Duration) {
     let seconds = took.as_secs_f64();
-    let per_second = tally.run as f64 / seconds.max(1e-9);
-    let mut shares = tally.shares.clone();
+    let per_second = results.run as f64 / seconds.max(1e-9);
+    let mut shares = results.shares.clone();
     let share = (!shares.is_empty()).then(|| Summary::of(&mut shares));
-    let mut healed = tally.seconds.clone();
+    let mut healed = results.seconds.clone();
     let healed = (!healed.is_empty()).then(|| Summary::of(&mut healed));
     if flags.json {
         let quantiles = |s: Option<Summary>| {
             s.map(|s| json!({"p50": s.p50, "p99": s.p99, "p999": s.p999, "max": s.max}))
         };
-        say(&json!({"summary": {
-            "seeds": tally.run, "asked": asked, "generation": flags.generation,
-            "failed": tally.broken.len(), "rules": tally.by_rule(),
-            "seconds": seconds, "seeds_per_second": per_second, "inputs": tally.inputs,
-            "session_acts": tally.served, "session_stale": tally.stale,
-            "share_of_bound": quantiles(share), "closest_to_bound": tally.closest, "equal_after_seconds": quantiles(healed),
+        print_or_ignore(&json!({"summary": {
+            "seeds": results.run, "asked": asked, "generation": flags.generation,
+            "failed": results.violations.len(), "rules": results.by_rule(),
+            "seconds": seconds, "seeds_per_second": per_second, "inputs": results.inputs,
+            "session_acts": results.served, "session_stale": results.stale,
+            "share_of_bound": quantiles(share), "closest_to_bound": results.closest, "equal_after_seconds": quantiles(healed),
         }})
         .to_string());
         return;
     }
     let mut line = format!(
         "{} of {asked} seeds run, {} failed; {per_second:.1} seeds/s, {:.1} million inputs",
-        tally.run,
-        tally.broken.len(),
-        tally.inputs as f64 / 1e6
+        results.run,
+        results.violations.len(),
+        results.inputs as f64 / 1e6
     );
-    for (rule, times) in tally.by_rule() {
+    for (rule, times) in results.by_rule() {
         line.push_str(&format!("\n  {rule}: {times}"));
     }
     if let Some((share, healed)) = share.zip(healed) {
@@ -150,29 +155,34 @@ fn summarize(flags: &Flags, tally: &Tally, asked: u64, took: Duration) {
             share.max * 100.0
         ));
     }
-    say(&line);
+    print_or_ignore(&line);
 }
 
-fn make_smaller(flags: &Flags, work: &Work<'_>, broken: &Broken) -> Result<(), Failure> {
-    let options = &broken.scenario.options;
-    let smaller = shrink(broken, flags.tries, NO_RULE, &|| work.stopped());
+fn shrink_and_report(flags: &Flags, work: &Work<'_>, violation: &Violation) -> Result<(), Failure> {
+    let options = &violation.scenario.options;
+    let smaller = shrink(violation, flags.tries, NO_RULE, &|| work.stopped());
     let (before, after) = smaller.steps;
     let path = format!("tidings-fuzz-{}-{}.json", options.generation, options.seed);
     if !smaller.repeats {
-        say(&format!("seed {}: the failure does not repeat from its list of steps", options.seed));
+        print_or_ignore(&format!(
+            "seed {}: replaying its steps does not reproduce the failure",
+            options.seed
+        ));
         return Ok(());
     }
     std::fs::write(&path, smaller.scenario.to_text())
         .map_err(|e| Failure::Failed(format!("cannot write {path}: {e}")))?;
     if flags.json {
-        say(&json!({"smaller": {
-            "seed": options.seed, "file": path, "tries": smaller.tries, "rule": smaller.rule,
-            "steps_before": before, "steps": after,
-            "nodes_before": options.nodes, "nodes": smaller.scenario.options.nodes,
-        }})
-        .to_string());
+        print_or_ignore(
+            &json!({"smaller": {
+                "seed": options.seed, "file": path, "tries": smaller.tries, "rule": smaller.rule,
+                "steps_before": before, "steps": after,
+                "nodes_before": options.nodes, "nodes": smaller.scenario.options.nodes,
+            }})
+            .to_string(),
+        );
     } else {
-        say(&format!(
+        print_or_ignore(&format!(
             "seed {}: reduced from {before} steps on {} nodes to {after} on {} in {} runs:\n  \
              tidings sim fuzz --replay {path} --text # {}",
             options.seed,
@@ -195,12 +205,12 @@ fn replay(flags: &Flags, effort: &Effort, path: &Path) -> Result<(), Failure> {
             report_passed(flags, &passed);
             Ok(())
         }
-        Err(broken) => {
-            report(flags, &broken);
+        Err(violation) => {
+            report(flags, &violation);
             if flags.shrink {
-                effort.work(false, |work| make_smaller(flags, work, &broken))?;
+                effort.work(false, |work| shrink_and_report(flags, work, &violation))?;
             }
-            Err(Failure::Failed(format!("{shown}: {}", broken.rule)))
+            Err(Failure::Failed(format!("{shown}: {}", violation.rule)))
         }
     }
 }
@@ -211,16 +221,18 @@ fn report_passed(flags: &Flags, passed: &Passed) {
     let bound = healed.map(|h| h.bound.as_secs_f64());
     if flags.json {
         let trace = format!("{trace:032x}");
-        say(&json!({"passed": {
-            "trace_hash": trace, "inputs": inputs, "equal_after_seconds": took,
-            "bound_seconds": bound, "session_acts": served, "session_stale": stale,
-        }})
-        .to_string());
+        print_or_ignore(
+            &json!({"passed": {
+                "trace_hash": trace, "inputs": inputs, "equal_after_seconds": took,
+                "bound_seconds": bound, "session_acts": served, "session_stale": stale,
+            }})
+            .to_string(),
+        );
         return;
     }
     let equal = match took.zip(bound) {
         Some((took, bound)) => format!("in sync after {took:.1} s of at most {bound:.1} s"),
         None => "convergence was not checked".to_owned(),
     };
-    say(&format!("all rules kept; {equal}; {inputs} inputs, trace {trace:032x}"));
+    print_or_ignore(&format!("all rules kept; {equal}; {inputs} inputs, trace {trace:032x}"));
 }

@@ -2,7 +2,7 @@
 
 use tidings_lab::paper::{self, PAPERS, Paper};
 
-use super::table::{Experiment, Showing};
+use super::table::{Experiment, OutputFlags};
 use crate::Failure;
 use crate::cmd::{print_line, table};
 
@@ -11,15 +11,15 @@ pub(crate) struct Flags {
     /// Name of the paper, or "all". Without it, the command lists them.
     name: Option<String>,
     #[command(flatten)]
-    showing: Showing,
+    output: OutputFlags,
 }
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     match flags.name.as_deref() {
         None => print_line(&list()),
-        Some("all") => flags.showing.run(&PAPERS.iter().map(experiment).collect::<Vec<_>>()),
+        Some("all") => flags.output.run(&PAPERS.iter().map(experiment).collect::<Vec<_>>()),
         Some(name) => {
-            flags.showing.run(&[experiment(paper::find(name).ok_or_else(|| unknown(name))?)])
+            flags.output.run(&[experiment(paper::find(name).ok_or_else(|| unknown(name))?)])
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use tidings_lab::question::{self, QUESTIONS, Question};
 
-use super::table::{Experiment, Showing};
+use super::table::{Experiment, OutputFlags};
 use crate::Failure;
 use crate::cmd::{print_line, table};
 
@@ -11,16 +11,16 @@ pub(crate) struct Flags {
     /// Number of the question, 1 to 20, or "all". Without it, the command lists them.
     number: Option<String>,
     #[command(flatten)]
-    showing: Showing,
+    output: OutputFlags,
 }
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     match flags.number.as_deref() {
         None => print_line(&list()),
-        Some("all") => flags.showing.run(&QUESTIONS.iter().map(experiment).collect::<Vec<_>>()),
+        Some("all") => flags.output.run(&QUESTIONS.iter().map(experiment).collect::<Vec<_>>()),
         Some(number) => {
             let found = number.parse().ok().and_then(question::find);
-            flags.showing.run(&[experiment(found.ok_or_else(|| unknown(number))?)])
+            flags.output.run(&[experiment(found.ok_or_else(|| unknown(number))?)])
         }
     }
 }

@@ -43,7 +43,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let mut pictures = BTreeSet::new();
     let wanted = |name: &str| flags.only.as_deref().is_none_or(|only| only == name);
     for paper in PAPERS.iter().filter(|p| wanted(p.name)) {
-        let found = flags.worked(paper.name, &paper.run)?;
+        let found = flags.run_timed(paper.name, &paper.run)?;
         draw(&flags.out, &found, &mut pictures)?;
         write(&page(&flags.out, paper.name), &paper_page(paper, &found))?;
     }
@@ -56,7 +56,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 
 impl Flags {
     /// Runs an experiment and prints its duration, which is not part of the page.
-    fn worked(&self, name: &str, run: &dyn Fn(&Work<'_>) -> Table) -> Result<Table, Failure> {
+    fn run_timed(&self, name: &str, run: &dyn Fn(&Work<'_>) -> Table) -> Result<Table, Failure> {
         let begun = Instant::now();
         let (found, stopped) = self.effort.work(self.quick, |work| (run(work), work.stopped()));
         if stopped {
@@ -108,7 +108,7 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
     let (mut body, mut passed, mut of) = (String::new(), 0, 0);
     for question in QUESTIONS {
         let number = question.number;
-        let found = flags.worked(&format!("question {number}"), &question.run)?;
+        let found = flags.run_timed(&format!("question {number}"), &question.run)?;
         draw(&flags.out, &found, pictures)?;
         let (p, o) = found.passes();
         (passed, of) = (passed + p, of + o);

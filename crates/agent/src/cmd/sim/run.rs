@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use tidings_lab::report;
-use tidings_lab::scenario::document::{Document, Refusal};
+use tidings_lab::scenario::document::{Document, ScenarioError};
 use tidings_lab::scenario::outcome::{Line, Outcome, Summary};
 use tidings_lab::scenario::{self, Scenario};
 use tidings_proto::Config;
@@ -46,7 +46,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
         true => print_line(&summary.json())?,
         false => print(report::summary::text(&outcome).as_bytes())?,
     }
-    judge(&outcome.file, summary)
+    check_expectations(&outcome.file, summary)
 }
 
 pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
@@ -57,11 +57,11 @@ pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
 
 fn read(path: &Path, text: &str) -> Result<Scenario, Failure> {
     let read = || scenario_of(path, &Document::parse(&path.display().to_string(), text)?);
-    read().map_err(|refusal: Refusal| Failure::Misuse(refusal.to_string()))
+    read().map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))
 }
 
 /// Reads a scenario. Paths in it are relative to its folder.
-pub(super) fn scenario_of(path: &Path, document: &Document) -> Result<Scenario, Refusal> {
+pub(super) fn scenario_of(path: &Path, document: &Document) -> Result<Scenario, ScenarioError> {
     let folder = path.parent().unwrap_or(Path::new("")).to_owned();
     let load = |file: &Path| -> Result<Config, String> {
         config::gossip_of_file(&folder.join(file)).map_err(|failure| match failure {
@@ -111,7 +111,7 @@ fn play(flags: &Flags, scenario: &Scenario) -> Result<Outcome, Failure> {
 }
 
 /// Fails if an expectation was not met, and names its line.
-fn judge(file: &str, summary: &Summary) -> Result<(), Failure> {
+fn check_expectations(file: &str, summary: &Summary) -> Result<(), Failure> {
     if summary.stopped {
         return Err(Failure::Failed("stopped before the end".to_owned()));
     }

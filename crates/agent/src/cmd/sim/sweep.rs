@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use tidings_lab::report;
-use tidings_lab::scenario::document::{Document, Refusal};
+use tidings_lab::scenario::document::{Document, ScenarioError};
 use tidings_lab::scenario::sweep::{Cell, SweepPlan};
 
 use super::Effort;
@@ -38,7 +38,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
         let document = Document::parse(&flags.file.display().to_string(), &text)?;
         SweepPlan::read(&document, &text, &|document| scenario_of(&flags.file, document))
     };
-    let plan = read().map_err(|refusal: Refusal| Failure::Misuse(refusal.to_string()))?;
+    let plan = read().map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))?;
     let out = flags.out.clone().unwrap_or_else(|| flags.file.with_extension("jsonl"));
     let mut rows = earlier_rows(&plan, &out)?;
     let earlier = rows.len();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use tidings_lab::report::table::{Bar, Row, Table, verdict};
+use tidings_lab::report::table::{Row, Table, Tolerance, verdict};
 use tidings_sim::work::Work;
 
 use super::Effort;
@@ -13,7 +13,7 @@ use crate::cmd::{print, print_line, table};
 
 /// Options of commands that run one experiment or all.
 #[derive(clap::Args, Debug)]
-pub(super) struct Showing {
+pub(super) struct OutputFlags {
     #[command(flatten)]
     pub(super) effort: Effort,
     /// Use fewer runs and wider limits: seconds instead of minutes.
@@ -37,7 +37,7 @@ pub(super) struct Experiment<'a> {
     pub(super) run: &'a dyn Fn(&Work<'_>) -> Table,
 }
 
-impl Showing {
+impl OutputFlags {
     /// Runs the experiments one after another and prints each result. Fails if a row failed.
     pub(super) fn run(&self, experiments: &[Experiment<'_>]) -> Result<(), Failure> {
         let mut failed = Vec::new();
@@ -118,12 +118,12 @@ fn json_lines(name: &str, found: &Table, charts: &[PathBuf]) -> String {
 /// `low` and `high` are the limits of a row; `null` means no limit.
 fn json_row(name: &str, row: &Row) -> Value {
     let (low, high, tolerance) = match row.bar {
-        Bar::Near { of, tolerance } | Bar::Reference { of, tolerance } => {
+        Tolerance::Near { of, tolerance } | Tolerance::Reference { of, tolerance } => {
             (Some(of - tolerance), Some(of + tolerance), Some(tolerance))
         }
-        Bar::AtMost(most) => (None, Some(most), None),
-        Bar::AtLeast(least) => (Some(least), None, None),
-        Bar::None => (None, None, None),
+        Tolerance::AtMost(most) => (None, Some(most), None),
+        Tolerance::AtLeast(least) => (Some(least), None, None),
+        Tolerance::None => (None, None, None),
     };
     json!({"name": name, "what": row.what, "paper": row.paper, "ours": row.ours, "se": row.se,
         "low": low, "high": high, "tolerance": tolerance, "verdict": verdict(row)})
@@ -135,9 +135,9 @@ mod tests {
 
     #[test]
     fn rows_come_out_for_people_and_for_scripts() {
-        let near = Bar::Near { of: 2.0, tolerance: 0.5 };
+        let near = Tolerance::Near { of: 2.0, tolerance: 0.5 };
         let row = |ours, bar| Row { what: "x".to_owned(), paper: Some(2.0), ours, se: 0.1, bar };
-        let rows = vec![row(2.25, near), row(9.0, Bar::AtMost(8.0))];
+        let rows = vec![row(2.25, near), row(9.0, Tolerance::AtMost(8.0))];
         let notes = vec!["A note.".to_owned()];
         let found = Table { title: "T".to_owned(), notes, rows, charts: vec![] };
         let one = Experiment {

@@ -19,7 +19,7 @@ use tidings_sim::world::{World, WorldConfig};
 use self::grid::{ANOMALOUS, Combination, Tally, cells};
 use self::rules::CONFIGURATIONS;
 use crate::report::chart::{Axis, Chart, Series, Style};
-use crate::report::table::{Bar, Row, Table};
+use crate::report::table::{Row, Table, Tolerance};
 
 /// The values of Table IV for a configuration, in percent of plain SWIM (messages and false
 /// positives), and those of an independent simulation, which the model must reproduce.
@@ -69,16 +69,16 @@ pub(super) fn run(work: &Work<'_>) -> Table {
         notes: notes(cells.len()),
         ..Table::default()
     };
-    let play = |label: &str, run: &(dyn Fn(&Combination) -> Tally + Sync)| {
+    let simulate = |label: &str, run: &(dyn Fn(&Combination) -> Tally + Sync)| {
         let tallies = work.map(label, &cells, run);
         let cells = cells.iter().copied().zip(tallies).filter_map(|(c, t)| Some((c, t?)));
         GridResults::of(label, cells.collect())
     };
     let models: Vec<GridResults> =
-        CONFIGURATIONS.iter().map(|s| play(s.label, &|c| model::play(s, c))).collect();
+        CONFIGURATIONS.iter().map(|s| simulate(s.label, &|c| model::simulate(s, c))).collect();
     let ours: Vec<(GridResults, Bars)> = configurations_of_ours(work.quick)
         .into_iter()
-        .map(|(label, config, bars)| (play(label, &|c| ours::play(&config, c)), bars))
+        .map(|(label, config, bars)| (simulate(label, &|c| ours::simulate(&config, c)), bars))
         .collect();
     let swim = &models[0];
     if swim.all.detections.is_empty() || work.stopped() {
@@ -157,11 +157,12 @@ fn model_rows(quick: bool, swim: &GridResults, others: &[GridResults], table: &m
         se: 0.0,
         bar,
     };
-    let fp = plain("FP events (49,325 in the simulation)", swim.all.false_dead as f64, Bar::None);
+    let fp =
+        plain("FP events (49,325 in the simulation)", swim.all.false_dead as f64, Tolerance::None);
     table.rows.push(fp);
     let healthy = swim.all.false_dead_healthy as f64;
-    table.rows.push(plain("FP- events", healthy, Bar::None));
-    let near = Bar::Near { of: 12.26, tolerance: 3.0 * swim.median_error() };
+    table.rows.push(plain("FP- events", healthy, Tolerance::None));
+    let near = Tolerance::Near { of: 12.26, tolerance: 3.0 * swim.median_error() };
     table.rows.push(Row {
         paper: Some(12.4),
         se: swim.median_error(),
@@ -171,8 +172,8 @@ fn model_rows(quick: bool, swim: &GridResults, others: &[GridResults], table: &m
         // The quick form has few combinations, chosen for their false positives, so the shares
         // differ.
         let near = |of, tolerance| match quick {
-            true => Bar::None,
-            false => Bar::Near { of, tolerance },
+            true => Tolerance::None,
+            false => Tolerance::Near { of, tolerance },
         };
         let (fp, fp_tolerance, messages, latency) = published.reproduced;
         let share = |part: fn(&Tally) -> u64| percent(part(&outcome.all), part(&swim.all));
@@ -183,11 +184,11 @@ fn model_rows(quick: bool, swim: &GridResults, others: &[GridResults], table: &m
         let bar = near(fp, fp_tolerance);
         put("FP, % of SWIM", published.false_dead, share(|t| t.false_dead), 0.0, bar);
         let healthy = share(|t| t.false_dead_healthy);
-        put("FP-, % of SWIM", published.false_dead_healthy, healthy, 0.0, Bar::None);
+        put("FP-, % of SWIM", published.false_dead_healthy, healthy, 0.0, Tolerance::None);
         let bar = near(messages, 3.0);
         put("messages, % of SWIM", published.messages, share(|t| t.messages), 0.0, bar);
         let se = outcome.median_error();
-        let bar = Bar::Near { of: latency, tolerance: 3.0 * se };
+        let bar = Tolerance::Near { of: latency, tolerance: 3.0 * se };
         put("median first detection, s", None, outcome.median(), se, bar);
     }
 }
@@ -220,21 +221,21 @@ fn our_rows(swim: &GridResults, outcome: &GridResults, bars: Bars, table: &mut T
     let mut put = |what: &str, paper, ours, se, bar| {
         table.rows.push(Row { what: format!("{}: {what}", outcome.label), paper, ours, se, bar });
     };
-    put("FP events", None, outcome.all.false_dead as f64, 0.0, Bar::None);
-    put("FP, % of SWIM", Some(1.53), share(|t| t.false_dead), 0.0, Bar::AtMost(1.5));
+    put("FP events", None, outcome.all.false_dead as f64, 0.0, Tolerance::None);
+    put("FP, % of SWIM", Some(1.53), share(|t| t.false_dead), 0.0, Tolerance::AtMost(1.5));
     let healthy = share(|t| t.false_dead_healthy);
-    put("FP-, % of SWIM", Some(1.89), healthy, 0.0, Bar::AtMost(1.9));
-    let bar = Bar::AtMost(bars.messages);
+    put("FP-, % of SWIM", Some(1.89), healthy, 0.0, Tolerance::AtMost(1.9));
+    let bar = Tolerance::AtMost(bars.messages);
     put("messages, % of SWIM", Some(110.59), share(|t| t.messages), 0.0, bar);
-    put("bytes, % of SWIM", Some(97.97), share(|t| t.bytes), 0.0, Bar::None);
+    put("bytes, % of SWIM", Some(97.97), share(|t| t.bytes), 0.0, Tolerance::None);
     // Two medians of this many crashes can differ this much by chance.
     let ratio = 100.0 * outcome.median() / swim.median();
     let relative = |o: &GridResults| o.median_error() / o.median();
     let se = ratio * relative(outcome).hypot(relative(swim));
-    let bar = Bar::AtMost(bars.latency + 2.0 * se);
+    let bar = Tolerance::AtMost(bars.latency + 2.0 * se);
     put("median first detection, % of SWIM", Some(bars.latency), ratio, se, bar);
     let p99 = percentile(&outcome.all.detections, 0.99);
-    put("p99 of the first detection, s", None, p99, 0.0, Bar::None);
+    put("p99 of the first detection, s", None, p99, 0.0, Tolerance::None);
 }
 
 /// No blocked members, but 10 % packet loss.
@@ -252,7 +253,7 @@ fn an_hour_of_loss(work: &Work<'_>) -> Row {
         paper: None,
         ours: dead.into_iter().flatten().next().map_or(f64::NAN, |dead| dead as f64),
         se: 0.0,
-        bar: Bar::AtMost(0.0),
+        bar: Tolerance::AtMost(0.0),
     }
 }
 

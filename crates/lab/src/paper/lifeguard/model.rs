@@ -12,7 +12,7 @@ use super::rules::*;
 use super::updates::UpdateQueue;
 
 /// Runs one combination with one configuration.
-pub fn play(settings: &Settings, cell: &Combination) -> Tally {
+pub fn simulate(settings: &Settings, cell: &Combination) -> Tally {
     let mut model = Model::new(*settings, *cell, MEMBERS);
     for node in 0..cell.anomalous as u16 {
         model.at(0, Event::Block { node });
@@ -187,11 +187,11 @@ impl Model {
         {
             self.events.pop();
             self.now = time;
-            self.happen(event);
+            self.process_event(event);
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn process_event(&mut self, event: Event) {
         match event {
             Event::Probe { node } => {
                 let interval = self.nodes[usize::from(node)].health.stretch(PROBE_INTERVAL);
@@ -540,10 +540,10 @@ impl Model {
             }
             return;
         }
-        match meaning(member.state, member.incarnation, &update) {
-            Meaning::Nothing => {}
-            Meaning::Confirmation => self.confirm(node, update),
-            Meaning::Change => {
+        match effect(member.state, member.incarnation, &update) {
+            UpdateEffect::Nothing => {}
+            UpdateEffect::Confirmation => self.confirm(node, update),
+            UpdateEffect::Change => {
                 let changed = &mut self.nodes[usize::from(node)].members[usize::from(update.about)];
                 changed.state = update.state;
                 changed.incarnation = update.incarnation;

@@ -16,7 +16,7 @@ pub fn matched(alpha: f64) -> Config {
 }
 
 /// Runs one combination with the core.
-pub fn play(config: &Config, cell: &Combination) -> Tally {
+pub fn simulate(config: &Config, cell: &Combination) -> Tally {
     let latency = Latency::Uniform(micros(LATENCY.0), micros(LATENCY.1));
     let conditions = Conditions { latency, ..Conditions::lan() };
     let world = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -28,21 +28,27 @@ pub fn play(config: &Config, cell: &Combination) -> Tally {
     let mut crashed = false;
     let mut block_at = 0;
     while block_at < LASTS {
-        go_on(&mut world, block_at, cell, &mut crashed, &mut tally);
+        advance_to(&mut world, block_at, cell, &mut crashed, &mut tally);
         (0..cell.anomalous).for_each(|host| world.pause(host));
         let release_at = block_at + cell.blocked;
-        go_on(&mut world, release_at.min(LASTS), cell, &mut crashed, &mut tally);
+        advance_to(&mut world, release_at.min(LASTS), cell, &mut crashed, &mut tally);
         (0..cell.anomalous).for_each(|host| world.resume(host));
         block_at = release_at + cell.free;
     }
-    go_on(&mut world, LASTS, cell, &mut crashed, &mut tally);
+    advance_to(&mut world, LASTS, cell, &mut crashed, &mut tally);
     count(&world, cell, &mut tally);
     tally
 }
 
 /// Runs until this time. After half of the run, one member disappears with its address, so nothing
 /// answers.
-fn go_on(world: &mut World, until: u64, cell: &Combination, crashed: &mut bool, tally: &mut Tally) {
+fn advance_to(
+    world: &mut World,
+    until: u64,
+    cell: &Combination,
+    crashed: &mut bool,
+    tally: &mut Tally,
+) {
     if !*crashed && until >= CRASH_AT {
         *crashed = true;
         world.run_until(moment(CRASH_AT));

@@ -133,7 +133,7 @@ impl Update {
 
 /// The effect of an update on a node that knows a member in some state and incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub enum UpdateEffect {
     Nothing,
     /// Apply it and send it on. A suspicion starts (again).
     Change,
@@ -143,16 +143,16 @@ pub enum Meaning {
 
 /// The precedence of SWIM, section 4.2: Alive(i) overrides everything older; Suspect(i) overrides
 /// Alive up to i and Suspect below i; Dead(i) overrides everything except a higher incarnation.
-pub fn meaning(state: State, incarnation: u32, update: &Update) -> Meaning {
+pub fn effect(state: State, incarnation: u32, update: &Update) -> UpdateEffect {
     let younger = update.incarnation > incarnation;
     let same = update.incarnation == incarnation;
     match (update.state, state) {
-        (State::Alive, _) if younger => Meaning::Change,
-        (State::Suspect, State::Alive) if younger || same => Meaning::Change,
-        (State::Suspect, State::Suspect) if younger => Meaning::Change,
-        (State::Suspect, State::Suspect) if same => Meaning::Confirmation,
-        (State::Dead, State::Alive | State::Suspect) if younger || same => Meaning::Change,
-        _ => Meaning::Nothing,
+        (State::Alive, _) if younger => UpdateEffect::Change,
+        (State::Suspect, State::Alive) if younger || same => UpdateEffect::Change,
+        (State::Suspect, State::Suspect) if younger => UpdateEffect::Change,
+        (State::Suspect, State::Suspect) if same => UpdateEffect::Confirmation,
+        (State::Dead, State::Alive | State::Suspect) if younger || same => UpdateEffect::Change,
+        _ => UpdateEffect::Nothing,
     }
 }
 
@@ -193,10 +193,10 @@ mod tests {
 
     #[test]
     fn precedence_is_that_of_swim() {
-        use Meaning::{Change, Confirmation, Nothing};
         use State::{Alive, Dead, Suspect};
+        use UpdateEffect::{Change, Confirmation, Nothing};
         let of = |state, update: (State, u32)| {
-            meaning(state, 5, &Update { about: 1, incarnation: update.1, state: update.0, from: 2 })
+            effect(state, 5, &Update { about: 1, incarnation: update.1, state: update.0, from: 2 })
         };
         for state in [Alive, Suspect, Dead] {
             assert_eq!([4, 5, 6].map(|i| of(state, (Alive, i))), [Nothing, Nothing, Change]);

@@ -18,18 +18,18 @@ pub(crate) enum ClientAction {
 
 /// Tries all orders (Wing and Gong 1993), for short histories.
 pub(crate) fn is_linearizable(history: &[Operation]) -> bool {
-    fn goes_on(left: &[Operation], value: u64) -> bool {
+    fn can_linearize(left: &[Operation], value: u64) -> bool {
         // Only operations that started before all others ended can come first.
         let Some(first_return) = left.iter().map(|o| o.returned).min() else { return true };
         (0..left.len()).filter(|&i| left[i].called <= first_return).any(|i| {
             let mut rest = left.to_vec();
             match rest.remove(i).action {
-                ClientAction::Write(new) => goes_on(&rest, new),
-                ClientAction::Read(seen) => seen == value && goes_on(&rest, value),
+                ClientAction::Write(new) => can_linearize(&rest, new),
+                ClientAction::Read(seen) => seen == value && can_linearize(&rest, value),
             }
         })
     }
-    goes_on(history, 0)
+    can_linearize(history, 0)
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Past, Version};
+use super::{SeenVersions, Version};
 
 /// `seen` is what one node shows at one moment: for each key its version, and what the writer of
 /// that version had seen.
-pub fn causal_order(seen: &BTreeMap<u64, (Version, &Past)>) -> Result<(), String> {
+pub fn causal_order(seen: &BTreeMap<u64, (Version, &SeenVersions)>) -> Result<(), String> {
     for (effect, (version, past)) in seen {
         for (cause, known) in *past {
             let shown = seen.get(cause).map(|(shown, _)| *shown);
@@ -24,13 +24,13 @@ pub fn causal_order(seen: &BTreeMap<u64, (Version, &Past)>) -> Result<(), String
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Did, act};
+    use super::super::{OpKind, op};
     use super::*;
 
     #[test]
     fn an_effect_without_its_cause_is_found() {
-        let version = |timestamp| act(0, Did::Read, 0, timestamp).version.unwrap();
-        let (nothing, after) = (Past::new(), Past::from([(1, version(5))]));
+        let version = |timestamp| op(0, OpKind::Read, 0, timestamp).version.unwrap();
+        let (nothing, after) = (SeenVersions::new(), SeenVersions::from([(1, version(5))]));
         let mut seen = BTreeMap::from([(1, (version(6), &nothing)), (2, (version(7), &after))]);
         assert_eq!(causal_order(&seen), Ok(()), "the cause was replaced by a later one");
         seen.insert(1, (version(4), &nothing));

@@ -19,12 +19,12 @@ pub fn eventual(shown: &[BTreeMap<u64, Version>]) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Did, act};
+    use super::super::{OpKind, op};
     use super::*;
 
     #[test]
     fn nodes_that_stay_apart_are_found() {
-        let version = |timestamp| act(0, Did::Read, 0, timestamp).version.unwrap();
+        let version = |timestamp| op(0, OpKind::Read, 0, timestamp).version.unwrap();
         let one = BTreeMap::from([(1, version(5)), (2, version(6))]);
         assert_eq!(eventual(&[one.clone(), one.clone()]), Ok(()));
         let other = BTreeMap::from([(1, version(5))]);

@@ -24,17 +24,17 @@ pub use writes_follow_reads::writes_follow_reads;
 pub type Version = (Hlc, Dot);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Did {
+pub enum OpKind {
     Wrote,
     Read,
 }
 
 /// One operation of a client and its result.
 #[derive(Clone, Copy, Debug)]
-pub struct Act {
+pub struct ClientOp {
     pub client: usize,
     pub key: u64,
-    pub did: Did,
+    pub kind: OpKind,
     /// `None` means that the client read no value.
     pub version: Option<Version>,
 }
@@ -42,11 +42,11 @@ pub struct Act {
 /// The operations of all clients, in order for each client.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    pub acts: Vec<Act>,
+    pub ops: Vec<ClientOp>,
 }
 
 /// The newest version of each key that a client or writer has seen.
-pub type Past = BTreeMap<u64, Version>;
+pub type SeenVersions = BTreeMap<u64, Version>;
 
 /// Checks all four session guarantees.
 pub fn sessions_hold(history: &History) -> Result<(), String> {
@@ -60,32 +60,32 @@ pub fn sessions_hold(history: &History) -> Result<(), String> {
 /// the same key. Its version must not be lower or, with `above`, must be higher.
 fn never_below(
     history: &History,
-    first: Did,
-    then: Did,
+    first: OpKind,
+    then: OpKind,
     above: bool,
     rule: &str,
 ) -> Result<(), String> {
     let mut newest: BTreeMap<(usize, u64), Version> = BTreeMap::new();
-    for (n, act) in history.acts.iter().enumerate() {
-        let at = (act.client, act.key);
-        if act.did == then
+    for (n, op) in history.ops.iter().enumerate() {
+        let at = (op.client, op.key);
+        if op.kind == then
             && let Some(known) = newest.get(&at)
-            && (act.version < Some(*known) || above && act.version == Some(*known))
+            && (op.version < Some(*known) || above && op.version == Some(*known))
         {
-            let Act { client, key, version, .. } = act;
+            let ClientOp { client, key, version, .. } = op;
             return Err(format!(
                 "{rule}: act {n} of client {client} on key {key} is {version:?} after {known:?}"
             ));
         }
-        if act.did == first && act.version > newest.get(&at).copied() {
-            newest.extend(act.version.map(|version| (at, version)));
+        if op.kind == first && op.version > newest.get(&at).copied() {
+            newest.extend(op.version.map(|version| (at, version)));
         }
     }
     Ok(())
 }
 
 #[cfg(test)]
-fn act(client: usize, did: Did, key: u64, timestamp: u64) -> Act {
+fn op(client: usize, kind: OpKind, key: u64, timestamp: u64) -> ClientOp {
     let dot = Dot { origin: tidings_proto::NodeId::from_u128(1), seq: timestamp };
-    Act { client, key, did, version: (timestamp > 0).then_some((Hlc(timestamp), dot)) }
+    ClientOp { client, key, kind, version: (timestamp > 0).then_some((Hlc(timestamp), dot)) }
 }

@@ -1,4 +1,4 @@
-//! Follows updates until all nodes have them, and deaths until all nodes have detected them, by
+//! Tracks updates until all nodes have them, and deaths until all nodes have detected them, by
 //! reading every event of every node. An update is expected at the nodes that were running when it
 //! was made, except those that stop before they receive it.
 
@@ -41,7 +41,7 @@ pub enum Evidence {
     },
 }
 
-struct Open {
+struct PendingUpdate {
     kind: &'static str,
     what: String,
     by: usize,
@@ -54,7 +54,7 @@ struct Open {
     missing: usize,
 }
 
-struct Gone {
+struct PendingDeparture {
     name: String,
     how: &'static str,
     at: Time,
@@ -65,15 +65,15 @@ struct Gone {
     last: Time,
 }
 
-/// Everything that is followed.
+/// All tracked updates and departures.
 #[derive(Default)]
-pub struct Ledger {
-    open: BTreeMap<u64, Open>,
+pub struct Tracker {
+    open: BTreeMap<u64, PendingUpdate>,
     opened: u64,
     by_key: BTreeMap<(String, Vec<u8>), Vec<u64>>,
     by_user: BTreeMap<(NodeId, u64), u64>,
     by_member: BTreeMap<NodeId, Vec<u64>>,
-    gone: BTreeMap<NodeId, Gone>,
+    gone: BTreeMap<NodeId, PendingDeparture>,
     record_events: bool,
     pub updates: Updates,
     pub joins: Updates,
@@ -90,9 +90,9 @@ pub struct Ledger {
     pub false_deaths_confirmed: u64,
 }
 
-impl Ledger {
-    pub fn new(record_events: bool) -> Ledger {
-        Ledger { record_events, ..Ledger::default() }
+impl Tracker {
+    pub fn new(record_events: bool) -> Tracker {
+        Tracker { record_events, ..Tracker::default() }
     }
 
     /// Follows an update that a host makes now.
@@ -123,7 +123,7 @@ impl Ledger {
             Evidence::User { origin, seq } => drop(self.by_user.insert((*origin, *seq), number)),
             Evidence::Member { id, .. } => self.by_member.entry(*id).or_default().push(number),
         }
-        let open = Open { kind, what, by, at, evidence, times, hops, expected, missing };
+        let open = PendingUpdate { kind, what, by, at, evidence, times, hops, expected, missing };
         self.open.insert(number, open);
         self.mark(number, by, at, None);
     }
@@ -136,8 +136,16 @@ impl Ledger {
             .collect();
         let missing = expected.iter().filter(|e| **e).count();
         let (name, at) = (world.name(host).to_owned(), world.now());
-        let gone =
-            Gone { name, how, at, expected, missing, noticed: 0, first: None, last: Time::ZERO };
+        let gone = PendingDeparture {
+            name,
+            how,
+            at,
+            expected,
+            missing,
+            noticed: 0,
+            first: None,
+            last: Time::ZERO,
+        };
         self.gone.insert(id, gone);
     }
 
@@ -327,7 +335,7 @@ impl Ledger {
     /// The number of open updates, and the mean share of nodes that have them.
     pub fn informed(&self) -> (usize, Option<f64>) {
         let updates = self.open.values().filter(|open| open.kind != "join");
-        let shares: Vec<f64> = updates.map(Open::informed).collect();
+        let shares: Vec<f64> = updates.map(PendingUpdate::informed).collect();
         let mean = (!shares.is_empty()).then(|| tidings_sim::statistics::mean(&shares));
         (shares.len(), mean)
     }
@@ -385,7 +393,7 @@ impl Evidence {
     }
 }
 
-impl Open {
+impl PendingUpdate {
     /// Seconds from the update to each node that has it, except the one that made it.
     fn delays(&self) -> impl Iterator<Item = f64> {
         let others = self.times.iter().enumerate().filter(|(host, _)| *host != self.by);

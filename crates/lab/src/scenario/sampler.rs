@@ -8,13 +8,13 @@ use tidings_proto::Time;
 use tidings_sim::BytesSent;
 use tidings_sim::world::World;
 
-use super::follow::{Ledger, seconds};
 use super::outcome::{Sample, Traffic};
+use super::tracker::{Tracker, seconds};
 
 /// The maximum number of samples kept for the report.
 const SAMPLES_MAX: usize = 5000;
 
-pub(super) struct Looks {
+pub(super) struct Sampler {
     every: Duration,
     sample: Duration,
     samples: Vec<Sample>,
@@ -22,26 +22,26 @@ pub(super) struct Looks {
     groups: usize,
     alive: (usize, usize),
     equal_since: Option<Time>,
-    calm: Time,
+    actions_end: Time,
     /// The time since which nodes have differed without interruption.
     unequal_since: Option<Time>,
-    last_look: Time,
+    last_poll: Time,
     node_seconds: f64,
     datagrams: u64,
     /// The maximum in one observation, and the total.
     burst: u64,
     bursts: u64,
-    looks: u64,
+    polls: u64,
     at_last_sample: (u64, BytesSent),
     /// Hosts that were running at every observation.
     always: Vec<bool>,
 }
 
-impl Looks {
-    /// `calm` is the time when the last action is over.
-    pub(super) fn new(sample: Duration, calm: Time) -> Looks {
-        Looks {
-            calm,
+impl Sampler {
+    /// `actions_end` is the time when the last action is over.
+    pub(super) fn new(sample: Duration, actions_end: Time) -> Sampler {
+        Sampler {
+            actions_end,
             every: (sample / 10).max(Duration::from_millis(1)),
             sample,
             samples: Vec::new(),
@@ -50,12 +50,12 @@ impl Looks {
             alive: (0, 0),
             equal_since: None,
             unequal_since: None,
-            last_look: Time::ZERO,
+            last_poll: Time::ZERO,
             node_seconds: 0.0,
             datagrams: 0,
             burst: 0,
             bursts: 0,
-            looks: 0,
+            polls: 0,
             at_last_sample: (0, BytesSent::default()),
             always: Vec::new(),
         }
@@ -66,7 +66,7 @@ impl Looks {
     }
 
     /// Observes the cluster. Returns a sample when one is due.
-    pub(super) fn look(&mut self, world: &World, ledger: &Ledger) -> Option<Sample> {
+    pub(super) fn poll(&mut self, world: &World, tracker: &Tracker) -> Option<Sample> {
         let now = world.now();
         if self.always.is_empty() {
             self.always = (0..world.len()).map(|h| world.is_up(h)).collect();
@@ -90,13 +90,13 @@ impl Looks {
         self.alive = (least.min(most), most);
         let equal = fingerprints.len() <= 1 && self.alive == (running, running);
         self.compare(equal, now, world);
-        self.node_seconds += now.since(self.last_look).as_secs_f64() * running as f64;
+        self.node_seconds += now.since(self.last_poll).as_secs_f64() * running as f64;
         self.count_burst(now, sent);
         if now < self.next_sample {
             return None;
         }
         self.next_sample = now + self.sample;
-        let sample = self.sample(now, running, failed, sent, world, ledger);
+        let sample = self.sample(now, running, failed, sent, world, tracker);
         if self.samples.len() < SAMPLES_MAX {
             self.samples.push(sample.clone());
         }
@@ -114,20 +114,20 @@ impl Looks {
         let since = *self.unequal_since.get_or_insert(now);
         let running = (0..world.len()).find(|&h| world.is_up(h));
         let spread = running.map_or(Duration::ZERO, |h| world.view(h).spread_time());
-        let on_its_way = since > self.calm + spread && now.since(since) <= spread;
+        let on_its_way = since > self.actions_end + spread && now.since(since) <= spread;
         if !on_its_way {
             self.equal_since = None;
         }
     }
 
     fn count_burst(&mut self, now: Time, sent: u64) {
-        if now.since(self.last_look) == self.every {
+        if now.since(self.last_poll) == self.every {
             let burst = sent - self.datagrams;
             self.burst = self.burst.max(burst);
             self.bursts += burst;
-            self.looks += 1;
+            self.polls += 1;
         }
-        (self.last_look, self.datagrams) = (now, sent);
+        (self.last_poll, self.datagrams) = (now, sent);
     }
 
     fn sample(
@@ -137,14 +137,14 @@ impl Looks {
         failed: usize,
         sent: u64,
         world: &World,
-        ledger: &Ledger,
+        tracker: &Tracker,
     ) -> Sample {
         let spent = spent(world);
         let (datagrams_before, before) = std::mem::replace(&mut self.at_last_sample, (sent, spent));
         let bytes = std::array::from_fn::<u64, { BytesSent::CAUSES.len() }, _>(|i| {
             spent.bytes[i] - before.bytes[i]
         });
-        let (updates_open, informed) = ledger.informed();
+        let (updates_open, informed) = tracker.informed();
         Sample {
             at: seconds(now),
             running,
@@ -194,7 +194,7 @@ impl Looks {
             .collect();
         let mean = tidings_sim::statistics::mean(&inbound);
         let most = inbound.into_iter().fold(0.0, f64::max);
-        let burst = self.bursts as f64 / self.looks.max(1) as f64;
+        let burst = self.bursts as f64 / self.polls.max(1) as f64;
         Traffic {
             datagrams,
             bytes,
@@ -214,6 +214,6 @@ impl Looks {
 
 fn spent(world: &World) -> BytesSent {
     let mut all = BytesSent::default();
-    (0..world.len()).for_each(|host| all += world.spent(host));
+    (0..world.len()).for_each(|host| all += world.bytes_by_cause(host));
     all
 }

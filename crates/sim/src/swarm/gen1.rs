@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tidings_proto::base::rng::Rng;
 
 use super::action::Action;
-use super::options::{Delay, Disks, Ground, Options, Profile, Step, Weather};
+use super::options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Step};
 use super::run::Run;
 
 /// The actions of the first phase.
@@ -32,7 +32,7 @@ pub(super) fn draw(seed: u64) -> Options {
         _ => Delay::Exponential { floor: ms, mean: (1 + rng.below(20)) * ms },
     };
     let some = |rng: &mut Rng, most: f64| if rng.chance(0.5) { 0.0 } else { rng.unit() * most };
-    let weather = Weather {
+    let network = NetworkOptions {
         latency,
         loss: some(&mut rng, 0.3),
         duplication: some(&mut rng, 0.2),
@@ -60,8 +60,8 @@ pub(super) fn draw(seed: u64) -> Options {
         profile: Profile::Local,
         settings,
         disks,
-        weather,
-        world: Ground { unreachable, disk_latency_ms: 2, socket_buffer_bytes: 212_992 },
+        network,
+        world: HostOptions { unreachable, disk_latency_ms: 2, socket_buffer_bytes: 212_992 },
         mixed: false,
         calm_start: true,
         keys: 1 + rng.below(12),

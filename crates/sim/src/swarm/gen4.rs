@@ -6,8 +6,11 @@ use std::collections::BTreeMap;
 
 use tidings_proto::base::rng::Rng;
 
-use super::action::{Action, NEWCOMERS};
-use super::options::{Delay, Disks, Ground, Lasting, Lowered, Options, Profile, Step, Weather};
+use super::action::{Action, FIRST_ADDED_NODE};
+use super::options::{
+    Delay, Disks, HostOptions, LoweredLimits, NetworkOptions, Options, PermanentFault, Profile,
+    Step,
+};
 use super::run::Run;
 
 /// The actions, each with its minimum weight and a random addition.
@@ -51,11 +54,11 @@ pub(super) fn draw(seed: u64) -> Options {
         settings.insert("tick".to_owned(), "6s".to_owned());
     }
     let lasting = [
-        (Lasting::DeadSeed, 0.15),
-        (Lasting::OwnSeed, 0.03),
-        (Lasting::Contest, 0.06),
-        (Lasting::Dying, 0.06),
-        (Lasting::Absent, 0.06),
+        (PermanentFault::DeadSeed, 0.15),
+        (PermanentFault::OwnSeed, 0.03),
+        (PermanentFault::Contest, 0.06),
+        (PermanentFault::Dying, 0.06),
+        (PermanentFault::Absent, 0.06),
     ];
     let weight = |rng: &mut Rng, (_, least, more): &(&str, u64, u64)| {
         least + if rng.chance(0.5) { 0 } else { rng.below(more + 1) }
@@ -69,8 +72,8 @@ pub(super) fn draw(seed: u64) -> Options {
         profile: if rng.chance(0.7) { Profile::Local } else { Profile::Lan },
         settings,
         disks: [Disks::None, Disks::None, Disks::All, Disks::All, Disks::Half][rng.index(5)],
-        weather: draw_weather(&mut rng),
-        world: Ground {
+        network: draw_network_options(&mut rng),
+        world: HostOptions {
             unreachable: rng.chance(0.7),
             disk_latency_ms: 2,
             socket_buffer_bytes: 212_992,
@@ -81,7 +84,7 @@ pub(super) fn draw(seed: u64) -> Options {
         safety_ms: if large { 10_000 } else { 20_000 + rng.below(60_000) },
         weights: KINDS.iter().map(|kind| weight(&mut rng, kind)).collect(),
         clients: 0,
-        limits: (!large && rng.chance(0.2)).then(|| Lowered {
+        limits: (!large && rng.chance(0.2)).then(|| LoweredLimits {
             keyspaces: 4 + rng.index(12),
             entries: 40 + rng.index(200),
             writers: 18 + rng.index(20),
@@ -94,13 +97,13 @@ pub(super) fn draw(seed: u64) -> Options {
     }
 }
 
-fn draw_weather(rng: &mut Rng) -> Weather {
+fn draw_network_options(rng: &mut Rng) -> NetworkOptions {
     let latency = match rng.below(3) {
         0 => Delay::Constant(500),
         1 => Delay::Uniform(200, 800),
         _ => Delay::Exponential { floor: 300, mean: 1 + rng.below(10_000) },
     };
-    Weather {
+    NetworkOptions {
         latency,
         loss: if rng.chance(0.8) { 0.0 } else { rng.below(50) as f64 / 1000.0 },
         duplication: 0.0,
@@ -174,13 +177,13 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
         "block" => Action::BlockStreams { host, other },
         "pause" if run.is_stopped(host) => Action::Resume { host },
         "pause" => Action::Pause { host },
-        "newcomer" if run.may_come() => {
+        "newcomer" if run.can_add_node() => {
             let period_ms = run.period().as_millis() as u64;
             let for_ms = Some(period_ms + rng.below(period_ms * 10));
-            Action::Newcomer { new: run.next_newcomer(), other, durable: false, for_ms }
+            Action::Newcomer { new: run.next_added_node(), other, durable: false, for_ms }
         }
-        "name" | "directory" if run.may_come() && host < NEWCOMERS => {
-            let (new, directory) = (run.next_newcomer(), kind == "directory");
+        "name" | "directory" if run.can_add_node() && host < FIRST_ADDED_NODE => {
+            let (new, directory) = (run.next_added_node(), kind == "directory");
             Action::Double { host, other, new, directory }
         }
         "backup" => Action::Backup { host },

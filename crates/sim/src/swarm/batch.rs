@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{Broken, NO_RULE, Passed, Scenario, run_scenario};
+use super::{NO_RULE, Passed, Scenario, Violation, run_scenario};
 use crate::check::same_trace;
 use crate::trace::Text;
 use crate::work::Work;
 
 /// One seed out of this many runs twice, to check rule 9.
-const TWICE_EVERY: u64 = 50;
+const REPLAY_EVERY: u64 = 50;
 
 const CLOSEST_MAX: usize = 20;
 
 /// The results of many scenarios.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct BatchResults {
     pub run: u64,
-    pub broken: Vec<Broken>,
+    pub violations: Vec<Violation>,
     /// The number of inputs that all nodes handled.
     pub inputs: u64,
     /// Client operations that succeeded, and those that were refused as stale.
@@ -31,61 +31,61 @@ pub struct Tally {
     pub closest: Vec<(f64, u64)>,
 }
 
-impl Tally {
+impl BatchResults {
     /// The number of failures per rule.
     pub fn by_rule(&self) -> BTreeMap<&str, usize> {
         let mut rules = BTreeMap::new();
-        for broken in &self.broken {
-            *rules.entry(broken.which()).or_default() += 1;
+        for violation in &self.violations {
+            *rules.entry(violation.rule_name()).or_default() += 1;
         }
         rules
     }
 }
 
 /// Runs all seeds until the work is stopped. Calls `found` for each failure at once.
-pub fn hunt(
+pub fn run_seeds(
     work: &Work<'_>,
     generation: u32,
     seeds: Range<u64>,
     text: Text,
-    found: &(dyn Fn(&Broken) + Sync),
-) -> Tally {
+    found: &(dyn Fn(&Violation) + Sync),
+) -> BatchResults {
     let seeds: Vec<u64> = seeds.collect();
-    let results = work.map("scenarios", &seeds, |&seed| {
-        let result = one(generation, seed, text);
-        if let Err(broken) = &result {
-            found(broken);
+    let outcomes = work.map("scenarios", &seeds, |&seed| {
+        let result = run_seed(generation, seed, text);
+        if let Err(violation) = &result {
+            found(violation);
         }
         result
     });
-    let mut tally = Tally::default();
-    for (&seed, result) in seeds.iter().zip(results) {
+    let mut results = BatchResults::default();
+    for (&seed, result) in seeds.iter().zip(outcomes) {
         let Some(result) = result else { continue };
-        tally.run += 1;
+        results.run += 1;
         match result {
             Ok(passed) => {
-                tally.closest.extend(passed.healed.map(|h| (h.share(), seed)));
-                tally.inputs += passed.inputs;
-                tally.served += passed.served;
-                tally.stale += passed.stale;
-                tally.shares.extend(passed.healed.map(|h| h.share()));
-                tally.seconds.extend(passed.healed.map(|h| h.took.as_secs_f64()));
+                results.closest.extend(passed.healed.map(|h| (h.share(), seed)));
+                results.inputs += passed.inputs;
+                results.served += passed.served;
+                results.stale += passed.stale;
+                results.shares.extend(passed.healed.map(|h| h.share()));
+                results.seconds.extend(passed.healed.map(|h| h.took.as_secs_f64()));
             }
-            Err(broken) => tally.broken.push(*broken),
+            Err(violation) => results.violations.push(*violation),
         }
     }
-    tally.closest.sort_by(|a, b| b.0.total_cmp(&a.0));
-    tally.closest.truncate(CLOSEST_MAX);
-    tally
+    results.closest.sort_by(|a, b| b.0.total_cmp(&a.0));
+    results.closest.truncate(CLOSEST_MAX);
+    results
 }
 
-fn one(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Broken>> {
-    let scenario = Scenario::drawn(generation, seed);
+fn run_seed(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
+    let scenario = Scenario::from_seed(generation, seed);
     let passed = run_scenario(&scenario, text, NO_RULE)?;
-    if seed.is_multiple_of(TWICE_EVERY) {
+    if seed.is_multiple_of(REPLAY_EVERY) {
         let again = run_scenario(&scenario, text, NO_RULE)?;
         if let Err(rule) = same_trace(passed.trace, again.trace) {
-            return Err(Box::new(Broken { scenario, rule, lines: Vec::new() }));
+            return Err(Box::new(Violation { scenario, rule, lines: Vec::new() }));
         }
     }
     Ok(passed)

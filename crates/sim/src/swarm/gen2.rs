@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tidings_proto::base::rng::Rng;
 
-use super::action::{Action, NEWCOMERS, STRANGERS};
-use super::options::{Delay, Disks, Ground, Options, Profile, Step, Weather};
+use super::action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
+use super::options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Step};
 use super::run::Run;
 use super::settings;
 use crate::setting::SETTINGS;
@@ -62,8 +62,8 @@ pub(super) fn draw(seed: u64) -> Options {
         profile,
         settings: BTreeMap::new(),
         disks: [Disks::None, Disks::All, Disks::All, Disks::Half][rng.index(4)],
-        weather: draw_weather(1, &mut rng), // replaced below, once the settings are known
-        world: Ground {
+        network: draw_network_options(1, &mut rng), // replaced below, once the settings are known
+        world: HostOptions {
             unreachable: rng.chance(0.7),
             disk_latency_ms: if rng.chance(0.7) { 2 } else { rng.below(100) },
             socket_buffer_bytes: if rng.chance(0.8) { 212_992 } else { 20_000 },
@@ -79,7 +79,7 @@ pub(super) fn draw(seed: u64) -> Options {
     };
     draw_settings(&mut options, &mut rng);
     let config = options.config(0).expect("drawn settings are valid");
-    options.weather = draw_weather(config.probe_timeout.as_micros() as u64, &mut rng);
+    options.network = draw_network_options(config.probe_timeout.as_micros() as u64, &mut rng);
     let periods = if nodes < 20 { 40 + rng.below(120) } else { 30 + rng.below(30) };
     options.safety_ms = periods * config.probe_period.as_millis() as u64;
     let weight =
@@ -97,7 +97,7 @@ fn draw_settings(options: &mut Options, rng: &mut Rng) {
     let seed = Rng::from_u64(options.seed).bytes32();
     for setting in SETTINGS {
         let mut own = Rng::fork(&seed, setting.name);
-        let rng = if settings::is_later(setting.name) { &mut own } else { &mut *rng };
+        let rng = if settings::was_added_later(setting.name) { &mut own } else { &mut *rng };
         if !rng.chance(0.16) {
             continue;
         }
@@ -115,7 +115,7 @@ fn draw_settings(options: &mut Options, rng: &mut Rng) {
 }
 
 /// Draws network conditions whose round trips fit the probe timeout.
-fn draw_weather(timeout_us: u64, rng: &mut Rng) -> Weather {
+fn draw_network_options(timeout_us: u64, rng: &mut Rng) -> NetworkOptions {
     let most = 1 + rng.below(timeout_us / 4 + 1);
     let latency = match rng.below(3) {
         0 => Delay::Constant(most / 4),
@@ -125,7 +125,7 @@ fn draw_weather(timeout_us: u64, rng: &mut Rng) -> Weather {
     let thousandths = |rng: &mut Rng, most: u64| {
         if rng.chance(0.5) { 0.0 } else { rng.below(most) as f64 / 1000.0 }
     };
-    Weather {
+    NetworkOptions {
         latency,
         loss: thousandths(rng, 300),
         duplication: thousandths(rng, 200),
@@ -172,13 +172,13 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
         "crash" => Action::Crash { host },
         "destroy" if !run.runs(host) => Action::Restart { host },
         "destroy" => Action::Destroy { host },
-        "replace" if run.may_come() && host < NEWCOMERS => {
-            Action::Replace { host, other, new: run.next_newcomer() }
+        "replace" if run.can_add_node() && host < FIRST_ADDED_NODE => {
+            Action::Replace { host, other, new: run.next_added_node() }
         }
-        "newcomer" if run.may_come() => {
+        "newcomer" if run.can_add_node() => {
             let for_ms = rng.chance(0.5).then(|| rng.below(period_ms));
             let durable = rng.chance(0.5);
-            Action::Newcomer { new: run.next_newcomer(), other, durable, for_ms }
+            Action::Newcomer { new: run.next_added_node(), other, durable, for_ms }
         }
         "swap" => Action::Swap { host, other },
         "pause" | "suspend" | "replace" | "newcomer" if run.is_stopped(host) => {
@@ -257,7 +257,7 @@ fn draw_packet(host: usize, other: usize, run: &Run<'_>, rng: &mut Rng) -> Actio
         }
         2 => Action::Noise { host, other, bytes: rng.index(2000), seed },
         3 if run.options.strangers > 0 => {
-            let stranger = STRANGERS + rng.index(run.options.strangers);
+            let stranger = FIRST_FOREIGN_NODE + rng.index(run.options.strangers);
             if rng.chance(0.5) {
                 Action::Foreign { host, other: stranger, packet }
             } else {

@@ -10,7 +10,7 @@ use tidings_proto::wire::packet;
 
 /// The protocol version of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
+pub enum WireVersion {
     /// The current packet version, with additional unknown frames and longer pings.
     Newer,
     /// A different packet version. The host also reads the current one.
@@ -23,13 +23,13 @@ const UNKNOWN_BODY: &[u8] = b"later";
 const UNKNOWN_FIELD: &[u8] = &[1, 2, 3];
 
 /// The version of each host. Hosts beyond the list use the current one.
-pub(crate) struct Dialects {
-    of: Vec<Option<Dialect>>,
+pub(crate) struct WireVersions {
+    of: Vec<Option<WireVersion>>,
 }
 
-impl Dialects {
-    pub(crate) fn new(of: Vec<Option<Dialect>>) -> Dialects {
-        Dialects { of }
+impl WireVersions {
+    pub(crate) fn new(of: Vec<Option<WireVersion>>) -> WireVersions {
+        WireVersions { of }
     }
 
     /// Rewrites a packet that this host sends, if the result fits into `bytes_max`.
@@ -43,11 +43,11 @@ impl Dialects {
         let key = HashKey::for_cluster(cluster);
         match self.of.get(host).copied().flatten() {
             None => bytes,
-            Some(Dialect::Newer) => match extended(&bytes, &key) {
+            Some(WireVersion::Newer) => match extended(&bytes, &key) {
                 Some(longer) if longer.len() <= bytes_max => Arc::from(longer),
                 _ => bytes,
             },
-            Some(Dialect::Version(version)) => with_version(&bytes, version, &key),
+            Some(WireVersion::Version(version)) => with_version(&bytes, version, &key),
         }
     }
 
@@ -59,7 +59,7 @@ impl Dialects {
         bytes: Arc<[u8]>,
     ) -> Arc<[u8]> {
         match self.of.get(host).copied().flatten() {
-            Some(Dialect::Version(version)) if bytes.first() == Some(&version) => {
+            Some(WireVersion::Version(version)) if bytes.first() == Some(&version) => {
                 with_version(&bytes, packet::VERSION, &HashKey::for_cluster(cluster))
             }
             _ => bytes,
@@ -110,12 +110,13 @@ mod tests {
         put_frame(&mut out, kind::NACK, |out| out.push(1));
         packet::seal(&mut out, start, &key);
         let packet: Arc<[u8]> = Arc::from(out);
-        let dialects = Dialects::new(vec![Some(Dialect::Version(2)), None]);
-        let foreign = dialects.rewrite_sent(0, "c", Arc::clone(&packet), 1400);
+        let wire_versions = WireVersions::new(vec![Some(WireVersion::Version(2)), None]);
+        let foreign = wire_versions.rewrite_sent(0, "c", Arc::clone(&packet), 1400);
         assert_eq!(packet::open(&foreign, &key), Err(Unreadable::Version));
-        assert_eq!(dialects.rewrite_received(0, "c", Arc::clone(&foreign)), packet);
-        assert_eq!(dialects.rewrite_received(1, "c", Arc::clone(&foreign)), foreign);
-        let newer = Dialects::new(vec![Some(Dialect::Newer)]).rewrite_sent(0, "c", packet, 1400);
+        assert_eq!(wire_versions.rewrite_received(0, "c", Arc::clone(&foreign)), packet);
+        assert_eq!(wire_versions.rewrite_received(1, "c", Arc::clone(&foreign)), foreign);
+        let newer =
+            WireVersions::new(vec![Some(WireVersion::Newer)]).rewrite_sent(0, "c", packet, 1400);
         let (_, body) = packet::open(&newer, &key).expect("this version reads it");
         let kinds: Vec<u8> = Frames::new(body).map(|f| f.expect("whole frames").0).collect();
         assert_eq!(kinds, [kind::NACK, UNKNOWN_KIND]);

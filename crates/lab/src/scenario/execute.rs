@@ -4,19 +4,19 @@ use std::fmt::Write as _;
 
 use tidings_proto::Time;
 use tidings_proto::io::{Command, Reply};
-use tidings_sim::wall::{Hosts, Wall};
+use tidings_sim::firewall::{FirewallRule, Hosts};
 use tidings_sim::world::World;
 
-use super::action::{By, Clock, Fill, What};
-use super::follow::Evidence;
+use super::action::{ActionKind, Actor, Clock, Fill};
 use super::liar::Liar;
-use super::play::{About, Asked, Churning, Play, Step, Undo};
+use super::play::{Churning, CommandSubject, PendingCommand, Runner, Step, Undo};
 use super::selection::Selection;
+use super::tracker::Evidence;
 
 /// Maximum number of nodes that a line names.
 const NAMED_MAX: usize = 6;
 
-impl Play<'_> {
+impl Runner<'_> {
     pub(super) fn act(&mut self, index: usize, n: u64) {
         let action = &self.scenario.actions[index];
         let now = self.world.now();
@@ -25,109 +25,109 @@ impl Play<'_> {
         {
             self.at(now + every, Step::Act(index, n + 1));
         }
-        let undo = self.carry_out(index, n);
+        let undo = self.execute(index, n);
         if let (Some(lasts), Some(undo)) = (action.lasts, undo) {
             self.at(now + lasts, Step::Undo(undo));
         }
     }
 
     /// Starts the action. Returns how to undo it.
-    fn carry_out(&mut self, index: usize, n: u64) -> Option<Undo> {
+    fn execute(&mut self, index: usize, n: u64) -> Option<Undo> {
         let action = &self.scenario.actions[index];
         let line = action.line;
         match &action.what {
-            What::Write { by, keyspace, key, value } => {
+            ActionKind::Write { by, keyspace, key, value } => {
                 let (key, value) = (numbered(key, n), fill(value, n));
                 self.write(line, "write", by, keyspace, &key, Some(value));
             }
-            What::Delete { by, keyspace, key } => {
+            ActionKind::Delete { by, keyspace, key } => {
                 self.write(line, "delete", by, keyspace, &numbered(key, n), None);
             }
-            What::Event { by, name, payload } => self.emit_event(line, by, name, payload),
-            What::Tag { by, set } => self.tag(line, by, set),
-            What::Crash(who) => return self.stop(line, "crash", who),
-            What::Destroy(who) => return self.stop(line, "destroy", who),
-            What::Leave(who) => return self.leave(line, who),
-            What::Restart(who) => {
+            ActionKind::Event { by, name, payload } => self.emit_event(line, by, name, payload),
+            ActionKind::Tag { by, set } => self.tag(line, by, set),
+            ActionKind::Crash(who) => return self.stop(line, "crash", who),
+            ActionKind::Destroy(who) => return self.stop(line, "destroy", who),
+            ActionKind::Leave(who) => return self.leave(line, who),
+            ActionKind::Restart(who) => {
                 let down = self.draw(who, |w, h| !w.is_up(h));
                 self.restart(line, "restart", &down);
             }
-            What::Join(who) => {
+            ActionKind::Join(who) => {
                 let down = self.draw(who, |w, h| !w.is_up(h));
                 self.restart(line, "join", &down);
             }
-            What::Pause(who) | What::Suspend(who) => {
-                let suspend = matches!(action.what, What::Suspend(_));
+            ActionKind::Pause(who) | ActionKind::Suspend(who) => {
+                let suspend = matches!(action.what, ActionKind::Suspend(_));
                 let who = self.draw(who, runs);
                 let stop = if suspend { World::suspend } else { World::pause };
                 who.iter().for_each(|&h| stop(&mut self.world, h));
-                self.say_who(line, action.verb, &who, "");
+                self.log_nodes(line, action.verb, &who, "");
                 return Some(Undo::Resume(who));
             }
-            What::Resume(who) => {
+            ActionKind::Resume(who) => {
                 let who = self.draw(who, |_, _| true);
                 self.undo(Undo::Resume(who.clone()));
-                self.say_who(line, "resume", &who, "");
+                self.log_nodes(line, "resume", &who, "");
             }
-            _ => return self.strain(index),
+            _ => return self.inject_fault(index),
         }
         None
     }
 
     /// Faults of machines and of the network.
-    fn strain(&mut self, index: usize) -> Option<Undo> {
+    fn inject_fault(&mut self, index: usize) -> Option<Undo> {
         let action = &self.scenario.actions[index];
         let line = action.line;
         match &action.what {
-            What::Slow { who, service } => {
+            ActionKind::Slow { who, service } => {
                 let who = self.draw(who, |_, _| true);
                 who.iter().for_each(|&h| self.world.set_service_time(h, *service));
-                self.say_who(line, "slow", &who, &format!(" {service:?} an input"));
+                self.log_nodes(line, "slow", &who, &format!(" {service:?} an input"));
                 Some(Undo::Service(who))
             }
-            What::Clock { who, change } => self.turn_clocks(line, who, *change),
-            What::Disk(who) => {
+            ActionKind::Clock { who, change } => self.adjust_clocks(line, who, *change),
+            ActionKind::Disk(who) => {
                 let who = self.draw(who, |_, _| true);
                 who.iter().for_each(|&h| self.world.disk_mut(h).failing = true);
-                self.say_who(line, "disk fails:", &who, "");
+                self.log_nodes(line, "disk fails:", &who, "");
                 Some(Undo::Disk(who))
             }
-            What::Split(sides) => {
+            ActionKind::Split(sides) => {
                 let mut of = vec![0; self.world.len()];
                 for (side, who) in sides.iter().enumerate() {
                     let who = self.draw(who, |_, _| true);
                     who.into_iter().for_each(|host| of[host] = side as u16 + 1);
                 }
-                let wall = self.world.net.raise(Wall::Sides(of));
-                self.say(line, "split".to_owned());
-                Some(Undo::Lower(vec![wall]))
+                let rule = self.world.net.add_firewall_rule(FirewallRule::Sides(of));
+                self.log_action(line, "split".to_owned());
+                Some(Undo::RemoveFirewallRules(vec![rule]))
             }
-            What::Cut { from, to, both, datagrams, streams } => {
+            ActionKind::Cut { from, to, both, datagrams, streams } => {
                 self.cut(line, from, to, *both, *datagrams, *streams)
             }
-            What::Lossy { who, sent, received } => {
+            ActionKind::Lossy { who, sent, received } => {
                 let who = self.draw(who, |_, _| true);
                 who.iter().for_each(|&h| self.world.net.set_host_loss(h, *sent, *received));
-                self.say_who(line, "lossy", &who, &format!(" {sent} sent, {received} received"));
+                self.log_nodes(line, "lossy", &who, &format!(" {sent} sent, {received} received"));
                 Some(Undo::Lossy(who))
             }
-            What::Network(conditions) => {
+            ActionKind::Network(conditions) => {
                 self.world.net.conditions = *conditions;
-                self.say(line, "network changes".to_owned());
+                self.log_action(line, "network changes".to_owned());
                 Some(Undo::Network)
             }
-            What::Churn { who, rate, down } => {
+            ActionKind::Churn { who, rate, down } => {
                 let who = self.draw(who, |_, _| true);
-                self.say_who(line, "churn", &who, &format!(" {rate} a second"));
+                self.log_nodes(line, "churn", &who, &format!(" {rate} a second"));
                 let index = self.churns.len();
                 self.churns.push(Churning { who, rate: *rate, down: *down, line, on: true });
                 self.at(self.world.now(), Step::Churn(index));
                 Some(Undo::Churn(index))
             }
-            What::Lie { who, lie, rate, victims } => {
+            ActionKind::Lie { who, lie, rate, victims } => {
                 let who = self.draw(who, |_, _| true);
                 let victims = self.draw(victims, |_, _| true);
-                self.say_who(line, "lies:", &who, &format!(" {lie:?} {rate} a second"));
+                self.log_nodes(line, "lies:", &who, &format!(" {lie:?} {rate} a second"));
                 let index = self.liars.len();
                 self.liars.push(Liar::new(who, victims, *lie, *rate));
                 self.listen();
@@ -136,7 +136,7 @@ impl Play<'_> {
             }
             _ => {
                 self.world.net.heal();
-                self.say(line, "heal".to_owned());
+                self.log_action(line, "heal".to_owned());
                 None
             }
         }
@@ -168,9 +168,11 @@ impl Play<'_> {
             Undo::Disk(who) => {
                 who.iter().for_each(|&h| self.world.disk_mut(h).failing = false);
             }
-            Undo::Lower(walls) => {
-                walls.into_iter().for_each(|wall| self.world.net.lower(wall));
-                self.say(0, "heal".to_owned());
+            Undo::RemoveFirewallRules(firewall_rules) => {
+                firewall_rules
+                    .into_iter()
+                    .for_each(|rule| self.world.net.remove_firewall_rule(rule));
+                self.log_action(0, "heal".to_owned());
             }
             Undo::Lossy(who) => {
                 who.iter().for_each(|&h| self.world.net.set_host_loss(h, 0.0, 0.0));
@@ -187,7 +189,7 @@ impl Play<'_> {
     // Users.
 
     /// A node that can act: one of those named, or any that runs.
-    fn actor(&mut self, by: &By) -> Option<usize> {
+    fn actor(&mut self, by: &Actor) -> Option<usize> {
         let candidates = match by {
             Some(who) => self.draw(who, runs),
             None => (0..self.world.len()).filter(|&h| runs(&self.world, h)).collect(),
@@ -199,45 +201,45 @@ impl Play<'_> {
         &mut self,
         line: usize,
         kind: &'static str,
-        by: &By,
+        by: &Actor,
         keyspace: &str,
         key: &str,
         value: Option<Vec<u8>>,
     ) {
         let Some(host) = self.actor(by) else {
-            return self.say(line, format!("{kind} {key}: no node is running"));
+            return self.log_action(line, format!("{kind} {key}: no node is running"));
         };
         let writes = vec![(key.as_bytes().to_vec(), value)];
         let command = Command::Write { keyspace: keyspace.to_owned(), writes };
         let (keyspace, key) = (keyspace.to_owned(), key.as_bytes().to_vec());
-        self.ask(line, host, command, About::Write { kind, keyspace, key });
+        self.ask(line, host, command, CommandSubject::Write { kind, keyspace, key });
     }
 
-    fn emit_event(&mut self, line: usize, by: &By, name: &str, payload: &str) {
+    fn emit_event(&mut self, line: usize, by: &Actor, name: &str, payload: &str) {
         let Some(host) = self.actor(by) else {
-            return self.say(line, format!("event {name}: no node is running"));
+            return self.log_action(line, format!("event {name}: no node is running"));
         };
         let payload = payload.as_bytes().to_vec();
         let command = Command::Emit { name: name.to_owned(), payload };
-        self.ask(line, host, command, About::Event { name: name.to_owned() });
+        self.ask(line, host, command, CommandSubject::Event { name: name.to_owned() });
     }
 
-    fn tag(&mut self, line: usize, by: &By, set: &[(String, String)]) {
+    fn tag(&mut self, line: usize, by: &Actor, set: &[(String, String)]) {
         let what: Vec<String> = set.iter().map(|(k, v)| format!("{k}={v}")).collect();
         let what = what.join(" ");
         let Some(host) = self.actor(by) else {
-            return self.say(line, format!("tag {what}: no node is running"));
+            return self.log_action(line, format!("tag {what}: no node is running"));
         };
         let command = Command::SetTags { set: set.to_vec(), unset: Vec::new() };
-        self.ask(line, host, command, About::Tag { what });
+        self.ask(line, host, command, CommandSubject::Tag { what });
     }
 
-    fn ask(&mut self, line: usize, host: usize, command: Command, about: About) {
+    fn ask(&mut self, line: usize, host: usize, command: Command, about: CommandSubject) {
         let what = about.describe();
-        self.say(line, format!("{what} by {}", self.world.name(host)));
+        self.log_action(line, format!("{what} by {}", self.world.name(host)));
         let at = self.world.now();
         let command = self.world.command(host, command);
-        self.asked.push(Asked { command, host, at, about });
+        self.asked.push(PendingCommand { command, host, at, about });
         self.take_answers();
     }
 
@@ -254,31 +256,31 @@ impl Play<'_> {
                 Err(why) => {
                     self.refused += 1;
                     let (what, name) = (asked.about.describe(), self.world.name(asked.host));
-                    self.say(0, format!("{what} by {name} is refused: {why}"));
+                    self.log_action(0, format!("{what} by {name} is refused: {why}"));
                 }
             }
         }
         self.asked.append(&mut waiting);
     }
 
-    fn answered(&mut self, asked: Asked, reply: &Reply) {
-        let Asked { host, at, about, .. } = asked;
+    fn answered(&mut self, asked: PendingCommand, reply: &Reply) {
+        let PendingCommand { host, at, about, .. } = asked;
         let what = about.describe();
         match (about, reply) {
-            (About::Write { kind, keyspace, key }, Reply::Written { dots, timestamp }) => {
+            (CommandSubject::Write { kind, keyspace, key }, Reply::Written { dots, timestamp }) => {
                 let evidence = Evidence::Key { keyspace, key, timestamp: *timestamp, dot: dots[0] };
-                self.ledger.follow(&self.world, kind, what, host, at, evidence);
+                self.tracker.follow(&self.world, kind, what, host, at, evidence);
             }
-            (About::Event { .. }, Reply::Sent { seq }) => {
+            (CommandSubject::Event { .. }, Reply::Sent { seq }) => {
                 let evidence = Evidence::User { origin: self.world.id(host), seq: *seq };
-                self.ledger.follow(&self.world, "event", what, host, at, evidence);
+                self.tracker.follow(&self.world, "event", what, host, at, evidence);
             }
-            (About::Tag { .. }, _) if self.world.is_up(host) => {
+            (CommandSubject::Tag { .. }, _) if self.world.is_up(host) => {
                 let me = self.world.view(host).me();
                 let evidence = Evidence::Member { id: me.id, incarnation: me.incarnation };
-                self.ledger.follow(&self.world, "tag", what, host, at, evidence);
+                self.tracker.follow(&self.world, "tag", what, host, at, evidence);
             }
-            (About::Leave, _) if self.world.is_up(host) => {
+            (CommandSubject::Leave, _) if self.world.is_up(host) => {
                 // The node was asked to leave, so its process ends after its last packet.
                 self.world.crash(host);
             }
@@ -294,7 +296,7 @@ impl Play<'_> {
         for &host in &who {
             self.ends(host, how, end);
         }
-        self.say_who(line, how, &who, "");
+        self.log_nodes(line, how, &who, "");
         Some(Undo::Restart(who))
     }
 
@@ -304,9 +306,9 @@ impl Play<'_> {
             let at = self.world.now();
             self.ends(host, "leave", |_, _| {});
             let command = self.world.command(host, Command::Leave);
-            self.asked.push(Asked { command, host, at, about: About::Leave });
+            self.asked.push(PendingCommand { command, host, at, about: CommandSubject::Leave });
         }
-        self.say_who(line, "leave", &who, "");
+        self.log_nodes(line, "leave", &who, "");
         Some(Undo::Restart(who))
     }
 
@@ -315,13 +317,13 @@ impl Play<'_> {
             let at = self.world.now();
             self.world.restart(host);
             let me = self.world.view(host).me();
-            self.ledger.returns(me.id);
+            self.tracker.returns(me.id);
             let evidence = Evidence::Member { id: me.id, incarnation: me.incarnation };
             let name = self.world.name(host).to_owned();
-            self.ledger.follow(&self.world, "join", name, host, at, evidence);
+            self.tracker.follow(&self.world, "join", name, host, at, evidence);
         }
         if !who.is_empty() {
-            self.say_who(line, what, who, "");
+            self.log_nodes(line, what, who, "");
         }
     }
 
@@ -338,7 +340,7 @@ impl Play<'_> {
         if !up.is_empty() {
             let host = up[self.rng.index(up.len())];
             self.ends(host, "crash", World::crash);
-            self.say_who(line, "churn: crash", &[host], "");
+            self.log_nodes(line, "churn: crash", &[host], "");
             self.at(back, Step::Undo(Undo::Restart(vec![host])));
         }
         self.at(next, Step::Churn(index));
@@ -346,9 +348,9 @@ impl Play<'_> {
 
     // Machines and wires.
 
-    fn turn_clocks(&mut self, line: usize, who: &Selection, change: Clock) -> Option<Undo> {
+    fn adjust_clocks(&mut self, line: usize, who: &Selection, change: Clock) -> Option<Undo> {
         let who = self.draw(who, |_, _| true);
-        self.say_who(line, "clock", &who, &format!(" {change:?}"));
+        self.log_nodes(line, "clock", &who, &format!(" {change:?}"));
         let now = self.world.now();
         match change {
             Clock::Step(ms) => {
@@ -381,18 +383,28 @@ impl Play<'_> {
         let (from, to) = (self.draw(from, |_, _| true), self.draw(to, |_, _| true));
         let ways = if both { 2 } else { 1 };
         let set = |hosts: &[usize]| Hosts::from_iter(hosts.iter().copied());
-        let walls = [(&from, &to), (&to, &from)].into_iter().take(ways).map(|(a, b)| {
-            self.world.net.raise(Wall::OneWay { from: set(a), to: set(b), datagrams, streams })
+        let firewall_rules = [(&from, &to), (&to, &from)].into_iter().take(ways).map(|(a, b)| {
+            self.world.net.add_firewall_rule(FirewallRule::OneWay {
+                from: set(a),
+                to: set(b),
+                datagrams,
+                streams,
+            })
         });
-        let walls = walls.collect();
-        let shape = match (datagrams, streams) {
+        let firewall_rules = firewall_rules.collect();
+        let transport = match (datagrams, streams) {
             (true, false) => " (datagrams)",
             (false, true) => " (streams)",
             _ => "",
         };
         let direction = if both { "and back" } else { "one way" };
-        self.say_who(line, "cut", &from, &format!(" to {} nodes {direction}{shape}", to.len()));
-        Some(Undo::Lower(walls))
+        self.log_nodes(
+            line,
+            "cut",
+            &from,
+            &format!(" to {} nodes {direction}{transport}", to.len()),
+        );
+        Some(Undo::RemoveFirewallRules(firewall_rules))
     }
 
     fn draw(&mut self, who: &Selection, fits: fn(&World, usize) -> bool) -> Vec<usize> {
@@ -400,7 +412,7 @@ impl Play<'_> {
         who.draw(&mut self.rng, |host| fits(world, host))
     }
 
-    fn say_who(&mut self, line: usize, what: &str, who: &[usize], more: &str) {
+    fn log_nodes(&mut self, line: usize, what: &str, who: &[usize], more: &str) {
         let mut text = format!("{what} ");
         let names: Vec<&str> = who.iter().take(NAMED_MAX).map(|&h| self.world.name(h)).collect();
         text.push_str(if names.is_empty() { "no node" } else { "" });
@@ -409,19 +421,19 @@ impl Play<'_> {
             let _ = write!(text, " and {} more", who.len() - NAMED_MAX);
         }
         text.push_str(more);
-        self.say(line, text);
+        self.log_action(line, text);
     }
 }
 
-impl About {
+impl CommandSubject {
     fn describe(&self) -> String {
         match self {
-            About::Write { kind, keyspace, key } => {
+            CommandSubject::Write { kind, keyspace, key } => {
                 format!("{kind} {keyspace}/{}", String::from_utf8_lossy(key))
             }
-            About::Event { name } => format!("event {name}"),
-            About::Tag { what } => format!("tag {what}"),
-            About::Leave => "leave".to_owned(),
+            CommandSubject::Event { name } => format!("event {name}"),
+            CommandSubject::Tag { what } => format!("tag {what}"),
+            CommandSubject::Leave => "leave".to_owned(),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Executes the actions of a scenario. Impossible ones do nothing: commands to a stopped process,
-//! for example, or the restart of a host that is gone for good.
+//! for example, or the restart of a host that was destroyed.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use tidings_proto::wire::packet::{HEADER_BYTES, seal};
 use super::action::Action;
 use super::run::{Run, tags_of};
 use crate::check::changes_nothing;
-use crate::network::{Conditions, Latency, Shape};
+use crate::network::{Conditions, Latency, Transport};
 use crate::tap::Packet;
 use crate::world::World;
 
 impl Run<'_> {
     pub(super) fn act(&mut self, mut action: Action) -> Result<(), String> {
         // Skip actions about hosts that do not exist, or that would add a host that does exist.
-        let comes = match action {
+        let added = match action {
             Action::Replace { new, .. }
             | Action::Newcomer { new, .. }
             | Action::Double { new, .. } => Some(new),
@@ -30,14 +30,14 @@ impl Run<'_> {
         }
         for node in action.hosts_mut() {
             match self.hosts.get(node) {
-                Some(_) if comes == Some(*node) => return Ok(()),
+                Some(_) if added == Some(*node) => return Ok(()),
                 Some(&host) => *node = host,
-                None if comes == Some(*node) => {}
+                None if added == Some(*node) => {}
                 None => return Ok(()),
             }
         }
-        if !action.is_a_users() {
-            self.disturbed();
+        if !action.is_user_operation() {
+            self.record_disruption();
         }
         match action {
             Action::Set { host, .. }
@@ -58,7 +58,7 @@ impl Run<'_> {
             | Action::Noise { .. }
             | Action::Lie { .. } => return self.packet(action),
             Action::Replace { .. } | Action::Newcomer { .. } | Action::Swap { .. } => {
-                self.machines(action);
+                self.host_action(action);
             }
             Action::Split { .. }
             | Action::Cut { .. }
@@ -81,8 +81,8 @@ impl Run<'_> {
             | Action::Clash { .. }
             | Action::Keyspaces { .. }
             | Action::Ahead { .. }
-            | Action::Feature { .. } => return self.live(action),
-            Action::Leave { .. } if self.options.generation >= 4 => return self.live(action),
+            | Action::Feature { .. } => return self.lifecycle(action),
+            Action::Leave { .. } if self.options.generation >= 4 => return self.lifecycle(action),
             _ => self.process(action),
         }
         Ok(())
@@ -121,7 +121,7 @@ impl Run<'_> {
                 let unset = vec![name(key)];
                 self.world.command(host, Command::SetTags { set: Vec::new(), unset });
             }
-            _ => unreachable!("users do nothing else"),
+            _ => unreachable!("not a user action"),
         }
     }
 
@@ -164,7 +164,7 @@ impl Run<'_> {
             Action::Join { host, other } if self.is_running(host) => {
                 self.world.join(host, &[other]);
             }
-            Action::Leave { host } if self.is_running(host) && self.enough_stay() => {
+            Action::Leave { host } if self.is_running(host) && self.enough_hosts_remain() => {
                 self.left[host] = true;
                 self.world.command(host, Command::Leave);
             }
@@ -176,11 +176,11 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn enough_stay(&self) -> bool {
+    pub(super) fn enough_hosts_remain(&self) -> bool {
         (0..self.world.len()).filter(|&host| self.may_start(host)).count() > 2
     }
 
-    fn machines(&mut self, action: Action) {
+    fn host_action(&mut self, action: Action) {
         match action {
             Action::Replace { host, other, new } if !self.gone[host] => {
                 let name = self.world.name(host).to_owned();
@@ -189,7 +189,7 @@ impl Run<'_> {
                     cluster: self.world.cluster(host).to_owned(),
                     ..self.config(0)
                 };
-                self.lose(host);
+                self.destroy_host(host);
                 self.add_host(new, &name, config, other);
             }
             Action::Newcomer { new, other, durable, for_ms } => {
@@ -226,7 +226,7 @@ impl Run<'_> {
         join.insert(0, other);
         let tags = tags_of(&config, self.world.len());
         let host = self.world.add_node_with(name, config, tags, &join);
-        self.settle_in(node, host);
+        self.register_host(node, host);
         host
     }
 
@@ -236,25 +236,25 @@ impl Run<'_> {
             Action::Cut { host, other } => self.world.net.cut(host, other),
             Action::CutOneWay { host, other } => self.world.net.cut_one_way(host, other),
             Action::BlockDatagrams { host, other } => {
-                self.world.net.block(host, other, Shape::Datagram);
+                self.world.net.block(host, other, Transport::Datagram);
             }
             Action::BlockStreams { host, other } => {
-                self.world.net.block(host, other, Shape::Stream);
+                self.world.net.block(host, other, Transport::Stream);
             }
             Action::Lossy { host, sent, received } => {
                 let share = |percent: u8| f64::from(percent.min(100)) / 100.0;
                 self.world.net.set_host_loss(host, share(sent), share(received));
             }
             Action::Link { host, other, ms, loss } => {
-                let usual = self.options.weather.conditions();
+                let usual = self.options.network.conditions();
                 let latency = Latency::Constant(Duration::from_millis(ms));
                 let loss = f64::from(loss.min(100)) / 100.0;
                 self.world.net.set_link(host, other, Conditions { latency, loss, ..usual });
             }
             _ if self.options.generation == 1 => self.world.net.heal(),
             _ => {
-                self.world.net.calm();
-                self.world.net.conditions = self.options.weather.conditions();
+                self.world.net.clear_faults();
+                self.world.net.conditions = self.options.network.conditions();
             }
         }
     }
@@ -298,7 +298,7 @@ impl Run<'_> {
                     deliver(&mut self.world, host, other, packet.stream, &lie);
                 }
             }
-            _ => unreachable!("packets do nothing else"),
+            _ => unreachable!("not a packet action"),
         }
         Ok(())
     }
@@ -317,7 +317,7 @@ impl Run<'_> {
         stream: bool,
         bytes: &[u8],
     ) -> Result<(), String> {
-        if self.world.is_prompt(host) {
+        if self.world.is_responsive(host) {
             let hand_over = |world: &mut World| deliver(world, host, from, stream, bytes);
             return changes_nothing(&mut self.world, host, hand_over);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidings_sim::network::{Conditions, Latency};
 use tidings_sim::region::fibre_delay;
 
-use super::document::{Item, Refusal, Section, Value};
+use super::document::{Item, ScenarioError, Section, Value};
 use super::value::{self, DURATION, POSITIVE, PROBABILITY};
 
 /// Conditions that `[[at]]` can change during a run.
@@ -28,16 +28,16 @@ const REORDERED_BY_DEFAULT: Duration = Duration::from_millis(50);
 
 /// Regions, and the delay between each two of them.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Map {
+pub struct RegionMap {
     pub names: Vec<String>,
     /// One-way delays, with a row for each sender.
-    ways: Vec<Duration>,
+    delays: Vec<Duration>,
     jitter: f64,
 }
 
-impl Map {
-    pub fn way(&self, from: usize, to: usize) -> Latency {
-        let floor = self.ways[from * self.names.len() + to];
+impl RegionMap {
+    pub fn delay_between(&self, from: usize, to: usize) -> Latency {
+        let floor = self.delays[from * self.names.len() + to];
         match self.jitter > 0.0 {
             true => Latency::Exponential { floor, mean: floor.mul_f64(self.jitter) },
             false => Latency::Constant(floor),
@@ -46,7 +46,7 @@ impl Map {
 }
 
 /// Reads the conditions in `section`; missing ones are taken from `base`.
-pub fn conditions(section: &Section<'_>, base: Conditions) -> Result<Conditions, Refusal> {
+pub fn conditions(section: &Section<'_>, base: Conditions) -> Result<Conditions, ScenarioError> {
     let mut c = base;
     let p = |key| section.optional(key, PROBABILITY, value::probability);
     c.loss = p("loss")?.unwrap_or(c.loss);
@@ -89,7 +89,7 @@ fn latency(value: &Value) -> Option<Latency> {
 
 /// Reads `[[network.region]]` with `at = [latitude, longitude]`, or the pairs in
 /// `[network.one_way]`.
-pub fn map(section: &Section<'_>) -> Result<Option<Map>, Refusal> {
+pub fn map(section: &Section<'_>) -> Result<Option<RegionMap>, ScenarioError> {
     let places = section.tables("region", "network.region.", &super::REGION_KEYS)?;
     if places.is_empty() {
         if let Some(item) = section.item("one_way") {
@@ -117,10 +117,10 @@ pub fn map(section: &Section<'_>) -> Result<Option<Map>, Refusal> {
     let given = one_way(section, &names)?;
     let stretch = stretch.unwrap_or(STRETCH_DEFAULT);
     let count = names.len();
-    let mut ways = vec![Duration::ZERO; count * count];
+    let mut delays = vec![Duration::ZERO; count * count];
     for (a, b) in (0..count).flat_map(|a| (0..count).map(move |b| (a, b))).filter(|(a, b)| a != b) {
         let pair = given.iter().find(|(x, y, _)| (*x, *y) == (a, b) || (*x, *y) == (b, a));
-        ways[a * count + b] = match (pair, points[a], points[b]) {
+        delays[a * count + b] = match (pair, points[a], points[b]) {
             (Some((_, _, delay)), _, _) => *delay,
             (None, Some(from), Some(to)) => fibre_delay(from, to, stretch),
             _ => {
@@ -133,7 +133,7 @@ pub fn map(section: &Section<'_>) -> Result<Option<Map>, Refusal> {
             }
         };
     }
-    Ok(Some(Map { names, ways, jitter: jitter.unwrap_or(JITTER_DEFAULT) }))
+    Ok(Some(RegionMap { names, delays, jitter: jitter.unwrap_or(JITTER_DEFAULT) }))
 }
 
 fn point(value: &Value) -> Option<(f64, f64)> {
@@ -147,7 +147,7 @@ fn point(value: &Value) -> Option<(f64, f64)> {
 fn one_way(
     section: &Section<'_>,
     names: &[String],
-) -> Result<Vec<(usize, usize, Duration)>, Refusal> {
+) -> Result<Vec<(usize, usize, Duration)>, ScenarioError> {
     let Some(item) = section.item("one_way") else { return Ok(Vec::new()) };
     let Value::Table(entries) = &item.value else {
         return Err(section.refuse_value("one_way", item, "a table of \"from to\" = \"40ms\""));

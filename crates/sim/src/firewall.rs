@@ -1,13 +1,13 @@
 //! Blocks packets between sets of hosts. A lookup tests two bits, however many hosts there are.
 
-use crate::network::Shape;
+use crate::network::Transport;
 
-/// The number of a wall.
-pub type WallId = u64;
+/// Identifies a firewall rule.
+pub type FirewallRuleId = u64;
 
 /// A rule that blocks packets.
 #[derive(Clone, Debug)]
-pub enum Wall {
+pub enum FirewallRule {
     /// Blocks all packets between hosts on different sides. Hosts beyond the list are on side 0.
     Sides(Vec<u16>),
     /// Blocks packets of these transports from one set of hosts to another.
@@ -41,16 +41,17 @@ impl FromIterator<usize> for Hosts {
     }
 }
 
-impl Wall {
-    pub(crate) fn stops(&self, sender: usize, receiver: usize, shape: Shape) -> bool {
+impl FirewallRule {
+    pub(crate) fn blocks(&self, sender: usize, receiver: usize, transport: Transport) -> bool {
         match self {
-            Wall::Sides(sides) => {
+            FirewallRule::Sides(sides) => {
                 let side = |host: usize| sides.get(host).copied().unwrap_or(0);
                 side(sender) != side(receiver)
             }
-            Wall::OneWay { from, to, datagrams, streams } => {
-                let shape = if shape == Shape::Datagram { *datagrams } else { *streams };
-                shape && from.contains(sender) && to.contains(receiver)
+            FirewallRule::OneWay { from, to, datagrams, streams } => {
+                let transport =
+                    if transport == Transport::Datagram { *datagrams } else { *streams };
+                transport && from.contains(sender) && to.contains(receiver)
             }
         }
     }
@@ -61,12 +62,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wall_stops_one_direction_one_shape_or_all_between_sides() {
+    fn a_rule_blocks_one_direction_one_transport_or_everything_between_sides() {
         let (from, to) = (Hosts::from_iter([1, 200]), Hosts::from_iter([3]));
-        let wall = Wall::OneWay { from, to, datagrams: true, streams: false };
-        assert!(wall.stops(200, 3, Shape::Datagram) && !wall.stops(3, 200, Shape::Datagram));
-        assert!(!wall.stops(200, 3, Shape::Stream) && !wall.stops(2, 3, Shape::Datagram));
-        let split = Wall::Sides(vec![0, 1, 2]);
-        assert!(split.stops(1, 2, Shape::Stream) && !split.stops(0, 9, Shape::Stream));
+        let rule = FirewallRule::OneWay { from, to, datagrams: true, streams: false };
+        assert!(
+            rule.blocks(200, 3, Transport::Datagram) && !rule.blocks(3, 200, Transport::Datagram)
+        );
+        assert!(!rule.blocks(200, 3, Transport::Stream) && !rule.blocks(2, 3, Transport::Datagram));
+        let split = FirewallRule::Sides(vec![0, 1, 2]);
+        assert!(split.blocks(1, 2, Transport::Stream) && !split.blocks(0, 9, Transport::Stream));
     }
 }
