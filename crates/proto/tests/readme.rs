@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 
 const HEAD: &str = "| 100 agents, medians |";
+/// The benchmark records this many seconds for a join that did not complete.
+const JOIN_TIMEOUT: f64 = 20.0;
 
 /// What a row says, the measurement that it shows, its unit and its digits after the point.
 const ROWS: [(&str, &str, &str, usize); 8] = [
@@ -43,7 +45,11 @@ fn the_comparison_shows_what_was_measured() {
     let (head, rows) = table.split_once("---:|\n").expect("a table");
     let (_, after) = rows.split_once("\n\n").expect("text after the table");
     let row = |&(says, what, unit, digits): &(&str, &str, &str, usize)| {
-        let [serf, ours] = medians(&results, what).map(|m| format!("{m:.digits$}{unit}"));
+        let cell = |median: f64| match what.starts_with("all join") && median == JOIN_TIMEOUT {
+            true => format!("over {median}{unit}"),
+            false => format!("{median:.digits$}{unit}"),
+        };
+        let [serf, ours] = medians(&results, what).map(cell);
         format!("| {says} | {serf} | {ours} |\n")
     };
     let rows: String = ROWS.iter().map(row).collect();
