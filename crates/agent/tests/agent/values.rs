@@ -56,7 +56,7 @@ fn a_delete_removes_values_of_all_kinds() {
     assert!(run_with(&agent, &["kv", "delete", "--recurse", "some/"]).status.success());
     assert_eq!(agent.get("/v1/kv/some/?recurse").status, 404);
     let early = agent.put("/v1/kv/some/hits", b"v");
-    assert!(early.status == 409 && early.text().contains("a minute ago"), "{}", early.text());
+    assert!(early.status == 409 && early.text().contains("wait a minute"), "{}", early.text());
 }
 
 #[test]

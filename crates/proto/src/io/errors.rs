@@ -262,7 +262,7 @@ impl fmt::Display for CommandError {
             CommandError::JoinFailed { addr, reason } => put_join_failed(f, (*addr, *reason)),
             CommandError::Kind { holds } => write!(
                 f,
-                "the key holds a {holds}, or did a minute ago: expected an operation of that kind, or a delete"
+                "the key holds a {holds}: use an operation of that kind, or delete the key and wait a minute"
             ),
             CommandError::Aggregate { name, expected } => {
                 write!(f, "aggregate {name:?}: expected {expected}")
@@ -336,8 +336,8 @@ fn put_not_admitted(f: &mut fmt::Formatter<'_>, reason: JoinFailure) -> fmt::Res
 fn put_not_handed_over(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {
     write!(
         f,
-        "this node has left, but {entries} of its entries are on no other member: start it again with its \
-         data directory to restore them"
+        "this node has left, but {entries} of its entries are on no other member: they are lost, \
+         unless it has a data directory and you start it again"
     )
 }
 
