@@ -75,6 +75,8 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[17140], "the disk kept only one of two concurrent changes of a value that merges"),
     (4, &[21637], "a value from which a resync had removed a part was ignored as a duplicate"),
     (4, &[22838], "a node without peers piggybacked its backlog on pings to failed members"),
+    (4, &[25409], "two nodes pinged each other in step, and each delegated the sync to the other"),
+    (4, &[27268], "rule 3 expected a delete to win against a counter that it had not seen"),
     (4, &[10317], "a large queue became empty while a packet was filled"),
 ];
 

@@ -136,16 +136,18 @@ impl Run<'_> {
         for (at, key) in keys.into_iter().enumerate() {
             let host = members[at % members.len()];
             // A full member may have rejected the value. Its delete is then concurrent with that
-            // value, and loses if the value has a later timestamp.
+            // value, and loses if the value merges or has a later timestamp.
             let entry = |host| self.world.view(host).entry("kv", &key);
             let held = entry(host).map(|entry| entry.dot);
             let unseen = members.iter().filter_map(|&m| entry(m)).filter(|e| Some(e.dot) != held);
-            let rejected = unseen.map(|entry| entry.timestamp).max().filter(|_| self.is_full());
+            let rejected =
+                unseen.map(|e| (e.merged.is_some(), e.timestamp)).max().filter(|_| self.is_full());
             let delete = self.world.delete(host, &key);
             let every = Duration::from_millis(10);
             self.world.run_while(self.period(), every, |w| w.reply_to(delete).is_none());
             match self.world.reply_to(delete) {
-                Some(Ok(Reply::Written { timestamp, .. })) if Some(*timestamp) < rejected => {}
+                Some(Ok(Reply::Written { timestamp, .. }))
+                    if Some((false, *timestamp)) < rejected => {}
                 Some(Ok(Reply::Written { dots, .. })) => deleted.push((key, dots[0])),
                 Some(Err(error @ CommandError::Full { .. })) => {
                     let name = self.world.name(host);

@@ -151,10 +151,10 @@ impl GossipCx<'_> {
 
 /// Whether the first frame belongs to a probe or an answer to one.
 fn is_liveness(bytes: &[u8]) -> bool {
-    use kind::{ACK, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ};
-    let first = bytes.get(HEADER_BYTES).copied();
-    let probing = first
-        .is_some_and(|first| [PING, ACK, PING_REQ, INDIRECT_ACK, NACK, NOT_ME].contains(&first));
+    use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
+    // Some acks follow a coordinate.
+    let kinds = [PING, SHORT_PING, ACK, COORDINATE, PING_REQ, INDIRECT_ACK, NACK, NOT_ME];
+    let probing = bytes.get(HEADER_BYTES).is_some_and(|first| kinds.contains(first));
     probing && bytes.len() <= LIVENESS_BYTES
 }
 
@@ -180,4 +180,23 @@ fn unknown_sender_key(from: SocketAddr, salt: u64) -> u32 {
         mixed ^ mixed >> 32
     });
     hash as u32 % UNKNOWN_SENDERS_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::alone::Alone;
+
+    #[test]
+    fn pings_and_acks_pass_while_gossip_is_throttled() {
+        let mut node = Alone::new(Config::lan());
+        let payer = RateLimitKey(node.add_member(2));
+        let limit = node.gossip().packet_limit(payer);
+        let mut admits = |frame: u8| node.gossip().admits_packet(payer, &[frame; 60], limit);
+        assert!((0..100_000).any(|_| !admits(kind::ENTRY)));
+        for frame in [kind::PING, kind::SHORT_PING, kind::ACK, kind::COORDINATE] {
+            assert!(admits(frame), "frame {frame}");
+        }
+    }
 }

@@ -139,19 +139,29 @@ impl ReplicaCx<'_> {
             FingerprintState::Late => {}
             FingerprintState::Differs => {
                 self.env.stats.state_mismatches += 1;
-                let sync = &self.replica.sync;
-                let may = sync.pace.next <= now && !sync.state.is_waiting();
-                // With a summary, the peer leaves the sync to this node, so that it can learn what it lacks.
-                let paused = summary.is_none()
-                    && sync.backoffs.get(&peer).is_some_and(|backoff| now < backoff.paused_until);
-                let may = may && !paused && !self.was_examined(theirs.state);
-                if may && self.gossip().crosses(peer) {
+                if self.may_sync_with(peer, summary.is_some())
+                    && !self.was_examined(theirs.state)
+                    && self.gossip().crosses(peer)
+                {
                     let pinged = matches!(report, PeerReport::Ping(_));
                     return self.start_state_sync(peer, addr, pinged, theirs, summary);
                 }
             }
         }
         None
+    }
+
+    /// Whether it is this node's turn to sync. `invited` means that the peer has delegated the sync
+    /// to this node, in order to learn what it lacks.
+    fn may_sync_with(&mut self, peer: NodeId, invited: bool) -> bool {
+        let (sync, now) = (&mut self.replica.sync, self.env.now.mono);
+        if invited && sync.state.has_delegated_to(peer, now) && self.env.id < peer {
+            // The pings of both nodes have crossed, so each would wait for the other.
+            sync.state = SyncState::Idle;
+            return true;
+        }
+        let paused = sync.backoffs.get(&peer).is_some_and(|backoff| now < backoff.paused_until);
+        sync.pace.next <= now && !sync.state.is_waiting() && (invited || !paused)
     }
 
     /// A lost member or a seed answered, and its members differ: gossip will not resolve that, so sync at
@@ -196,7 +206,7 @@ impl ReplicaCx<'_> {
     /// Ends the wait of the present state.
     fn continue_sync(&mut self) {
         match std::mem::take(&mut self.replica.sync.state) {
-            SyncState::Idle | SyncState::Serving { .. } => {}
+            SyncState::Idle | SyncState::Delegated { .. } | SyncState::Serving { .. } => {}
             SyncState::AwaitingGossip { gap, .. } if self.covers(&gap.vectors) => {}
             SyncState::AwaitingGossip { gap, .. } if gap.compared => {
                 self.start_delta_sync(gap.peer, gap.addr, SyncPurpose::Repair);
@@ -238,7 +248,12 @@ impl ReplicaCx<'_> {
             if !self.replica.sync.pace.is_slowed() {
                 self.replica.sync.pace.next = now + wait.min(self.env.config.probe_period);
             }
-            return (!self.is_comparing(peer)).then(|| self.summary(peer));
+            if self.is_comparing(peer) {
+                return None;
+            }
+            let until = self.replica.sync.pace.next;
+            self.replica.sync.state.enter(SyncState::Delegated { peer, until });
+            return Some(self.summary(peer));
         }
         if quiet {
             let set = summary.map(|summary| set_of(theirs, summary));

@@ -15,6 +15,8 @@ use crate::node::replica::reconciling::Comparison;
 pub(crate) enum SyncState {
     #[default]
     Idle,
+    /// This node has asked the peer, with an ack, to start the sync.
+    Delegated { peer: NodeId, until: Time },
     /// This peer compares its entries with ours. That repairs both nodes, so this node starts no
     /// comparison with it.
     Serving { peer: NodeId, until: Time },
@@ -46,7 +48,9 @@ impl SyncState {
     /// When this node has to continue its own sync.
     pub(crate) fn deadline(&self) -> Time {
         match *self {
-            SyncState::Idle | SyncState::Serving { .. } => Time::NEVER,
+            SyncState::Idle | SyncState::Delegated { .. } | SyncState::Serving { .. } => {
+                Time::NEVER
+            }
             SyncState::AwaitingGossip { until, .. } | SyncState::AwaitingTree { until, .. } => {
                 until
             }
@@ -62,10 +66,14 @@ impl SyncState {
         matches!(*self, SyncState::Serving { peer, until } if peer == id && now < until)
     }
 
+    pub(crate) fn has_delegated_to(&self, id: NodeId, now: Time) -> bool {
+        matches!(*self, SyncState::Delegated { peer, until } if peer == id && now < until)
+    }
+
     fn precedence(&self) -> u8 {
         match self {
             SyncState::Idle => 0,
-            SyncState::Serving { .. } => 1,
+            SyncState::Delegated { .. } | SyncState::Serving { .. } => 1,
             SyncState::AwaitingGossip { .. } => 2,
             SyncState::AwaitingTree { .. } => 3,
         }
