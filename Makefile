@@ -45,7 +45,7 @@ test-simulated:
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED)
 
 test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
-	$(CARGO) build --locked --workspace --bin tidings --example membership # as `make test` has built it
+	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/page
 	./clients/guides
