@@ -756,7 +756,7 @@ mod tests {
     }
 
     #[test]
-    fn habits_of_other_tools_are_understood() {
+    fn flag_styles_of_other_tools_are_accepted() {
         let understood = |line: &str| read(line.split(' ').map(OsString::from)).is_ok();
         for line in [
             "tidings members -o json",
@@ -778,7 +778,7 @@ mod tests {
     }
 
     #[test]
-    fn misuse_is_one_line() {
+    fn usage_errors_are_one_line() {
         let error = Args::try_parse_from(["tidings", "agent", "--nope"]).unwrap_err();
         assert!(one_line(&error.to_string()).starts_with("unexpected argument '--nope' found"));
         let error = Args::try_parse_from(["tidings", "kv", "put", "k"]).unwrap_err();

@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_moves_the_defaults_and_not_what_is_set() {
+    fn a_profile_changes_defaults_but_not_explicit_settings() {
         let loaded = assemble(&[given("gossip.tick", "50ms"), given("profile", "wan")]).unwrap();
         assert_eq!(loaded.settings.gossip.tick, Duration::from_millis(50));
         assert_eq!(loaded.settings.gossip.fanout, Config::wan().fanout);
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_reads_what_it_shows() {
+    fn every_setting_parses_its_own_output() {
         let loaded = assemble(&[]).unwrap();
         for setting in settings() {
             let mut settings = loaded.settings.clone();
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_detector_goes_by_its_name() {
+    fn a_detector_is_selected_by_name() {
         let names = ["swim", "heartbeat", "phi", "phi-normal", "phi-akka", "phi-exponential"];
         for name in names {
             let loaded = assemble(&[given("gossip.detector", name)]).unwrap();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_that_nobody_named_is_refused() {
+    fn an_unlisted_zone_is_refused() {
         let zones = given("gossip.zones", "eu,us");
         let refused =
             |zones: SourcedValue, zone: &str| match assemble(&[zones, given("tags.zone", zone)]) {

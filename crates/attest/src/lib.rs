@@ -788,7 +788,7 @@ mod tests {
         #![proptest_config(fixed())]
 
         #[test]
-        fn honest_lag_always_holds_and_forgeries_never_do(seed: u64, steps in 1usize..250) {
+        fn lagging_replicas_are_accepted_and_forgeries_are_rejected(seed: u64, steps in 1usize..250) {
             judge_all(Cluster::run(seed, steps));
         }
 
@@ -814,7 +814,7 @@ mod tests {
     /// root before it had one of its writes, which later lost (first) or won for a while (second).
     /// In the third, it treated a late write as the winner although it lost to the root's value.
     #[test]
-    fn honest_lag_that_was_once_rejected_holds() {
+    fn a_lagging_replica_that_was_once_rejected_is_accepted() {
         let rejected =
             [(8216350042146988657, 75), (14776127908906862955, 86), (8087248155562508121, 125)];
         for (seed, steps) in rejected {

@@ -332,7 +332,7 @@ mod tests {
 
     /// Runs with another seed exceed a stated time in at most 1 - p of the cases.
     #[test]
-    fn what_is_stated_with_probability_p_is_missed_as_often_as_said() {
+    fn stated_probabilities_match_observed_miss_rates() {
         let config = Config::lan();
         let latency = tidings_sim::Conditions::lan().latency;
         let cluster = Cluster { nodes: 50, config: &config, latency, loss: 0.05 };
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_nodes_for_timers_node_by_node_are_refused() {
+    fn per_node_timers_are_refused_for_too_many_nodes() {
         let error = Timers::Jittered(push(1_000_000, 3)).check().unwrap_err();
         assert!(error.starts_with("nodes 1000000: expected 1 to 10000"), "{error}");
         assert_eq!(Timers::Synchronous(push(1_000_000, 3)).check(), Ok(()));

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_shows_each_run_and_whether_it_kept_its_bar() {
+    fn a_page_shows_each_run_and_whether_it_met_its_target() {
         let mut heard = 0;
         let all = measure(500, 1, || Duration::ZERO, |_| heard += 1).expect("they become equal");
         assert_eq!((all.len(), heard), (4 * 4, 4 * 4));

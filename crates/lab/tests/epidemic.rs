@@ -16,7 +16,7 @@ fn by_chain(setting: &Setting, runs: usize) -> Spread {
 }
 
 #[test]
-fn one_two_and_three_nodes_are_what_arithmetic_says() {
+fn results_for_up_to_three_nodes_match_the_exact_values() {
     for mode in Mode::ALL {
         let alone = by_chain(&setting(mode, 1, 3, 0.0), 10);
         assert_eq!((alone.rounds.max, alone.messages.max), (0.0, 0.0));
@@ -37,7 +37,7 @@ fn one_two_and_three_nodes_are_what_arithmetic_says() {
 }
 
 #[test]
-fn a_setting_that_cannot_be_is_refused_by_name() {
+fn errors_name_the_invalid_setting() {
     let good = setting(Mode::Push, 10, 1, 0.0);
     assert_eq!(good.check(), Ok(()));
     let refused = |s: Setting| s.check().expect_err("refused");
@@ -63,7 +63,7 @@ fn rounds_until_all_know_are_the_published_ones() {
 }
 
 #[test]
-fn rumor_mongering_leaves_what_the_paper_says() {
+fn rumor_mongering_residue_matches_the_paper() {
     let missed = missed("demers", &Work { quick: !soak(), ..Work::quiet(1) });
     assert!(missed.is_empty(), "{missed:#?}");
 }
@@ -110,7 +110,7 @@ fn loss_slows_the_spread_and_leaves_nobody_out() {
 
 /// Each more partner saves less, and costs as much.
 #[test]
-fn more_partners_bring_less_and_less() {
+fn higher_fanout_has_diminishing_returns() {
     let sweep: Vec<Spread> =
         (1..=16).map(|k| by_chain(&setting(Mode::PushPull, 10_000, k, 0.0), 2_000)).collect();
     let rounds: Vec<f64> = sweep.iter().map(|s| s.rounds.mean).collect();

@@ -5,7 +5,7 @@ use tidings_lab::report::table::{Table, Tolerance};
 use tidings_sim::work::Work;
 
 #[test]
-fn all_twenty_are_there() {
+fn all_twenty_questions_exist() {
     let numbers: Vec<u8> = QUESTIONS.iter().map(|q| q.number).collect();
     assert_eq!(numbers, (1..=20).collect::<Vec<u8>>());
     assert!(find(21).is_none());

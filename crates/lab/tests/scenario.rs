@@ -31,7 +31,7 @@ fn twelve(more: &str) -> Outcome {
 }
 
 #[test]
-fn a_bad_file_is_one_line_that_names_line_key_value_and_what_was_expected() {
+fn file_errors_name_the_line_key_value_and_expected_value() {
     let head = "nodes = 10\nduration = \"60s\"\n";
     let at = |rest: &str| format!("{head}[[at]]\nt = \"1s\"\n{rest}\n");
     let table = [
@@ -297,7 +297,7 @@ fn equal_seeds_give_equal_traces_and_equal_lines() {
 
 /// A run at rest, to hold others against: nobody dies, nothing is lost.
 #[test]
-fn a_quiet_cluster_is_equal_and_every_byte_has_a_cause() {
+fn an_idle_cluster_is_in_sync_and_every_byte_is_accounted_for() {
     let s = twelve("[[at]]\nt = \"5s\"\nwrite = \"k\"\nby = \"n3\"\n").summary;
     assert_eq!((s.updates.made, s.updates.reached), (1, 1));
     assert_eq!((s.false_deaths, s.violations.len(), s.groups_at_end), (0, 0, 1));
@@ -308,7 +308,7 @@ fn a_quiet_cluster_is_equal_and_every_byte_has_a_cause() {
 
 /// Each fault of the list does something that can be seen.
 #[test]
-fn faults_of_processes_show() {
+fn process_faults_affect_the_results() {
     let one = |action: &str| twelve(&format!("[[at]]\nt = \"5s\"\n{action}\n")).summary;
     let crash = one("crash = \"n3\"");
     assert_eq!((crash.detection.departures, crash.detection.undetected), (1, 0));
@@ -335,7 +335,7 @@ fn faults_of_processes_show() {
 }
 
 #[test]
-fn faults_of_clocks_and_disks_show() {
+fn clock_and_disk_faults_affect_the_results() {
     let events = |more: &str| {
         let text = format!(
             "nodes = 6\nprofile = \"local\"\ndurable = true\nduration = \"20s\"\nrecord = \"events\"\n{more}"
@@ -364,7 +364,7 @@ fn faults_of_clocks_and_disks_show() {
 }
 
 #[test]
-fn faults_of_the_network_show() {
+fn network_faults_affect_the_results() {
     let with = |network: &str, action: &str| {
         let write =
             "[[at]]\nt = \"5s\"\nwrite = \"k{n}\"\nevery = \"1s\"\nuntil = \"15s\"\nby = \"n0\"\n";
@@ -412,7 +412,7 @@ fn faults_of_the_network_show() {
 }
 
 #[test]
-fn distance_shows_and_nodes_are_chosen_by_region() {
+fn distance_adds_latency_and_nodes_can_be_selected_by_region() {
     let map = "[[network.region]]\nname = \"eu\"\nat = [50.1, 8.7]\n[[network.region]]\nname = \"us\"\nat = [39.0, -77.5]\n";
     let write = "[[at]]\nt = \"5s\"\nwrite = \"k\"\nby = \"region eu\"\n";
     let light = twelve(&format!("{map}{write}"));
@@ -429,7 +429,7 @@ fn distance_shows_and_nodes_are_chosen_by_region() {
 
 /// Unknown frames and fields are skipped; another packet layout is another cluster.
 #[test]
-fn versions_mix_where_the_packet_is_the_same() {
+fn versions_with_the_same_packet_format_interoperate() {
     let mixed = |version: &str| {
         let groups = format!(
             "[[nodes]]\nname = \"old\"\ncount = 6\n[[nodes]]\nname = \"new\"\ncount = 6\nversion = {version}\n"
@@ -446,7 +446,7 @@ fn versions_mix_where_the_packet_is_the_same() {
 /// Members that hold the cluster's key and follow nobody's rules: nobody dies of it, and when they
 /// stop all is as before. (What a liar can do without signatures is in the closing notes.)
 #[test]
-fn liars_kill_nobody() {
+fn malicious_members_cause_no_failure() {
     let calm = twelve("").summary;
     for lie in ["garbage", "replay", "flood", "accuse", "incarnations"] {
         let s = twelve(&format!(

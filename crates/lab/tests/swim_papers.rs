@@ -34,7 +34,7 @@ fn load_per_member_does_not_grow_with_the_group() {
 }
 
 #[test]
-fn a_dead_member_is_noticed_within_the_law() {
+fn a_dead_member_is_detected_within_the_predicted_time() {
     assert!(reproduce("swim-detection").passed());
 }
 
@@ -44,7 +44,7 @@ fn false_alarms_empty_a_group_that_cannot_refute() {
 }
 
 #[test]
-fn members_that_stand_still_accuse_nobody_wrongly() {
+fn paused_members_make_no_false_accusations() {
     assert!(reproduce("lifeguard").passed());
 }
 

@@ -407,7 +407,7 @@ fn frames_and_records_that_are_not_applied_are_counted_by_their_reason() {
 }
 
 #[test]
-fn every_bit_flip_every_cut_and_random_bytes_change_nothing() {
+fn bit_flips_truncations_and_random_bytes_change_nothing() {
     let mut rig = Rig::new();
     let good = rich_packet();
     let state = rig.state();
@@ -1020,7 +1020,7 @@ fn a_seed_that_refuses_all_joins_causes_no_endless_updates() {
 
 /// Ten thousand identities with one name cost no more than a few.
 #[test]
-fn a_flood_of_namesakes_ends_at_the_limit() {
+fn a_flood_of_members_with_one_name_ends_at_the_limit() {
     let mut rig = Rig::new();
     for n in 0..10_000 {
         let record = from_peer(|out| put_member(out, 10 + n, "same", 1, Standing::Alive));

@@ -330,7 +330,7 @@ fn nothing_is_left_undone() {
 }
 
 #[test]
-fn names_say_something() {
+fn names_are_descriptive() {
     let mut findings = Vec::new();
     for source in all_sources() {
         let empty = |part: &str| EMPTY_NAMES.contains(&part);

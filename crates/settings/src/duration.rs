@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn durations_round_trip() {
         for ms in [0, 1, 250, 1000, 1500, 60_000, 90_000, 3_600_000, 72 * 3_600_000] {
             let duration = Duration::from_millis(ms);
             assert_eq!(parse(&show(duration)), Some(duration));

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_setting_reads_what_it_shows() {
+    fn every_setting_parses_its_own_output() {
         let mut config = Config::wan();
         for setting in SETTINGS {
             let text = (setting.show)(&config);

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_drift_does_not_move_the_hands() {
+    fn changing_the_drift_does_not_step_the_clock() {
         let mut clock = Clock::new(1_000_000, Duration::ZERO);
         clock.set_drift(Time::ZERO, 1000);
         let at = Time::from_secs(1000);

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_place_nothing_is_added() {
+    fn no_latency_is_added_within_a_region() {
         let far = Latency::Constant(Duration::from_millis(40));
         let regions = Regions::new(2, vec![0, 0, 1], |_, _| far);
         assert_eq!(regions.delay_between(0, 1), Latency::Constant(Duration::ZERO));

@@ -63,7 +63,7 @@ fn a_single_node_works_and_sends_nothing() {
 }
 
 #[test]
-fn two_and_three_nodes_share_keys_and_part() {
+fn two_and_three_nodes_share_keys_and_leave() {
     for n in [2, 3] {
         let mut world = joined(n as u64, WorldConfig::default(), n, &Config::lan());
         for i in 0..n {

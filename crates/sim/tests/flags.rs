@@ -174,7 +174,7 @@ fn a_failure_where_the_value_is_staged_stops_it_everywhere() {
 }
 
 #[test]
-fn a_stop_on_one_side_of_a_split_holds_against_more_on_the_other() {
+fn a_stop_on_one_side_of_a_split_wins_over_a_larger_share_on_the_other() {
     let mut world = joined(5, WorldConfig::default(), 10, &Config::local());
     done(&mut world, 0, set("1"));
     done(&mut world, 0, stage("2", 10_000, None));

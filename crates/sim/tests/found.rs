@@ -12,7 +12,7 @@ use tidings_sim::swarm::{NO_RULE, Scenario, run_scenario};
 use tidings_sim::trace::Text;
 
 #[test]
-fn scenarios_that_failed_once_hold() {
+fn scenarios_that_once_failed_now_pass() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/found");
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("a folder of scenarios")

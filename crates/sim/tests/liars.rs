@@ -118,7 +118,7 @@ fn a_member_cannot_direct_pings_at_a_third_party() {
 /// Members that do not exist, all at the address of another process, while there are always updates
 /// to send.
 #[test]
-fn invented_members_are_pinged_barely() {
+fn fake_members_get_minimal_pings() {
     let (mut world, bystander) = with_bystander(3, 4, &Config::local());
     for n in 0..60u128 {
         let id = NodeId::from_u128(n << 64 | 1 << 100 | n);
@@ -216,7 +216,7 @@ fn a_flood_is_reported_with_its_address() {
 
 /// Both sides of a split write nearly as much as a node may hold.
 #[test]
-fn a_full_quota_refuses_writes_and_ends_in_calm() {
+fn a_full_quota_refuses_writes_and_the_cluster_becomes_idle() {
     let config = Config { state_bytes_max: 1 << 20, gc_interval: secs(2), ..Config::local() };
     let (mut world, _) = with_bystander(7, 4, &config);
     world.split_off([2, 3]);

@@ -43,7 +43,7 @@ fn sent(world: &mut World, span: Duration) -> (f64, f64) {
 /// seconds later the nodes send at most twice as much as when idle, including the search for lost
 /// members.
 #[test]
-fn a_third_that_dies_at_once_is_a_short_burst() {
+fn losing_a_third_of_the_members_causes_only_a_short_burst() {
     let n = if soak() { 1000 } else { 300 };
     let mut world = rested(1, n, &Config::lan());
     let (idle, _) = sent(&mut world, secs(20));

@@ -111,7 +111,7 @@ fn could_be_met(trace: &[(f64, u64)], rival: Replay) -> bool {
 /// Each comparison uses one configuration for all five traces. Both sides were tuned on these
 /// traces, so the results show what is possible, not what to expect on other data.
 #[test]
-fn the_loss_aware_form_is_sooner_at_no_more_mistakes() {
+fn the_loss_aware_form_detects_sooner_without_more_false_alarms() {
     let mut missed = Vec::new();
     for (name, text) in TRACES {
         let trace = read(text);

@@ -153,7 +153,7 @@ fn dead_members_are_bypassed_within_two_rounds() {
 /// random senders it sends 0.67 redundant copies per receiver and takes 840 ms; with one sender
 /// 0.08 copies and 497 ms.
 #[test]
-fn at_most_what_iroh_gossip_takes_in_its_own_world() {
+fn no_worse_than_iroh_gossip_in_its_own_scenario() {
     let latency = Latency::Uniform(ms(10), ms(100));
     let mut world = World::converged(3, world_config(latency, 0.0), 1000, &tree(Config::wan()));
     world.run_for(ms(20_000));
@@ -224,7 +224,7 @@ fn far_and_wide(config: &Config, zones: bool) -> World {
 /// 4 ms plus one per 75 km. Its gossip sends 26.2 duplicates per message, with 584 ms at the 99th
 /// percentile; its tree 3.5 to 4.8 duplicates, with 198 ms.
 #[test]
-fn at_most_what_corrosion_takes_in_its_own_world() {
+fn no_worse_than_corrosion_in_its_own_scenario() {
     let homes = homes();
     let mut ways: Vec<f64> = homes
         .iter()

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_is_written_at_once_and_repeated_calmly() {
+    fn an_alarm_is_logged_at_once_and_repeats_are_rate_limited() {
         let mut log = AlarmLog::default();
         let start = Instant::now();
         let blocked = |name: &str| Alarm::DatagramsBlocked { name: name.to_owned() };
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_again_is_written_again() {
+    fn a_second_disk_failure_is_logged_again() {
         let mut log = AlarmLog::default();
         let now = Instant::now();
         for _ in 0..3 {

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn right_ones_pass_and_each_wrong_one_is_named() {
+    fn valid_merges_pass_and_each_broken_law_is_reported() {
         assert_eq!(broken(union), None);
         assert_eq!(broken(|a, b| a.max(b).to_vec()), None);
         assert_eq!(broken(|a, _| a.to_vec()), Some(Law::Commutative));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_that_show_it_are_told() {
+    fn a_violation_includes_a_counterexample() {
         let broken = check(|a, _| a.to_vec(), &[b"x", b"y"]).unwrap_err();
         let text = broken.to_string();
         assert!(

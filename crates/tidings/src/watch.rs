@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_falls_behind_is_told_what_it_missed_when_it_reads_on() {
+    fn a_lagging_reader_is_notified_of_missed_events() {
         let (registry, _bell) = Registry::new();
         let mut subscribers = Subscribers::new(registry.clone());
         let mut watch = registry.watch(false, 4);
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn large_values_do_not_gather_for_a_reader_that_does_not_read() {
+    fn large_values_do_not_accumulate_for_a_stalled_reader() {
         let (registry, _bell) = Registry::new();
         let mut subscribers = Subscribers::new(registry.clone());
         let mut watch = registry.watch(false, 1000);

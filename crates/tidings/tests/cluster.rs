@@ -117,7 +117,7 @@ async fn keys_and_values_of_any_bytes_replicate_and_are_deleted() {
 }
 
 #[tokio::test]
-async fn what_is_over_a_limit_is_refused_at_the_write() {
+async fn writes_over_a_limit_are_refused() {
     let a = started(node("a")).await;
     let kv = a.keyspace("kv");
     let full = vec![1; 512 * 1024];

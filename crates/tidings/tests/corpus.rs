@@ -23,7 +23,7 @@ fn committed(target: &Target) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn no_bytes_break_a_promise() {
+fn no_input_breaks_an_invariant() {
     if std::env::var_os("WRITE_CORPUS").is_some() {
         write_corpus();
     }

@@ -54,7 +54,7 @@ async fn a_lone_node_keeps_its_entries_under_a_new_identity() {
 }
 
 #[tokio::test]
-async fn without_a_directory_every_start_is_a_new_life() {
+async fn without_a_directory_every_start_has_a_new_identity() {
     let (a, b) = (started(node("a")).await, started(node("a")).await);
     assert_ne!(a.id(), b.id());
     a.stop().await;

@@ -33,7 +33,7 @@ async fn a_taken_port_is_named_for_tcp_and_for_udp() {
 }
 
 #[tokio::test]
-async fn misuse_names_the_thing_the_value_and_what_was_expected() {
+async fn usage_errors_name_the_argument_its_value_and_what_was_expected() {
     let mut no_fanout = Config::lan();
     no_fanout.fanout = 0;
     let cases: [(tidings::Builder, &str); 6] = [
@@ -98,7 +98,7 @@ async fn many_silent_connections_do_not_keep_others_out_for_ever() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_is_told_and_gets_a_fresh_snapshot() {
+async fn a_slow_reader_is_notified_and_gets_a_fresh_snapshot() {
     let a = started(node("a").watch_buffer(8)).await;
     let (mut slow, mut quick) = (a.watch(), a.watch());
     let first = next(&mut slow, |c| Some(c.clone())).await;

@@ -200,7 +200,7 @@ impl Tap {
 }
 
 #[tokio::test]
-async fn a_recorded_packet_counts_once() {
+async fn a_replayed_packet_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let file = keyring(dir.path(), "k", 1);
     let (a, tap) = Tap::start(&file, 3).await;
@@ -248,7 +248,7 @@ async fn a_node_that_restarts_in_an_encrypted_cluster_sends_no_plaintext() {
 }
 
 #[tokio::test]
-async fn only_plaintext_by_choice_ends_encryption() {
+async fn only_an_explicit_plaintext_setting_disables_encryption() {
     let dir = tempfile::tempdir().unwrap();
     let (file, home) = (keyring(dir.path(), "k", 1), dir.path().join("home"));
     let a = started(node("a").keyring(&file).data_dir(&home)).await;

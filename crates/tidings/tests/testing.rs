@@ -46,7 +46,7 @@ async fn a_real_node_refuses_a_paused_clock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_is_that_of_tokio() {
+async fn nodes_use_the_tokio_clock() {
     let (network, began) = (Network::seeded(1), Instant::now());
     let a = network.node("a").start().await.unwrap();
     let first = a.keyspace("kv").set("k", "1").await.unwrap();

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_survives_as_a_document() {
+    fn definitions_round_trip_through_documents() {
         let http = r#"{"HTTP": "http://x/", "Header": {"A": ["1", "2"]}, "Interval": "5s",
             "DisableRedirects": true}"#;
         let checks = [

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_stand_over_their_columns() {
+    fn headers_align_with_their_columns() {
         let row = |cells: [&str; 3]| cells.map(str::to_owned).to_vec();
         let text = table(&["", "rounds", "time"], vec![row(["p50", "4", "1 s"])]);
         assert_eq!(text, "     rounds  time\np50  4       1 s");

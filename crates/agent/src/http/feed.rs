@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn all_start_over_when_the_node_does_and_end_when_it_ends() {
+    fn watchers_restart_and_stop_with_the_node() {
         let feed = Feed::default();
         let reader = feed.enter(1).unwrap();
         let mut cursor = Cursor { next: 2, restarts: feed.restarts() };

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_nobody_listed_are_refused_as_host() {
+    fn unlisted_host_names_are_refused() {
         let guard = guard(&["Tidings.example"], None);
         let with = |host: &str| status(&guard, "GET", "/v1/kv/k", &[("host", host)]);
         for host in

@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_goes_on_for_ever_is_refused_in_time() {
+    fn an_endless_body_times_out() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let refused = runtime.block_on(async {
             let body = Body::from_stream(Drip(interval(Duration::from_millis(5))));

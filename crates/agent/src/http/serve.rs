@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_head_ends_in_time_and_an_idle_connection_does_not() {
+    fn incomplete_headers_time_out_but_idle_connections_do_not() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let (mut client, stream) = duplex(64);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_some_requests_may_have_long_heads_at_once() {
+    async fn concurrent_requests_with_long_headers_are_limited() {
         let long_heads = Arc::new(Semaphore::new(1));
         let limited = || {
             let (client, stream) = duplex(2 * SHORT_HEAD_BYTES);

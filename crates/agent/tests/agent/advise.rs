@@ -14,7 +14,7 @@ fn advise(flags: &[&str]) -> Value {
 }
 
 #[test]
-fn gossip_comes_with_a_profile_and_what_it_promises() {
+fn gossip_advice_includes_a_profile_and_spread_times() {
     let advice = advise(&["--need", "membership", "--need", "config", "--nodes", "50"]);
     assert_eq!((&advice["recommendation"], &advice["profile"]), (&"gossip".into(), &"lan".into()));
     let p99 = advice["plan"]["seconds_p99"].as_f64().unwrap();
@@ -48,7 +48,7 @@ fn what_needs_consensus_is_refused_with_a_reason() {
 }
 
 #[test]
-fn hard_deadlines_and_liars_get_neither() {
+fn hard_deadlines_and_malicious_members_rule_out_gossip_and_consensus() {
     let hard = advise(&["--need", "config", "--deadline", "hard"]);
     assert_eq!(hard["recommendation"], "neither");
     assert!(hard["needs"][0]["why"].as_str().unwrap().contains("neither promises a time"));
@@ -60,7 +60,7 @@ fn hard_deadlines_and_liars_get_neither() {
 
 /// The pages that advice points to are there.
 #[test]
-fn people_read_reasons_and_find_the_pages() {
+fn text_output_gives_reasons_and_links_to_pages() {
     let needs = "membership,failure-detection,config,flags,events,locks";
     let output = run(&["advise", "--need", needs]);
     let text = String::from_utf8(output.stdout).unwrap();

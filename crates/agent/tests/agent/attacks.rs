@@ -454,7 +454,7 @@ impl Liar {
 }
 
 #[test]
-fn a_thief_of_the_key_is_contained_and_reported() {
+fn an_attacker_with_a_stolen_key_is_contained_and_reported() {
     let mut fixture = Fixture::start();
     fixture.write(1, "before", "value");
     let thief = Thief::new(&fixture.keyring, CLUSTER).unwrap();

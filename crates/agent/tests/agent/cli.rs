@@ -48,7 +48,7 @@ fn values_pass_through_pipes_byte_by_byte() {
 }
 
 #[test]
-fn reading_commands_speak_json() {
+fn read_commands_can_print_json() {
     let agent = Agent::start("a", &[]);
     let json = |args: &[&str]| -> Value {
         serde_json::from_slice(&good(at(&agent, &[args, &["--json"]].concat()))).unwrap()
@@ -70,7 +70,7 @@ fn reading_commands_speak_json() {
 }
 
 #[test]
-fn monitor_follows_events_and_ends_well_with_its_reader() {
+fn monitor_follows_events_and_exits_cleanly_when_its_pipe_closes() {
     let agent = Agent::start("a", &[]);
     let mut monitor = tidings()
         .args(["monitor", "--json", "--http-addr", &agent.http])
@@ -119,7 +119,7 @@ fn alarms_have_one_name_in_the_log_in_status_and_in_the_documentation() {
 }
 
 #[test]
-fn monitor_tells_of_a_flag_once_and_in_its_own_words() {
+fn monitor_reports_a_flag_change_once_as_a_flag_event() {
     let agent = Agent::start("a", &[]);
     let mut monitor = tidings()
         .args(["monitor", "--http-addr", &agent.http])
@@ -155,7 +155,7 @@ fn events_are_sent_and_listed_and_a_list_sends_none() {
 }
 
 #[test]
-fn an_agent_that_is_not_there_is_one_line_and_exit_1() {
+fn an_unreachable_agent_gives_a_one_line_error_and_exit_1() {
     let line = one_line_failure(&run(&["members", "--http-addr", "127.0.0.1:1"]), 1);
     assert!(line.contains("http://127.0.0.1:1"), "{line}");
 }

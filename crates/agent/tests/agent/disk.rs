@@ -83,7 +83,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-fn a_full_disk_is_named_writes_are_refused_and_taken_again() {
+fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
         return say("skipped: no right to mount a small file system");
@@ -318,7 +318,7 @@ fn after_its_data_directory_was_deleted_an_agent_accepts_no_write_and_is_not_rea
 }
 
 #[test]
-fn a_first_start_on_a_full_disk_is_one_line_and_exit_1() {
+fn a_first_start_on_a_full_disk_gives_a_one_line_error_and_exit_1() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
         return say("skipped: no right to mount a small file system");
@@ -338,7 +338,7 @@ fn a_first_start_on_a_full_disk_is_one_line_and_exit_1() {
 }
 
 #[test]
-fn an_unreadable_data_directory_is_one_line_and_exit_1() {
+fn an_unreadable_data_directory_gives_a_one_line_error_and_exit_1() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let text = data.to_str().unwrap();

@@ -79,7 +79,7 @@ fn a_service_of_another_node_is_found_until_its_agent_dies() {
 /// Each datagram holds a part of the instances; TCP returns all of them, even if another client has
 /// more idle connections than the agent accepts.
 #[test]
-fn many_instances_fit_a_datagram_in_part_and_a_stream_as_a_whole() {
+fn long_answers_are_truncated_over_udp_and_complete_over_tcp() {
     let (agent, dns) = start("crowded", &[]);
     for n in 0..100 {
         let web =

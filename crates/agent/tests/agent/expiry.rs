@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 #[test]
-fn a_key_ends_after_its_ttl() {
+fn a_key_expires_after_its_ttl() {
     let agent = Agent::start("a", &[]);
     let http = format!("--http-addr=http://{}", agent.http);
     assert!(run(&[&http, "kv", "put", "k", "v", "--ttl", "1s"]).status.success());
@@ -59,7 +59,7 @@ fn a_lease_neither_renews_nor_deletes_a_later_write() {
 }
 
 #[test]
-fn writes_given_up_are_listed() {
+fn discarded_writes_are_listed() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--join", &a.gossip]);
     eventually("two members", || (a.sees("b", "alive") && b.sees("a", "alive")).then_some(()));

@@ -56,7 +56,7 @@ fn a_flag_is_set_staged_stopped_and_rolled_back_over_two_agents() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_with_a_reason() {
+fn invalid_changes_are_refused_with_a_reason() {
     let agent = Agent::start("a", &[]);
     assert_eq!(put(&agent, "on", &json!({ "value": "true", "type": "bool" })).0, 200);
     for (path, body, status, reason) in [

@@ -107,7 +107,7 @@ fn a_reload_reads_the_tokens_again_and_a_bad_file_changes_nothing() {
 }
 
 #[test]
-fn slips_with_tokens_are_refused_at_the_start() {
+fn invalid_token_settings_are_refused_at_startup() {
     let (_dir, file) = tokens(&format!("write {WRITE}\n"));
     let path = file.to_str().unwrap();
     let refused = |flags: &[&str]| one_line_failure(&run(&[&["agent"], flags].concat()), 2);

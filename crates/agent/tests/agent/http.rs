@@ -20,7 +20,7 @@ fn the_watch_begins_with_a_snapshot_of_this_node() {
 }
 
 #[test]
-fn the_watch_tells_events_keys_and_tags_in_the_agreed_shapes() {
+fn the_watch_reports_events_keys_and_tags_in_the_expected_format() {
     let agent = Agent::start("a", &[]);
     let mut all = agent.watch("");
     let mut keys = agent.watch("?types=key");
@@ -123,7 +123,7 @@ fn a_join_that_cannot_work_is_an_error_within_four_seconds() {
 }
 
 #[test]
-fn wrong_methods_and_paths_are_told_in_words() {
+fn wrong_methods_and_paths_get_an_error_message() {
     let agent = Agent::start("a", &[]);
     let wrong = agent.get("/v1/agent/leave");
     assert_eq!((wrong.status, wrong.header("allow")), (405, Some("PUT")));
@@ -169,7 +169,7 @@ fn what_only_consul_has_is_refused_with_the_reason() {
 
 /// As `promtool check metrics` does.
 #[test]
-fn every_metric_says_what_it_is() {
+fn every_metric_has_a_description() {
     let agent = Agent::start("a", &[]);
     let page = agent.get("/metrics").text();
     let mut explained: Option<&str> = None;

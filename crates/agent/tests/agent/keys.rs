@@ -314,7 +314,7 @@ fn a_keyring_that_cannot_be_used_is_named() {
 }
 
 #[test]
-fn a_new_key_needs_a_place() {
+fn keygen_requires_a_file_path() {
     let dir = tempfile::tempdir().unwrap();
     for path in [dir.path().to_owned(), dir.path().join("missing/tidings.key")] {
         let line = one_line_failure(&run(&["keygen", path.to_str().unwrap()]), 2);

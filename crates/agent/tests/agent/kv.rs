@@ -44,7 +44,7 @@ fn a_node_that_has_not_found_its_cluster_does_not_say_that_a_key_is_missing() {
 }
 
 #[test]
-fn limits_are_told_at_the_write() {
+fn writes_over_a_limit_are_refused_with_the_limit() {
     let agent = Agent::start("a", &[]);
     let most = vec![b'v'; 512 * 1024];
     assert_eq!(agent.put("/v1/kv/large", &most).status, 200);
@@ -146,7 +146,7 @@ fn keys_are_listed_cut_and_deleted_by_prefix() {
 }
 
 #[test]
-fn keyspaces_are_apart_and_native_writes_name_their_dots() {
+fn keyspaces_are_isolated_and_native_writes_return_their_dots() {
     let agent = Agent::start("a", &[]);
     let token = agent.put("/v1/tidings/kv/config/k", b"v").json();
     assert_eq!(token["dots"].as_array().unwrap().len(), 1);

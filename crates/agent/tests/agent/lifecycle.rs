@@ -71,7 +71,7 @@ fn a_leave_over_http_is_answered_and_ends_the_agent() {
 }
 
 #[test]
-fn sighup_takes_over_tags_and_level_and_refuses_nonsense() {
+fn sighup_reloads_tags_and_log_level_and_refuses_invalid_settings() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.toml");
     fs::write(&path, "[tags]\nrole = \"web\"\nold = \"1\"\n").unwrap();

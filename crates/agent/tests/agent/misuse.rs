@@ -5,7 +5,7 @@ use std::fs;
 use crate::support::{one_line_failure, run, tidings};
 
 #[test]
-fn bad_flags_are_one_line_and_exit_2() {
+fn bad_flags_give_a_one_line_error_and_exit_2() {
     let table: &[(&[&str], &str)] = &[
         (&["agent", "--bind", "nope"], r#"--bind "nope": expected IP:PORT"#),
         (&["agent", "--bind", "127.0.0.1:99999"], r#"--bind "127.0.0.1:99999": expected IP:PORT"#),
@@ -126,7 +126,7 @@ fn config_show_prints_value_and_origin() {
 }
 
 #[test]
-fn help_and_version_are_answers() {
+fn help_and_version_exit_successfully() {
     assert_eq!(run(&["--help"]).status.code(), Some(0));
     let version = run(&["--version"]);
     assert_eq!(version.status.code(), Some(0));

@@ -352,7 +352,7 @@ fn an_agent_whose_datagrams_are_blocked_is_not_declared_failed() {
 }
 
 #[test]
-fn one_packet_lost_in_five_kills_nobody() {
+fn twenty_percent_packet_loss_causes_no_failure() {
     in_a_network(|| {
         let cluster = Cluster::start(8);
         // Between agents only: HTTP is at 127.0.0.1.
@@ -375,7 +375,7 @@ fn one_packet_lost_in_five_kills_nobody() {
 }
 
 #[test]
-fn a_process_that_stands_still_for_three_seconds_costs_nobody_its_life() {
+fn a_three_second_pause_causes_no_failure() {
     in_a_network(|| {
         let cluster = Cluster::start(8);
         cluster.agents[5].signal("STOP");

@@ -19,7 +19,7 @@ fn with_settings(text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[test]
-fn a_minority_is_told_of_its_cut_and_gives_up() {
+fn a_minority_reports_the_cut_and_gives_up_ownership() {
     let (_dir, file) = with_settings("[gossip]\nsplit_policy = 'keep-majority'\n");
     let flags = ["--profile", "local", "--config", &file];
     let a = Agent::start("a", &flags);
@@ -49,7 +49,7 @@ fn a_minority_is_told_of_its_cut_and_gives_up() {
 }
 
 #[test]
-fn writes_beyond_what_can_be_told_are_refused_with_when_to_try_again() {
+fn writes_beyond_gossip_capacity_are_refused_with_a_retry_time() {
     let (_dir, file) = with_settings("[gossip]\nqueue_max = 16\nbatch = '1s'\n");
     let a = Agent::start("a", &["--config", &file]);
     let b = Agent::start("b", &["--config", &file, "--join", &a.gossip]);

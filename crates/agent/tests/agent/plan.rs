@@ -18,7 +18,7 @@ fn number(plan: &Value, key: &str) -> f64 {
 
 /// 1000 nodes, k = 3, 500 ms.
 #[test]
-fn the_articles_example_has_honest_figures_and_its_own_beside_them() {
+fn the_articles_example_shows_both_correct_and_quoted_figures() {
     let flags = ["--nodes", "1000", "--fanout", "3", "--interval", "500ms"];
     let push = plan(&[&flags[..], &["--mode", "push", "--loss", "0", "--payload", "100"]].concat());
     assert!((number(&push, "expected") - 8.17).abs() <= 0.1, "{push}");
@@ -53,7 +53,7 @@ fn fanout_one_is_not_linear_and_a_million_nodes_are_no_more_work() {
 }
 
 #[test]
-fn a_fanout_is_chosen_for_a_target_and_probabilities_are_said() {
+fn a_fanout_is_chosen_for_a_target_and_probabilities_are_shown() {
     let flags = ["--nodes", "1000", "--interval", "500ms", "--mode", "push"];
     let auto = [&flags[..], &["--fanout", "auto", "--target", "3s", "--probability", "0.9"]];
     let chosen = plan(&auto.concat());
@@ -83,7 +83,7 @@ fn timers_matter_and_are_named() {
 }
 
 #[test]
-fn the_running_agent_says_what_it_runs_with() {
+fn plan_uses_the_settings_of_a_running_agent() {
     let first = Agent::start("p1", &[]);
     let second = Agent::start("p2", &["--join", &first.gossip]);
     let status = eventually("the agents measured each other", || {
@@ -102,7 +102,7 @@ fn the_running_agent_says_what_it_runs_with() {
 }
 
 #[test]
-fn people_get_a_table_with_the_margin_and_no_certainty() {
+fn text_output_shows_the_margin_and_gives_no_guarantee() {
     let output = run(&["plan", "--nodes", "1000", "--mode", "push", "--margin", "3"]);
     let text = String::from_utf8(output.stdout).unwrap();
     for part in ["lower bound", "p99.9", "optimistic", "Wait 30.00 s", "No time is guaranteed"] {
@@ -112,7 +112,7 @@ fn people_get_a_table_with_the_margin_and_no_certainty() {
 
 /// docs/plan.md: each row of its tables, as printed.
 #[test]
-fn the_tables_of_the_page_are_what_it_prints() {
+fn the_documented_tables_match_the_output() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/plan.md");
     let page = std::fs::read_to_string(page).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
@@ -141,7 +141,7 @@ fn the_tables_of_the_page_are_what_it_prints() {
 }
 
 #[test]
-fn impossible_questions_are_one_line_that_helps() {
+fn invalid_arguments_give_a_helpful_one_line_error() {
     let table: &[(&[&str], &str)] = &[
         (&[], "--nodes <N>"),
         (&["--nodes", "0"], "'0' for '--nodes <N>': expected 1 to 1000000000"),
@@ -172,7 +172,7 @@ fn impossible_questions_are_one_line_that_helps() {
 
 /// `tidings sim fuzz` checks the same limit.
 #[test]
-fn the_bound_after_faults_is_of_the_agents_settings() {
+fn the_recovery_bound_follows_the_agents_settings() {
     let seconds = |profile| {
         let plan = plan(&["--nodes", "10", "--profile", profile]);
         let parts = plan["seconds_equal_parts"].as_object().expect("named parts");

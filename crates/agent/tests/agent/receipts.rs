@@ -19,7 +19,7 @@ fn names(receipt: &Value, list: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_write_is_confirmed_by_all_and_who_is_missing_is_named() {
+fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
     let local = ["--profile", "local"];
     let a = Agent::start("a", &local);
     let join = ["--profile", "local", "--join", &a.gossip];
@@ -74,7 +74,7 @@ fn a_write_is_confirmed_by_all_and_who_is_missing_is_named() {
 }
 
 #[test]
-fn what_is_no_receipt_is_refused_and_nothing_is_written() {
+fn an_invalid_receipt_option_is_refused_and_nothing_is_written() {
     let a = Agent::start("a", &[]);
     for query in ["receipt=some", "receipt=0", "receipt=1.5", "receipt=all&timeout=soon"] {
         let put = a.put(&format!("/v1/tidings/kv/kv/k?{query}"), b"v");

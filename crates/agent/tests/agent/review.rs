@@ -84,7 +84,7 @@ fn keys_have_one_root_with_and_without_a_slash() {
 }
 
 #[test]
-fn half_a_request_is_cut_and_does_not_stop_others() {
+fn an_incomplete_request_is_closed_and_does_not_block_others() {
     let agent = Agent::start("a", &[]);
     let mut half = TcpStream::connect(&agent.http).unwrap();
     half.write_all(b"GET /v1/agent/self HTTP/1.1\r\nHos").unwrap();
@@ -141,7 +141,7 @@ fn leaked_connections_shut_nobody_out() {
 }
 
 #[test]
-fn a_head_has_at_most_64_kib() {
+fn request_headers_are_limited_to_64_kib() {
     let agent = Agent::start("a", &[]);
     let ask = |bytes: usize| agent.get(&format!("/healthz?{}", "x".repeat(bytes))).status;
     assert_eq!((ask(60_000), ask(64_000)), (200, 200));
@@ -185,7 +185,7 @@ fn many_waiting_readers_of_a_long_list_leave_the_node_alone() {
 }
 
 #[test]
-fn joining_oneself_is_told_as_that() {
+fn joining_the_agents_own_address_gives_a_specific_error() {
     let agent = Agent::start("a", &[]);
     let answer = agent.put(&format!("/v1/agent/join/{}", agent.gossip), b"");
     assert_eq!(answer.status, 500);
@@ -193,7 +193,7 @@ fn joining_oneself_is_told_as_that() {
 }
 
 #[test]
-fn what_is_over_a_limit_is_misuse_with_and_without_an_agent() {
+fn exceeding_a_limit_is_a_usage_error_with_and_without_an_agent() {
     let agent = Agent::start("a", &[]);
     let long = "k".repeat(513);
     for addr in [agent.http.as_str(), "127.0.0.1:1"] {
@@ -217,7 +217,7 @@ fn what_is_over_a_limit_is_misuse_with_and_without_an_agent() {
 }
 
 #[test]
-fn slips_in_settings_are_refused() {
+fn invalid_settings_are_refused() {
     for (flag, value) in [
         ("--join", "[::1"),
         ("--join", "127.0.0.1:0"),

@@ -47,7 +47,7 @@ fn a_session_in_a_file_reads_its_writes_at_any_agent() {
 }
 
 #[test]
-fn what_an_agent_lacks_is_named() {
+fn an_agent_reports_which_writes_it_lacks() {
     let a = Agent::start("a", &[]);
     let session = "000000000000000000000000000000a7:9@0";
     let get = run_with(&a, &["kv", "get", "name", "--session", session]);

@@ -18,7 +18,7 @@ fn number(value: &Value, name: &str) -> f64 {
 }
 
 #[test]
-fn an_epidemic_in_json_is_the_published_cell_whatever_the_threads() {
+fn epidemic_json_matches_the_published_value_on_any_number_of_threads() {
     let flags = ["--mode", "push-pull", "--fanout", "3", "--nodes", "1000", "--runs", "200"];
     let seeded = [&flags[..], &["--loss", "0", "--seed", "7", "--jobs", "1"]].concat();
     let node = json("epidemic", &seeded);
@@ -39,7 +39,7 @@ fn an_epidemic_in_json_is_the_published_cell_whatever_the_threads() {
 }
 
 #[test]
-fn an_epidemic_of_a_hundred_million_and_what_gossip_is_compared_with() {
+fn a_hundred_million_nodes_and_the_baselines_can_be_simulated() {
     let great = json("epidemic", &["--nodes", "100000000", "--runs", "100"]);
     assert_eq!(great["level"], "chain");
     assert!((8.0..14.0).contains(&number(&great, "mean")), "{great}");
@@ -52,7 +52,7 @@ fn an_epidemic_of_a_hundred_million_and_what_gossip_is_compared_with() {
 }
 
 #[test]
-fn a_rumour_in_json_is_the_published_row() {
+fn rumor_json_matches_the_published_row() {
     let flags = ["--mode", "push", "--interest", "feedback", "--stop", "counter", "-k", "2"];
     let more = ["--nodes", "1000", "--runs", "300", "--seed", "3"];
     let found = json("rumor", &[&flags[..], &more].concat());
@@ -71,7 +71,7 @@ fn a_rumour_in_json_is_the_published_row() {
 }
 
 #[test]
-fn people_get_a_table_and_a_curve() {
+fn text_output_has_a_table_and_a_curve() {
     let output = run(&["sim", "epidemic", "--nodes", "100", "--fanout", "99"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.starts_with("ROUNDS") && text.contains("1.00"), "{text}");
@@ -79,7 +79,7 @@ fn people_get_a_table_and_a_curve() {
 }
 
 #[test]
-fn what_cannot_be_is_named() {
+fn errors_name_the_invalid_argument() {
     let table: &[(&[&str], &[&str])] = &[
         (&["epidemic", "--loss", "1"], &["--loss", "'1'", "expected a share from 0 to 0.99"]),
         (&["epidemic", "--loss", "-0.1"], &["--loss", "'-0.1'", "expected a share"]),

@@ -26,7 +26,7 @@ fn without_a_name_all_are_listed() {
 }
 
 #[test]
-fn what_is_not_known_is_misuse_that_names_what_is() {
+fn an_unknown_name_is_a_usage_error_that_lists_valid_names() {
     let line = one_line_failure(&run(&["sim", "paper", "nope"]), 2);
     assert!(line.contains(r#"paper "nope": expected all or one of"#), "{line}");
     assert!(PAPERS.iter().all(|p| line.contains(p.name)), "{line}");
@@ -39,7 +39,7 @@ fn what_is_not_known_is_misuse_that_names_what_is() {
 }
 
 #[test]
-fn a_paper_prints_a_row_a_line_and_its_verdict_and_writes_its_charts() {
+fn a_paper_prints_its_rows_and_result_and_writes_its_charts() {
     let dir = tempfile::tempdir().unwrap();
     let charts = dir.path().join("charts");
     let args = ["sim", "paper", "swim-load", "--quick", "--json", "--charts"];

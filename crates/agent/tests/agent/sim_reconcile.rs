@@ -17,7 +17,7 @@ fn number(value: &Value, name: &str) -> u64 {
 }
 
 #[test]
-fn a_reconciliation_in_json_keeps_its_bars_and_follows_its_seed() {
+fn reconcile_json_meets_its_targets_and_is_reproducible() {
     let few = ["--keys", "2000", "--diff", "1", "--lacks"];
     for (lacks, by) in [("first", "asker_lacked"), ("second", "asked_lacked")] {
         let one = cost(&[&few[..], &[lacks]].concat());
@@ -48,7 +48,7 @@ fn a_page_has_each_method_and_its_bars() {
 }
 
 #[test]
-fn what_can_not_be_compared_is_refused_in_one_line() {
+fn invalid_comparisons_give_a_one_line_error() {
     for (args, named) in [
         (&["--keys", "0"][..], "keys 0"),
         (&["--keys", "9000000"], "2000000"),

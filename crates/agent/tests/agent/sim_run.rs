@@ -37,7 +37,7 @@ fn summary(args: &[&str]) -> Value {
 }
 
 #[test]
-fn json_lines_end_with_a_summary_and_equal_seeds_with_equal_traces() {
+fn json_lines_end_with_a_summary_and_equal_seeds_give_equal_traces() {
     let (_dir, path) = file(SMALL);
     let first = summary(&["sim", "run", &path, "--json"]);
     let again = summary(&["sim", "run", &path, "--seed", "3", "--json"]);
@@ -119,7 +119,7 @@ fn sweep(path: &str, out: &Path, jobs: &str) -> Output {
 }
 
 #[test]
-fn a_sweep_does_not_depend_on_threads_and_goes_on_where_it_was_cut() {
+fn a_sweep_does_not_depend_on_threads_and_can_be_resumed() {
     let (dir, path) = file(&format!("{SMALL}{GRID}"));
     let (one, two) = (dir.path().join("1.jsonl"), dir.path().join("2.jsonl"));
     assert_eq!(sweep(&path, &one, "1").status.code(), Some(0));
@@ -141,7 +141,7 @@ fn a_sweep_does_not_depend_on_threads_and_goes_on_where_it_was_cut() {
 }
 
 #[test]
-fn a_sweep_refuses_a_grid_that_cannot_be_and_fails_on_what_was_not_expected() {
+fn a_sweep_refuses_an_invalid_grid_and_fails_on_unmet_expectations() {
     let table = [
         ("", "no [sweep]: expected seeds"),
         ("[sweep]\nseeds = 0\n", ":9: sweep.seeds = 0: expected how many"),

@@ -60,7 +60,7 @@ fn a_delete_removes_values_of_all_kinds() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_with_a_reason() {
+fn invalid_changes_are_refused_with_a_reason() {
     let agent = Agent::start("a", &[]);
     assert_eq!(change(&agent, "hits", &json!({"do": "add", "with": 1})), 200);
     let asked = |asked: Value| {
@@ -84,7 +84,7 @@ fn what_does_not_fit_is_refused_with_a_reason() {
 }
 
 #[test]
-fn the_command_line_counts() {
+fn counters_work_from_the_command_line() {
     let agent = Agent::start("a", &[]);
     for with in ["40", "-2"] {
         let done = run_with(&agent, &["kv", "update", "hits", "add", with]);

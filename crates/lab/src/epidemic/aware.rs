@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bit_a_node() {
+    fn each_node_takes_one_bit() {
         let mut aware = InformedSet::new(130);
         for node in [0, 63, 64, 129, 129] {
             aware.learn(node);

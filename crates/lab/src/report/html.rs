@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_whole_equal_and_quotes_everything() {
+    fn a_report_is_complete_deterministic_and_escaped() {
         let evil = "</style><script>alert('x')</script>\" onload=\"";
         let section = PageSection {
             heading: evil.to_owned(),

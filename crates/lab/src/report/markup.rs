@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_of_a_text_becomes_markup() {
+    fn text_is_escaped() {
         let text = "<script>\"a\" & 'b'</script>\0\u{1b}\n";
         let safe = "&lt;script&gt;&quot;a&quot; &amp; &#39;b&#39;&lt;/script&gt;��\n";
         assert_eq!(escape(text), safe);

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn places_run_from_end_to_end_also_at_the_edge_of_numbers() {
+    fn positions_span_the_axis_even_for_extreme_values() {
         for values in [vec![1e-300, 1e-299], vec![-1e300, 1e300], vec![1.0, 2.0]] {
             let scale = Scale::of(&values, false, Ends::Data, 6);
             assert_eq!(scale.place(values[0]), Some(0.0));

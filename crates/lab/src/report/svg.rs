@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_label_says_is_never_markup() {
+    fn labels_are_escaped() {
         let evil = "<script>&\"'\0";
         let series = Series::new(evil, Style::Points, vec![(1.0, 2.0)]);
         let svg = Chart {
@@ -573,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn any_data_make_a_whole_chart_and_always_the_same() {
+    fn charts_are_complete_and_deterministic_for_any_data() {
         let shapes: [&[(f64, f64)]; 8] = [
             &[],
             &[(3.0, 7.0)],

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn each_form_means_its_nodes() {
+    fn each_selector_matches_the_right_nodes() {
         assert_eq!(draw("n3").unwrap(), [3]);
         assert_eq!(draw("n0, n4..n6, n5").unwrap(), [0, 4, 5, 6]);
         assert_eq!(draw("region us").unwrap(), [1, 3, 5, 7, 9]);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_node_is_named() {
+    fn errors_name_the_invalid_selector() {
         for (text, expected) in [
             ("n10", "no node is named \"n10\": expected one of n0 to n9"),
             ("random 11", "expected at most the 10 nodes"),

@@ -504,7 +504,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_histogram_is_one_percent_exact() {
+    fn a_histogram_is_accurate_to_one_percent() {
         let mut histogram = Histogram::default();
         (1..=1000).for_each(|ms| histogram.add(f64::from(ms) / 1000.0));
         let q = histogram.quantiles();
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_ends_at_the_share_that_knows() {
+    fn a_curve_ends_at_the_share_of_informed_nodes() {
         let delays: Vec<f64> = (1..=98).map(f64::from).collect();
         let points = curve(&delays, 100);
         assert!(points.len() <= CURVE_POINTS + 2, "{}", points.len());

@@ -132,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_element_is_never_denied(set: Vec<u64>, salt: u64) {
+        fn there_are_no_false_negatives(set: Vec<u64>, salt: u64) {
             let filter = filter_of(&set, salt);
             let mut bytes = Vec::new();
             filter.put(&mut bytes);

@@ -340,7 +340,7 @@ mod tests {
 
     /// Random symbols cost time in proportion to their number, and decoding never succeeds.
     #[test]
-    fn random_symbols_end() {
+    fn decoding_random_symbols_terminates() {
         let mut rng = Rng::from_u64(4);
         let mut decoder = Decoder::new(key());
         for _ in 0..20_000 {

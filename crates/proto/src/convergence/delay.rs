@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_and_ways_are_bounded() {
+    fn topics_and_paths_are_bounded() {
         let mut delays = Delays::default();
         let way =
             Delivery { path: Path::Gossip, hops: Some(3), delay: Some(Duration::from_millis(7)) };

@@ -201,7 +201,7 @@ mod tests {
         }
 
         #[test]
-        fn the_longest_fit_a_datagram(origin: u128, from in 1u64..SEQ_MAX / 2, many in 0u64..SEQ_MAX / 2) {
+        fn the_longest_messages_fit_a_datagram(origin: u128, from in 1u64..SEQ_MAX / 2, many in 0u64..SEQ_MAX / 2) {
             let run = Run { origin: NodeId::from_u128(origin), from, to: from + many };
             let way = Delivery { path: Path::Gossip, hops: Some(9), delay: Some(WAIT_MAX) };
             let longest = ReceiptAnswer { run, applied: true, way: Some(way) };

@@ -132,7 +132,7 @@ mod tests {
 
     /// The errors have the size that the module documentation states.
     #[test]
-    fn forecasts_are_as_far_off_the_simulated_table_as_stated() {
+    fn forecasts_match_the_simulation_within_the_stated_error() {
         let mut errors = Vec::new();
         for (rounds, nodes, loss, cells) in TABLE {
             for (fanout, (mean, p99)) in FANOUTS.into_iter().zip(cells) {

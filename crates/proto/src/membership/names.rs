@@ -20,7 +20,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn exactly_one_of_two_holds() {
+    fn exactly_one_of_two_nodes_keeps_the_name() {
         let make = |id, at, replaces: Option<u128>| {
             let addr = "127.0.0.1:1".parse().unwrap();
             let replaces = replaces.map(NodeId::from_u128);

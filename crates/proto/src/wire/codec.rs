@@ -257,7 +257,7 @@ mod tests {
         }
 
         #[test]
-        fn strings_round_trip_and_cut_ones_are_refused(bytes: Vec<u8>, cut in 1usize..4) {
+        fn strings_round_trip_and_truncated_ones_are_refused(bytes: Vec<u8>, cut in 1usize..4) {
             let mut out = Vec::new();
             put_bytes(&mut out, &bytes);
             prop_assert_eq!(Reader::new(&out).bytes(1 << 20, "b"), Ok(&bytes[..]));

@@ -141,7 +141,7 @@ mod tests {
         }
 
         #[test]
-        fn random_bytes_end(bytes: Vec<u8>) {
+        fn decoding_random_bytes_terminates(bytes: Vec<u8>) {
             prop_assert!(Frames::new(&bytes).count() <= bytes.len());
         }
     }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_found() {
+    fn every_bit_flip_and_truncation_is_detected() {
         let key = HashKey::for_cluster("a");
         let mut out = vec![9, 9];
         let start = begin(&mut out, &key, NodeId::from_u128(77));

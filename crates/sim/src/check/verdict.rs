@@ -85,7 +85,7 @@ mod tests {
     /// Breaks the rule: the same verdict in a larger cluster, where more members could have
     /// confirmed it.
     #[test]
-    fn a_verdict_of_too_few_is_found() {
+    fn a_verdict_with_too_few_accusers_is_found() {
         let config = Config { accusers_required: 7, ..Config::local() };
         let record = WorldConfig { record: Record::Events, ..WorldConfig::default() };
         let mut world = joined(1, record, 3, &config);

@@ -645,7 +645,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damage_is_named_and_left_as_it_was() {
+    async fn damaged_files_are_reported_and_left_untouched() {
         let dir = tempfile::tempdir().unwrap();
         let (mut disk, _) = open(dir.path()).await;
         for seq in 1..=20 {
@@ -674,7 +674,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_write_takes_later_ones_with_it_until_it_is_known() {
+    async fn later_writes_fail_until_a_failed_write_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mount = |args: &[&str]| {
             let done =

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_counts_in_its_own_exchange_only() {
+    fn a_message_is_valid_only_in_its_own_handshake() {
         let ring = ring("12");
         let challenge = Challenge::new(&ring, false, [1; 16]);
         let key = &ring.keys[1];

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_as_people_write_it() {
+    fn hand_written_files_are_accepted() {
         let (a, b) = ("a1".repeat(32), "B2".repeat(32));
         let text = format!("# ours\r\n\n  plain  for now\n{a}  2026-12-17\n\t{b}\n");
         let ring = Keyring::parse(&text, "c").unwrap();

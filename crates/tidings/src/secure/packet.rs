@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_found() {
+    fn every_bit_flip_and_truncation_is_detected() {
         let (ring, cluster) = (ring("c", &[1]), HashKey::for_cluster("c"));
         let whole = encrypted(&ring, 5, &plain(&cluster, b"some frames"));
         for bit in 0..whole.len() * 8 {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_counts_once_and_three_may_overtake_it() {
+    fn a_packet_is_accepted_once_even_if_three_overtake_it() {
         let (mut heard, now) = (Heard::default(), Instant::now());
         let mut accept = |number| heard.accept(SENDER, number, now);
         assert!(accept(100) && !accept(100) && !accept(99));

@@ -416,7 +416,7 @@ mod tests {
 
     /// The recommendations that common overviews of gossip and consensus agree on.
     #[test]
-    fn the_rows_of_the_articles() {
+    fn advice_matches_the_use_cases_in_the_articles() {
         use Need::*;
         for (need, recommendation) in [
             (Membership, Recommendation::Gossip),
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn both_come_with_a_bridge() {
+    fn advice_to_use_both_explains_how_to_combine_them() {
         let found = advice(&[Need::Membership, Need::LeaderElection], |_| {});
         assert_eq!(found.recommendation, Recommendation::Both);
         assert!(found.reasons.iter().any(|r| r.starts_with("both together")));
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_met_is_not_refused() {
+    fn satisfiable_requirements_are_not_refused() {
         let fresh = advice(&[Need::Flags], |r| {
             r.staleness = Some((1.0, 0.2));
             r.coordinator = Some(Choice::No);

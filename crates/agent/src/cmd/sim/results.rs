@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_index_reads_what_a_page_says() {
+    fn the_index_reads_pass_counts_from_pages() {
         let dir = tempfile::tempdir().unwrap();
         let path = page(dir.path(), "x");
         assert_eq!(read_verdict(&path), None);

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_out_for_people_and_for_scripts() {
+    fn rows_are_printed_as_text_and_as_json() {
         let near = Tolerance::Near { of: 2.0, tolerance: 0.5 };
         let row = |ours, bar| Row { what: "x".to_owned(), paper: Some(2.0), ours, se: 0.1, bar };
         let rows = vec![row(2.25, near), row(9.0, Tolerance::AtMost(8.0))];

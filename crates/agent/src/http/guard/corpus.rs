@@ -73,7 +73,7 @@ fn mutate(input: &mut Vec<u8>, rng: &mut Rng) {
 }
 
 #[test]
-fn no_request_slips_through() {
+fn no_request_bypasses_the_guard() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/http_guard");
     let mut paths: Vec<_> =
         std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();

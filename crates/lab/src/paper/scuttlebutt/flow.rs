@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn sharing_keeps_the_sum_and_gives_the_spare_to_who_wants_it() {
+    fn sharing_keeps_the_total_and_redistributes_spare_capacity() {
         for ((rate_a, wanted_a), (rate_b, wanted_b), share_a) in [
             ((4.0, 8.0), (2.0, 8.0), 3.0), // both want more: halves
             ((4.0, 1.0), (2.0, 8.0), 1.0), // one wants little

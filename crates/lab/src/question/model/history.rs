@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_after_a_write_sees_it_and_one_beside_it_may() {
+    fn a_later_read_must_see_a_write_and_a_concurrent_read_may() {
         let write = op(1, 2, ClientAction::Write(7));
         assert!(is_linearizable(&[write, op(3, 4, ClientAction::Read(7))]));
         assert!(!is_linearizable(&[write, op(3, 4, ClientAction::Read(0))]));

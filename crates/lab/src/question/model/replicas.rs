@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn strict_refuses_what_sloppy_hides_in_a_hint() {
+    fn a_strict_quorum_refuses_writes_that_a_sloppy_quorum_stores_as_hints() {
         let rng = &mut Rng::from_u64(1);
         let few: &dyn Fn(usize) -> bool = &|node| node >= 2; // key 0 has replicas 0, 1 and 2
         assert_eq!(Store::new(5, quorum(2, 2, false)).write(0, few, rng), None);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn repair_makes_equal() {
+    fn repair_makes_replicas_equal() {
         let rng = &mut Rng::from_u64(1);
         let mut store = Store::new(3, quorum(1, 3, false));
         for key in 0..16 {
