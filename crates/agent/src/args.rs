@@ -52,13 +52,13 @@ pub(crate) enum Command {
     Join(Join),
     /// Make the agent leave the cluster and stop.
     Leave,
-    /// Declare a failed member as left.
+    /// Mark a failed member as having left.
     ForceLeave(ForceLeave),
     /// Make the agent read its settings again, and list what changed and what needs a restart.
     Reload(Reload),
-    /// Add a new random key to a keyring file, which is created if it is not there.
+    /// Add a new random key to a keyring file, creating the file if necessary.
     Keygen(Keygen),
-    /// List the keys that encrypt the cluster: which one is in use, and who lacks the others.
+    /// List the encryption keys: which one is in use, and which members lack each key.
     Keys(Json),
     /// Declare and list keyspaces: the type of their values and their consistency.
     #[command(subcommand)]
@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// Show the settings of an agent and where each value comes from.
     #[command(subcommand)]
     Config(Config),
-    /// Print the completions of this command line for a shell.
+    /// Print shell completions.
     Completions(Completions),
     /// Write the man pages of all commands into a directory.
     #[command(hide = true)]
@@ -223,7 +223,7 @@ pub(crate) struct Agent {
     /// Set of defaults: local, lan or wan [default: lan].
     #[arg(long, value_name = "PROFILE")]
     pub(crate) profile: Option<String>,
-    /// Directory for the node's identity and keys; without one nothing is written to disk.
+    /// Directory for the node's identity and data; without one nothing is written to disk.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
     /// A tag of this node; may be repeated.
@@ -241,7 +241,7 @@ pub(crate) struct Agent {
     /// File or directory that defines services and their checks.
     #[arg(long, value_name = "PATH")]
     pub(crate) services: Option<String>,
-    /// Let others reach this node without a keyring: they can read and write all keys.
+    /// Let others reach this node without a keyring: they can read and write all data.
     #[arg(long)]
     pub(crate) plaintext: bool,
     /// Exit when the process with this id, which must be the parent, exits.
@@ -437,7 +437,7 @@ pub(crate) enum Kv {
         /// Delete every key that starts with KEY.
         #[arg(long)]
         recurse: bool,
-        /// Print these keys, and delete nothing.
+        /// Print the keys that would be deleted, without deleting them.
         #[arg(long, requires = "recurse")]
         dry_run: bool,
         #[arg(long, default_value = "kv", value_name = "NAME")]
@@ -460,7 +460,7 @@ pub(crate) enum Kv {
     },
     /// Print every change of the keys that start with a prefix.
     Watch {
-        /// Print the present keys first. No change between them and the watch is lost.
+        /// Print the existing keys first, then every later change, without a gap.
         #[arg(long)]
         initial: bool,
         #[arg(default_value = "")]
@@ -585,7 +585,7 @@ pub(crate) enum Flag {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Print the flags whose value at the agent's node changes.
+    /// Print each change of a flag's value at the agent's node.
     Watch {
         /// Print one JSON object per line.
         #[arg(long)]

@@ -350,7 +350,7 @@ pub(crate) fn is_key(text: &str) -> bool {
 pub(crate) fn existing_path(path: &Path) -> String {
     match path.exists() {
         true => path.display().to_string(),
-        false => "(not shown, as it is no file)".to_owned(),
+        false => "(not shown, because it is not a file)".to_owned(),
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("no runtime: {error}")))?;
+        .map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))?;
     let result = runtime.block_on(run_until_stopped(flags, loaded, &log));
     log.flush();
     runtime.shutdown_background();
@@ -170,7 +170,7 @@ fn warn_about(settings: &Settings, node: &Node) {
         );
     }
     if settings.plaintext && settings.keyring.is_none() {
-        tracing::warn!("no encryption: anyone who can reach {} can write all keys", node.addr());
+        tracing::warn!("no encryption: anyone who can reach {} can write any data", node.addr());
     }
 }
 
@@ -228,9 +228,9 @@ async fn leave(node: &Node, signals: &mut Signals) {
         result = tokio::time::timeout(LEAVE_WAIT, node.leave()) => match result {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!("cannot leave: {error}"),
-            Err(_) => tracing::warn!("leaving took too long: ending without"),
+            Err(_) => tracing::warn!("leaving the cluster timed out: stopping anyway"),
         },
-        () = signals.end() => tracing::warn!("ending without waiting for the leave"),
+        () = signals.end() => tracing::warn!("stopping without waiting for the leave to finish"),
     }
 }
 

@@ -59,7 +59,7 @@ impl Dns {
         let Some(addr) = settings.dns else { return Ok(None) };
         if !addr.ip().is_loopback() && settings.dns_clients.is_empty() {
             let expected = "`dns_clients` as well, the networks that may ask, such as 10.0.0.0/8, \
-                or an address of loopback";
+                or a loopback address";
             return Err(loaded.refuse("dns", &addr.to_string(), expected));
         }
         match sockets(addr) {

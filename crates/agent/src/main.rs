@@ -97,8 +97,8 @@ fn run(args: args::Args) -> Result<(), Failure> {
         Command::Sim(command) => cmd::sim::run(command),
         #[cfg(not(feature = "lab"))]
         Command::WithoutLab { .. } => Err(Failure::Misuse(
-            "this build has no `sim`, `plan` and `advise`: `make build` makes target/release/tidings, \
-             which has them"
+            "`sim`, `plan` and `advise` are not in this build: run `make build`, then use \
+             target/release/tidings"
                 .to_owned(),
         )),
     }

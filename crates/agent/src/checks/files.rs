@@ -53,7 +53,7 @@ pub(crate) fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
     let mut checks = defined.services.iter().flat_map(|it| &it.checks).chain(&defined.checks);
     if let Some(twice) = checks.find(|check| !ids.insert(&check.id)) {
         let text = format!("{}: check {:?} is defined twice", path.display(), twice.id);
-        return Err(format!("{text}: expected an ID of its own for each"));
+        return Err(format!("{text}: expected a unique ID for each"));
     }
     for Definition { service, checks } in &defined.services {
         let mut record = service.clone();
@@ -73,7 +73,7 @@ impl Defined {
             let id = &definition.service.id;
             if self.services.iter().any(|known| known.service.id == *id) {
                 let text = format!("service {id:?} is defined twice");
-                return Err(format!("{text}: expected an ID of its own for each"));
+                return Err(format!("{text}: expected a unique ID for each"));
             }
             self.services.push(definition);
         }

@@ -40,7 +40,7 @@ pub(super) async fn ask(target: &str, tls: Option<&Tls>) -> io::Result<(Health, 
         let len = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
         let (kind, flags) = (head[3], head[4]);
         if len > FRAME_BYTES_MAX {
-            return Err(io::Error::other(format!("{addr}: this is no gRPC server")));
+            return Err(io::Error::other(format!("{addr}: this is not a gRPC server")));
         }
         let mut payload = vec![0; len];
         stream.read_exact(&mut payload).await?;

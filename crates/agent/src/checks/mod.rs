@@ -85,7 +85,7 @@ impl State {
             if let Some(new) = self.checks.get(check).filter(|new| new.service != old.service) {
                 let owner =
                     old.service.as_ref().map_or("the node".to_owned(), |id| format!("{id:?}"));
-                let expected = format!("another check ID than {check:?}, which belongs to {owner}");
+                let expected = format!("a check ID other than {check:?}, which belongs to {owner}");
                 return Err(Error::Service {
                     id: new.service.clone().unwrap_or_default(),
                     expected,

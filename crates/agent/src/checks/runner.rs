@@ -91,7 +91,7 @@ async fn expire(
             () = clock.sleep(ttl) => {}
         }
         let Some(registrar) = registrar.upgrade() else { return };
-        let output = format!("no report of the service within {ttl:?} (TTL expired)");
+        let output = format!("the service did not report within {ttl:?} (TTL expired)");
         registrar.note(&check.id, Health::Critical, output);
         drop(registrar);
         reported.notified().await;

@@ -58,7 +58,7 @@ impl Saver {
     pub(super) async fn saved(&self) -> Result<(), String> {
         let (revision, mut tried) = (self.wanted.borrow().0, self.tried.clone());
         let attempt = tried.wait_for(|(tried, _)| *tried >= revision).await;
-        attempt.map_err(|_| "the agent is ending")?.1.clone()
+        attempt.map_err(|_| "the agent is shutting down")?.1.clone()
     }
 }
 

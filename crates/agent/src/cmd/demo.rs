@@ -55,7 +55,7 @@ pub(crate) fn run(flags: &args::Demo) -> Result<(), Failure> {
         }
         result?;
         if stays {
-            print_line("\nThe cluster keeps running. Ctrl-C ends it.")?;
+            print_line("\nThe cluster keeps running. Press Ctrl-C to stop it.")?;
             ended().await;
         }
         Ok(())

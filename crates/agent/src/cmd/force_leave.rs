@@ -8,5 +8,5 @@ pub(crate) fn run(agent: &Client, flags: &args::ForceLeave) -> Result<(), Failur
     let prune = if flags.prune { "?prune" } else { "" };
     let path = format!("/v1/agent/force-leave/{}{prune}", segment(&flags.name));
     block_on(agent.put(&path, ""))?;
-    confirm(&format!("{} counts as left", plain(&flags.name)))
+    confirm(&format!("{} is marked as having left", plain(&flags.name)))
 }

@@ -58,7 +58,7 @@ pub(crate) fn grouped(command: Command) -> Command {
             text += &format!("\n{title}, such as `{example}`:\n{lines}");
         }
     }
-    text += "\nOptions:\n{options}\n\n`tidings help COMMAND` explains a command. Those that read also take -o json.";
+    text += "\nOptions:\n{options}\n\n`tidings help COMMAND` explains a command. Read commands also accept -o json.";
     hide_unused_address(command).help_template(text)
 }
 

@@ -56,7 +56,7 @@ fn state(record: &Record) -> &'static str {
         (true, _) => "in use",
         (false, _) if record.key == PLAIN => "accepted",
         (false, true) => "not needed",
-        (false, false) => "waits for missing members",
+        (false, false) => "waiting for all members to hold it",
     }
 }
 
@@ -67,19 +67,19 @@ fn warnings(records: &[Record]) -> Vec<&'static str> {
     let mut warnings = Vec::new();
     if records.iter().any(|record| !record.in_keyring) {
         warnings.push(
-            "WARNING: no member can be reached, because they have other keys than this agent. Copy the \
-             keyring of a member to this host, then run `tidings reload`.",
+            "WARNING: no member can be reached, because none shares an encryption key with this \
+             agent. Copy the keyring of a member to this host, then run `tidings reload`.",
         );
     }
     let encrypts = records.iter().any(|record| record.in_keyring && record.key != PLAIN);
     match records.iter().find(|record| record.key == PLAIN) {
         None => {}
         Some(_) if !encrypts => warnings.push(
-            "This agent does not encrypt: whoever reaches it can read and write all keys.",
+            "This agent does not encrypt: whoever reaches it can read and write all data.",
         ),
         Some(plain) if plain.in_use => warnings.push(
             "Packets are not encrypted until all members hold a key. Until then, whoever reaches the \
-             cluster can read and write all keys.",
+             cluster can read and write all data.",
         ),
         Some(_) => warnings.push(
             "WARNING: plaintext is still accepted, so whoever reaches the cluster can write to it. Delete \
@@ -102,7 +102,7 @@ mod tests {
     fn a_key_is_shown_with_the_members_that_lack_it() {
         let waits = record("5f0a1c", false, &["a", "b", "c", "d", "e"]);
         let shown = (missing(&waits), state(&waits));
-        assert_eq!(shown, ("a, b, c, 2 more".to_owned(), "waits for missing members"));
+        assert_eq!(shown, ("a, b, c, 2 more".to_owned(), "waiting for all members to hold it"));
         assert_eq!(state(&record("5f0a1c", true, &["a"])), "in use");
         assert_eq!(state(&record("plain", false, &["a"])), "accepted");
         assert_eq!(missing(&record("5f0a1c", true, &[])), "-");

@@ -6,5 +6,5 @@ use crate::client::Client;
 
 pub(crate) fn run(agent: &Client) -> Result<(), Failure> {
     block_on(agent.put("/v1/agent/leave", ""))?;
-    confirm("the agent has left the cluster and stops")
+    confirm("the agent has left the cluster and is stopping")
 }

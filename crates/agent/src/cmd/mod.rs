@@ -47,7 +47,7 @@ fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Fail
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("no runtime: {error}")))?
+        .map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))?
         .block_on(work)
 }
 
@@ -103,7 +103,7 @@ fn print_json(json: &[u8]) -> Result<(), Failure> {
 
 fn read_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(json)
-        .map_err(|error| Failure::Failed(format!("the agent's answer is not understood: {error}")))
+        .map_err(|error| Failure::Failed(format!("cannot parse the agent's response: {error}")))
 }
 
 fn read_stdin() -> Result<Vec<u8>, Failure> {
@@ -116,6 +116,13 @@ fn read_some(source: impl Read) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     source.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Formats a count with its noun: "1 update", "2 updates".
+fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    let plural = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }
 
 /// Formats rows as columns under a header.

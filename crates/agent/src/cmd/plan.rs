@@ -176,7 +176,9 @@ pub(crate) fn typical_rtt(profile: &str) -> Duration {
 fn reported(status: &Value) -> Result<Source, Failure> {
     let number = |path: &str| {
         status.pointer(path).and_then(Value::as_f64).ok_or_else(|| {
-            Failure::Failed(format!("the agent does not report {path}: is it of this version?"))
+            Failure::Failed(format!(
+                "the agent does not report {path}: does it run the same version?"
+            ))
         })
     };
     let millis = |path: &str| {

@@ -7,7 +7,7 @@ use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
 
-use super::{block_on, plain, print_json, print_line, read_json, table};
+use super::{block_on, counted, plain, print_json, print_line, read_json, table};
 use crate::Failure;
 use crate::args;
 use crate::client::{Answer, Client, refused, segment, segment_of_bytes};
@@ -54,8 +54,8 @@ pub(super) fn agreement(agent: &Client, flags: &args::Status) -> Result<(), Fail
         return Ok(());
     }
     let receipt: Receipt = read_json(&answer.body)?;
-    let (members, took) = (receipt.applied, receipt.elapsed_ms);
-    print_line(&format!("{members} members in sync after {took:.0} ms"))
+    let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
+    print_line(&format!("{members} in sync after {took:.0} ms"))
 }
 
 pub(crate) fn trace(agent: &Client, flags: &args::Trace) -> Result<(), Failure> {
@@ -72,7 +72,7 @@ pub(crate) fn trace(agent: &Client, flags: &args::Trace) -> Result<(), Failure> 
     rows.sort();
     let missing = receipt.missing.iter();
     rows.extend(missing.map(|m| vec![plain(&m.name), m.why.clone(), dash(), dash(), dash()]));
-    print_line(&table(&["member", "applied", "path", "hops", "after"], rows))
+    print_line(&table(&["MEMBER", "APPLIED", "PATH", "HOPS", "AFTER"], rows))
 }
 
 /// Writes a key and waits for its receipt.
@@ -102,9 +102,9 @@ pub(super) fn write(
         return Ok(());
     }
     let written: Written = read_json(&answer.body)?;
-    let (members, took) = (written.receipt.applied, written.receipt.elapsed_ms);
+    let (members, took) = (counted(written.receipt.applied, "member"), written.receipt.elapsed_ms);
     let token = written.tokens.join(" ");
-    print_line(&format!("applied by {members} members after {took:.0} ms: {token}"))
+    print_line(&format!("applied by {members} after {took:.0} ms: {token}"))
 }
 
 fn timeout_of(timeout: Option<Duration>) -> String {

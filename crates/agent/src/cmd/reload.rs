@@ -22,7 +22,7 @@ pub(crate) fn run(agent: &Client, flags: &Reload) -> Result<(), Failure> {
     print_line(&format!("changed: {}", if changed.is_empty() { "nothing" } else { &changed }))?;
     if !cut_off.is_empty() {
         let todo = "copy this keyring to them, then run `tidings reload` there";
-        print_line(&format!("cut off, as they have none of these keys: {cut_off}; {todo}"))?;
+        print_line(&format!("cut off because they have none of these keys: {cut_off}; {todo}"))?;
     }
     match restart.is_empty() {
         true => Ok(()),

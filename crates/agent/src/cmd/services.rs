@@ -65,7 +65,7 @@ pub(crate) fn run(agent: &Client, flags: &args::Services) -> Result<(), Failure>
     let json = block_on(agent.get(&format!("/v1/health/service/{}", segment(name))))?;
     let entries: Vec<Entry> = read_json(&json)?;
     if entries.is_empty() {
-        let text = format!("nobody offers a service {name:?}: `tidings services` lists all");
+        let text = format!("no node offers the service {name:?}: `tidings services` lists all");
         return Err(Failure::Failed(text));
     }
     if flags.json {

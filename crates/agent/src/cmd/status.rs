@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{block_on, plain, print_json, print_line, read_json, receipt};
+use super::{block_on, counted, plain, print_json, print_line, read_json, receipt};
 use crate::Failure;
 use crate::args::Status;
 use crate::client::Client;
@@ -73,7 +73,7 @@ fn screen(status: &Value) -> String {
                 text("/datagrams_per_s/received")
             ),
         ),
-        ("backlog", format!("{} updates", text("/updates_pending"))),
+        ("backlog", counted(text("/updates_pending"), "update")),
         ("dropped", drops(status)),
     ];
     for alarm in status["alarms"].as_array().into_iter().flatten() {
@@ -167,12 +167,16 @@ fn synced(status: &Value) -> String {
 fn in_sync(status: &Value) -> String {
     let groups = status.pointer("/state_groups/groups").and_then(Value::as_array);
     let groups: Vec<String> = groups.into_iter().flatten().map(|g| show(&g["members"])).collect();
-    let groups_of = if groups.len() > 1 { "groups of " } else { "" };
     let more = if status["state_groups"]["more"].as_u64() > Some(0) { " ..." } else { "" };
     let unheard = status["state_groups"]["unheard"].as_u64().unwrap_or(0);
     let unknown = if unheard > 0 { format!(", {unheard} not known yet") } else { String::new() };
-    let members = if groups == ["1"] { "member" } else { "members" };
-    format!("{groups_of}{} {members}{more}{unknown}", groups.join(" + "))
+    let sizes = groups.join(", ");
+    if groups.len() > 1 {
+        return format!(
+            "states differed at last contact (members per state: {sizes}{more}){unknown}"
+        );
+    }
+    format!("{}{more}{unknown}", counted(sizes, "member"))
 }
 
 /// The probability that all nodes have all changes, from the rounds without a change.
@@ -183,7 +187,7 @@ fn converged(status: &Value) -> String {
     match (of("likely_converged").as_bool(), of("rounds_needed").as_u64()) {
         (Some(true), _) => format!("likely ({percent:.2} %), {rounds} rounds without a change"),
         (_, Some(needed)) => {
-            format!("not yet ({percent:.2} %), {rounds} of {needed} rounds without a change")
+            format!("not confirmed yet: {rounds} of {needed} rounds without a change")
         }
         (_, None) => format!("unknown ({percent:.2} %): gossip alone may miss a node"),
     }

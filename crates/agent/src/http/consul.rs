@@ -77,7 +77,7 @@ pub(super) async fn no_endpoint(uri: Uri) -> ApiError {
         ("agent", "health") => "ask for /v1/health/service/NAME",
         ("acl", _) => "tokens are in the file of --http-tokens",
         ("connect" | "config" | "discovery-chain", _) => "there is no service mesh",
-        _ => "docs/services.md lists what this agent has of Consul's API",
+        _ => "docs/services.md lists the supported parts of Consul's API",
     };
     ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
 }

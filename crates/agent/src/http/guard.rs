@@ -54,7 +54,7 @@ impl Guard {
         let tokens = match &settings.http_tokens {
             None if !http.ip().to_canonical().is_loopback() => {
                 let expected = "--http-tokens FILE as well, because other hosts can reach this \
-                    address, or an address of loopback";
+                    address, or a loopback address";
                 return Err(loaded.refuse("http", &http.to_string(), expected));
             }
             None => None,
@@ -269,7 +269,7 @@ impl Tokens {
                     }
                     let hash = blake3::hash(token.as_bytes());
                     if tokens.iter().any(|(known, _)| *known == hash) {
-                        return Err(format!("a token that no other line has in line {line}"));
+                        return Err(format!("a unique token in line {line}"));
                     }
                     tokens.push((hash, access));
                 }
@@ -405,7 +405,7 @@ mod tests {
         }
         for (text, expected) in [
             ("read 1", "a random token of at least 12 characters in line 1"),
-            ("read s3cret-s3cret\nwrite s3cret-s3cret", "a token that no other line has in line 2"),
+            ("read s3cret-s3cret\nwrite s3cret-s3cret", "a unique token in line 2"),
         ] {
             assert_eq!(Tokens::parse(text).unwrap_err(), expected);
         }

@@ -24,7 +24,7 @@ pub(super) async fn compress(request: Request, next: Next) -> Response {
         Ok(body) if accepted && body.len() >= BYTES_MIN => body,
         Ok(body) => return Response::from_parts(head, Body::from(body)),
         Err(error) => {
-            let text = format!("the answer broke off: {error}");
+            let text = format!("the response was interrupted: {error}");
             return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
         }
     };

@@ -482,7 +482,8 @@ async fn body_until(
             return Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, text));
         };
         let Some(frame) = frame else { break };
-        let frame = frame.map_err(|error| ApiError::bad(format!("the body broke off: {error}")))?;
+        let frame = frame
+            .map_err(|error| ApiError::bad(format!("the request body was interrupted: {error}")))?;
         let Some(data) = frame.data_ref() else { continue };
         total += data.len();
         if total <= max {

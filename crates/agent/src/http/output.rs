@@ -38,7 +38,7 @@ pub(super) async fn service(
 ) -> Result<Response, ApiError> {
     let listing = app.catalog.service(&name);
     if listing.instances.is_empty() {
-        let text = format!("nobody offers a service {name:?}");
+        let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
     let mut described: Vec<Value> = listing.instances.iter().map(|i| describe(i)).collect();

@@ -60,7 +60,8 @@ impl ReceiptRequest {
         let (status, receipt, error) = outcome(self.of(token.receipt(need)).await)?;
         written["receipt"] = receipt;
         if let Some(error) = error {
-            written["error"] = json!(format!("{error}; the write stands: {}", token.text()));
+            written["error"] =
+                json!(format!("{error}; the write was not rolled back: {}", token.text()));
         }
         Ok((status, answer(&written, pretty)?).into_response())
     }

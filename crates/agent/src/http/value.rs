@@ -34,8 +34,9 @@ impl OperationRequest {
     pub(super) fn operation(self, holds: Option<Kind>) -> Result<(Kind, Operation), ApiError> {
         let field = self.field.clone();
         if self.r#do == "remove-field" {
-            let kind =
-                self.named_kind()?.ok_or_else(|| ApiError::bad("kind: expected the field's"))?;
+            let kind = self
+                .named_kind()?
+                .ok_or_else(|| ApiError::bad("kind: expected the kind of the field"))?;
             let name = field.ok_or_else(|| ApiError::bad("field: expected a name"))?.into_bytes();
             return Ok((Kind::Map, Operation::RemoveField { name, kind }));
         }
@@ -64,8 +65,8 @@ impl OperationRequest {
             "lower" => (Kind::Min, Operation::Offer(self.integer()?)),
             "clear" => {
                 let kind = self.named_kind()?.or(holds);
-                let kind =
-                    kind.ok_or_else(|| ApiError::bad("kind: expected one, the key is empty"))?;
+                let kind = kind
+                    .ok_or_else(|| ApiError::bad("kind: required, because the key has no value"))?;
                 (kind, Operation::Clear)
             }
             other => return Err(ApiError::bad(format!("do {other:?}: expected {OPERATIONS}"))),

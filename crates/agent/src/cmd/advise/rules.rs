@@ -336,7 +336,7 @@ fn veto(means: Mechanism, need: Need, asked: &Requirements) -> Option<(Mechanism
         Some((most, p99)) if means == Mechanism::Gossip && is_data(need) && p99 > most => Some((
             Mechanism::Neither,
             format!(
-                "{most} s old at most: in this cluster, gossip takes at least {p99:.3} s in one \
+                "data at most {most} s old: in this cluster, gossip takes at least {p99:.3} s in one \
                  of 100 cases. Read from the node that writes, or accept older data"
             ),
         )),

@@ -95,7 +95,7 @@ fn text(cost: &Cost, cpu_ms: f64) -> String {
     format!(
         "in sync after {round_trips} round trips, method {method}\n\
          the first replica received {asker_lacked} entries, the second {asked_lacked}\n\
-         {bytes} bytes in both directions; {metadata_bytes} of them besides the missing entries\n\
+         {bytes} bytes in both directions; {metadata_bytes} of them are metadata\n\
          {symbols} symbols, {cpu_ms:.1} ms of CPU on both sides"
     )
 }
