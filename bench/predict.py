@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Prediction against reality: how long a key takes to reach all of 50 real agents on loopback, beside
-what `tidings plan --agent` says of them and what the packet simulator does with the same settings.
+"""Measures how long a key takes to reach 50 real agents on loopback, and compares the result with
+the predictions of `tidings plan --agent` and the packet simulator.
 
   TIDINGS_BIN=target/release/tidings bench/predict.py [--nodes 50] [--keys 400] [--repeat 3]
 
-How it is measured, and what the machine adds: PAGE, which it prints first.
+PAGE, which is printed first, describes the method.
 Exits 1 if the 99th percentile is further than 20 % from the plan's, or if an agent misbehaves.
 """
 import argparse
@@ -22,23 +22,23 @@ import sys
 import tempfile
 import time
 
-PAGE = """How long a key takes
-to reach all of 50 real agents on loopback, beside what `tidings plan --agent` says of them, and beside the packet
-simulator with the same settings and the round trip that the agents measured.
+PAGE = """This page shows how long a key takes
+to reach all 50 real agents on loopback. It compares that with the predictions of `tidings plan --agent` and of the packet
+simulator, which uses the same settings and the round-trip time that the agents measured.
 
 **How it is measured.** Agents run on one machine, so they share one clock: each event on an agent's watch stream
 carries `at_ms`, the time at which that agent applied the key, to a millisecond. A key's time is the last agent's
-`at_ms` less the writer's own. The collector's monotonic clock would be finer, but fifty streams become readable at
-once and are read one after the other, on the same cores that the agents need: it measures the collector. Its
-figures are shown, to show that. A step of the wall clock voids a run. Keys are written at random agents 0.5 to 0.9 s
-apart, at any phase of the probes and after the last one has gone cold.
+`at_ms` minus the writer's. The collector's monotonic clock is more precise, but it includes the collector's own delay:
+it reads fifty streams one after another, on the cores that the agents use. Its figures are shown for comparison.
+A run is invalid if the wall clock jumps. Keys are written at random agents 0.5 to 0.9 s apart, at a random point
+in the probe period and after gossip about the previous key has ended.
 
-**What the machine adds.** A datagram takes time to be handled, and all agents share a few cores. The plan knows the
-network and the timers, not the queue for a core. So the CPU time of a key is shown, and the same with 20 agents.
-"Needed a tick": the share of keys that took longer than half a tick, since the first pushes missed somebody."""
+**What the machine adds.** Handling a datagram takes time, and all agents share a few cores. The plan models the
+network and the timers, but not waiting for a core. The page therefore also shows the CPU time per key, and a run with 20 agents.
+"Needed a tick" is the share of keys that took longer than half a tick because the first pushes missed an agent."""
 
 PATIENCE_S = 60.0
-# A key that is not everywhere after this long is a failure, not a slow one.
+# A key that has not reached all agents after this time counts as a failure.
 KEY_S = 20.0
 BAR = 0.20
 
@@ -161,7 +161,7 @@ def measure(agents, collector, keys, dice):
     by_agents, by_collector = [], []
     for number in range(keys):
         writer = dice.choice(agents)
-        # At any phase of the probes, and after the last key has gone cold.
+        # At a random point in the probe period, after gossip about the previous key has ended.
         collector.follow(None, dice.uniform(0.5, 0.9), False)
         key = "k%06d" % number
         written = time.monotonic()
@@ -187,7 +187,7 @@ def figures(values, late_s):
 
 
 def interval_of_p99(values):
-    """The values whose ranks are 1.96 deviations either side: there the true p99 is, 19 times in 20."""
+    """The 95 % confidence interval of p99: the values ranked 1.96 standard deviations either side."""
     off = 1.96 * (0.01 * 0.99 / len(values)) ** 0.5
     return quantile(values, 0.99 - off), quantile(values, min(1.0, 0.99 + off))
 
@@ -294,22 +294,22 @@ def compare(options, count, folder):
         p99s.append(figures(by_agents, late_s)["p99"])
     real = figures(all_agents, late_s)
     show("**real, %d keys**" % len(all_agents), real, "agents' clocks; p99 of repetitions %.1f to %.1f ms; true p99 "
-         "between %.1f and %.1f ms, 19 times in 20" % (
+         "between %.1f and %.1f ms, with 95 %% confidence" % (
              min(p99s) * 1e3, max(p99s) * 1e3, *(v * 1e3 for v in interval_of_p99(all_agents))))
     show("the same, as the collector reads it", figures(all_collector, late_s), "request to the last stream read")
     show("**plan --agent**", predicted, answer["model"])
     simulated = figures(packets(options.binary, folder, options, count, answer), late_s)
     show("**packet simulator, %d keys**" % options.packet_keys, simulated, "`tidings sim run`")
     work, cores = statistics.fmean(works), os.cpu_count()
-    print("\nOne key is %.1f ms of CPU for %d agents: %.1f ms on %d cores that do nothing else. The plan counts the "
+    print("\nOne key costs %.1f ms of CPU for %d agents: %.1f ms on %d otherwise idle cores. The plan counts the "
           "network and the timers only." % (work * 1e3, count, work * 1e3 / cores, cores))
     off = predicted["p99"] / real["p99"] - 1
     met = abs(off) <= BAR
     packet_off = simulated["p99"] / real["p99"] - 1
     if simulated["late"] < 0.02:
-        print("So few keys need a tick that p99 is a tick or none by luck: no bar here; look at the share.", flush=True)
+        print("So few keys need a tick that chance decides whether p99 includes one. No target applies; compare the shares instead.", flush=True)
         return True
-    print("\np99: plan %+.1f %% of real, bar 20 %%: %s. Packet simulator %+.1f %%." % (
+    print("\np99: plan %+.1f %% relative to real agents, target within 20 %%: %s. Packet simulator %+.1f %%." % (
         100 * off, "met" if met else "MISSED", 100 * packet_off), flush=True)
     return met
 
@@ -328,7 +328,7 @@ def main():
     if not os.access(options.binary, os.X_OK):
         fail("TIDINGS_BIN %r: expected the program" % options.binary)
     version = subprocess.run([options.binary, "--version"], check=True, capture_output=True, text=True).stdout.strip()
-    print("# Prediction against reality\n\nWritten by `make predict` (%s, %d cores, Linux %s). %s" % (
+    print("# Predictions compared with real agents\n\nWritten by `make predict` (%s, %d cores, Linux %s). %s" % (
         version, os.cpu_count(), os.uname().release, PAGE), flush=True)
     with tempfile.TemporaryDirectory(prefix="tidings-predict-") as folder:
         met = [compare(options, int(count), folder) for count in options.nodes.split(",")]

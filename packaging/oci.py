@@ -13,7 +13,7 @@ import tarfile
 import time
 
 EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
-USER = 65532  # as in other images without a distribution
+USER = 65532  # as in other distroless images
 
 
 def entry(name, size=0, mode=0o755, kind=tarfile.REGTYPE, owner=0):

@@ -23,7 +23,7 @@ fn main() {
 }
 
 /// Lookups at a fixed rate by one client. The agent has one core, and the client the other one. Both
-/// run before all other programs.
+/// run at top priority.
 fn lookups(tidings: &str) {
     const RATE: u32 = 2000;
     const SECONDS: u32 = 2;
@@ -369,7 +369,7 @@ fn pin(process: u32, cores: &str) {
     assert!(pinned.expect("taskset runs").success());
 }
 
-/// Lets a process run before all others, as if it had its core to itself. Needs root.
+/// Gives a process top priority, as if it had its core to itself. Needs root.
 fn schedule(process: u32, how: &[&str]) {
     let mut command = Command::new("chrt");
     command.args(["--all-tasks", "--pid"]).args(how).arg(process.to_string());
@@ -377,7 +377,7 @@ fn schedule(process: u32, how: &[&str]) {
     assert!(done.expect("chrt runs").success(), "expected root");
 }
 
-/// Sleeps, and is awake a little before the time.
+/// Sleeps until shortly before the deadline.
 fn wait_until(due: Instant) {
     let left = due.saturating_duration_since(Instant::now());
     std::thread::sleep(left.saturating_sub(Duration::from_micros(150)));

@@ -5,26 +5,28 @@ use std::fmt::Write as _;
 use crate::measure::{Row, Sample};
 
 const HEAD: &str = "\
-# The core beside foca
+# The core compared with foca
 
-Written by `make bench-core` ([how](../../bench/README.md)): foca 2.0.0 in the same process and run as
-ours, on one core. Nothing here is edited by hand.
+Written by `make bench-core` ([how](../../bench/README.md)). Tidings and foca 2.0.0 run in the same
+process, on one core. Do not edit this page by hand. The column *bar* is the target.
 
-- Times are CPU time of the one thread: the median of nine runs, least and largest in brackets. This was measured
-  on a machine that others share: cache and memory are theirs too, and the same row differs twofold between
-  runs. foca's value in the same run says how much. Instructions do not depend on it.
-- A row about updates is of whole datagrams through `Node::handle`, as its driver gives them: checksum of the
-  packet, look-up of the sender, every timer and the deadline are in it, divided by the updates in it. Ours
-  are records of 65 bytes with name, address, boot number and checksum, 21 a datagram; foca's are its best case:
-  a copyable identity of 8 bytes, 9 on the wire, 100 a packet, no checksum.
-- *Fresh*: a higher incarnation of a thousand random members, two seconds after the last ones. foca's backlog
-  is empty at first, its best case.
-- *One packet*: a round of gossip with one peer, from the choice of the peer to the sealed packet, of some 60
-  refutations (a higher incarnation, all else as before). For foca one packet of its `gossip`.
-- *Join*: virtual time, every way takes 1 ms, nothing is lost, default settings for a LAN. Bytes are those of
-  datagrams and streams until all know all (foca: 60 s), in encoded records of each.
-- *Heap*: what is freed with the nodes, later, divided by pairs; facts are shared by the nodes of a process.
-- *Instructions*: of the whole work by valgrind, less those of a shorter run; set-up cancels out.
+- Times are CPU time of one thread: the median of nine runs, with minimum and maximum in brackets. The machine
+  was shared, so a row can vary by a factor of two between runs; use foca's value from the same run as a
+  baseline. Instruction counts are not affected.
+- *Update* rows show the time that `Node::handle` takes for a whole datagram, divided by the number of updates
+  in it. This includes the packet checksum, the sender lookup, all timers and the next deadline. A Tidings
+  update has 65 bytes (name, address, boot number and checksum), and a datagram holds 21. foca gets its best
+  case: a copyable identity of 8 bytes (9 on the wire), 100 updates per packet, and no checksum.
+- *Fresh*: a thousand random members get a higher incarnation, two seconds after the previous batch. foca
+  starts with an empty backlog, which is its best case.
+- *One packet*: one round of gossip, from choosing the peer to the finished packet. The packet holds about 60
+  refutations, which change only the incarnation. For foca, it is one packet from its `gossip` method.
+- *Join*: runs in virtual time with 1 ms of one-way latency, no loss and default LAN settings. Datagram and
+  stream bytes are counted until every node knows every other (for foca, for 60 s). *Encoded records* are
+  these bytes divided by the library's record size.
+- *Heap*: the memory freed by dropping the nodes after the run, divided by the number of (node, member) pairs.
+  Nodes in one process share their members' facts.
+- *Instructions*: counted by valgrind. The count of a shorter run is subtracted to exclude the setup.
 
 | | ours | foca | ratio | bar | |
 |---|---:|---:|---:|---|---|

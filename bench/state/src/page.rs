@@ -5,22 +5,21 @@ use std::fmt::Write as _;
 use crate::measure::{Row, Sample};
 
 const HEAD: &str = "\
-# Replicated state beside chitchat and merkle-search-tree
+# Replicated state compared with chitchat and merkle-search-tree
 
-Written by `make bench-state` ([how](../../bench/README.md)): chitchat 0.13.0 and merkle-search-tree
-0.8.0 in the same process and run as ours. Nothing here is edited by hand.
+Written by `make bench-state` ([how](../../bench/README.md)). Tidings, chitchat 0.13.0 and merkle-search-tree
+0.8.0 run in the same process. Do not edit this page by hand. The column *bar* is the target.
 
-- Times are CPU time of one thread. The least of the repeats is compared, the largest is in brackets:
-  other work on a machine only adds.
-- *Idle exchange*: two nodes that know the same cluster, with 10 keys of 100 bytes by each member. Theirs is
-  SYN, SYN-ACK, ACK, each serialised and read again. Ours is a ping and its ack, both with nothing else in
-  them, between two whole cores; its CPU is everything that either core does for it, timers included, and our
-  delivery of it.
-- *Taking in*: a new node gets all keys of one that has them; CPU of both, and all bytes between them.
-- *Differences*: half of them on each side. Metadata only, without the entries themselves. The trees and
-  sketches of both sides are kept up to date, so their building is a row of its own. For merkle-search-tree one
-  side sends its page ranges and the other calls `diff`, as its documentation says; the ranges that it then
-  asks for hold most keys.
+- Times are CPU time of one thread. The fastest run is compared, because other processes can only add time.
+  The slowest run is in brackets.
+- *Idle exchange*: two nodes have the same state, with 10 keys of 100 bytes per member. chitchat encodes and
+  decodes SYN, SYN-ACK and ACK. Tidings sends a ping and an ack, with nothing piggybacked, between two complete
+  cores. Its CPU time covers both cores, including timers and message delivery.
+- *Taking in*: a new node receives all keys from another node. CPU time and bytes are totals for both nodes.
+- *Differences*: each side has half of the differing keys. Only metadata is counted, not the entries. Trees and
+  sketches are updated incrementally, so building them has a separate row. For merkle-search-tree, one side
+  sends its page ranges and the other calls `diff`, as its documentation describes. The ranges that it then
+  requests contain most of the keys.
 
 | | ours | peer | ratio | bar | |
 |---|---:|---:|---:|---|---|
