@@ -190,7 +190,7 @@ impl Page {
     /// Delays from a write to its arrival here, and the number of members that forwarded it.
     fn histograms(&mut self, topics: &[(String, TopicDelays)]) {
         let name = "tidings_convergence_seconds";
-        let help = "Time from a write to its arrival here, by gossip  or by a sync.";
+        let help = "Time from a write to its arrival here, by gossip or by a sync.";
         self.header(name, "histogram", help);
         for (topic, known) in topics {
             for (path, histogram) in [("gossip", &known.gossip), ("sync", &known.syncs)] {

@@ -62,7 +62,10 @@ fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
     assert_eq!(put.status, 504, "{}", put.text());
     assert_eq!(names(&put.json()["receipt"], "missing"), ["c"]);
     let error = put.json()["error"].as_str().unwrap_or_default().to_owned();
-    assert!(error.contains("c (no answer)") && error.contains("the write stands"), "{error}");
+    assert!(
+        error.contains("c (no answer)") && error.contains("the write was not rolled back"),
+        "{error}"
+    );
     let failed = run_with(&a, &["kv", "put", "k", "x", "--receipt", "3", "--timeout", "200ms"]);
     assert!(one_line_failure(&failed, 1).contains("missing: c (no answer)"));
     let failed = run_with(&a, &["status", "--wait", "--timeout", "200ms"]);

@@ -217,7 +217,7 @@ const RULES: [Rule; 16] = {
             need: UniqueNames,
             fits: Consensus,
             why: "during a network partition, each side could assign the same name; only a \
-                  majority",
+                  majority can prevent that",
             see: GUIDE,
         },
         Rule {
@@ -483,7 +483,7 @@ mod tests {
         let liars = why(&[Need::Membership], |r| r.untrusted_members = true);
         assert!(liars.contains("lie"), "{liars}");
         let stale = why(&[Need::Flags], |r| r.staleness = Some((0.01, 0.2)));
-        assert!(stale.starts_with("0.01 s old at most"), "{stale}");
+        assert!(stale.starts_with("data at most 0.01 s old"), "{stale}");
     }
 
     #[test]
