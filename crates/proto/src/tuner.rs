@@ -28,16 +28,15 @@ impl Tuner {
             self.0 = None;
             return;
         }
+        if self.0.as_ref().is_some_and(|tuning| now < tuning.since + Governor::STEP) {
+            return;
+        }
         let Tuning { governor, since, counted } = &mut **self.0.get_or_insert_with(|| {
             let governor = Governor::new(settings);
             Box::new(Tuning { governor, since: now, counted: view.traffic() })
         });
-        let span = now.since(*since);
-        if span < Governor::STEP {
-            return;
-        }
         let (total, (nodes, round_trip)) = (view.traffic(), view.size_and_round_trip());
-        governor.step(settings, nodes, round_trip, total.since(counted), span);
+        governor.step(settings, nodes, round_trip, total.since(counted), now.since(*since));
         (*since, *counted) = (now, total);
         let (pace, load, outlook) = (governor.pace(), *governor.load(), governor.outlook());
         node.set_pace(PaceStatus { pace, load, outlook });
