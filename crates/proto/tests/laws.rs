@@ -330,8 +330,9 @@ fn entries_with_mergeable_values_are_equal_after_any_order() {
         for _ in 0..PER_HISTORY {
             let mut log: Vec<Entry> = (0..3)
                 .map(|_| {
+                    // A dot names one write, so it must not occur in a value of another kind.
                     let (origin, seq, timestamp) =
-                        (rng.below(3), 1 + rng.below(9), 1 + rng.below(4));
+                        (rng.below(3), 10_000 + rng.below(9), 1 + rng.below(4));
                     let mut entry = plain(origin, seq, b'k', timestamp, None);
                     entry.set_merged(histories[rng.index(2)].state(&mut rng).clone());
                     entry

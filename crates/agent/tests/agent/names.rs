@@ -38,13 +38,14 @@ fn an_agent_on_a_copied_directory_ends_and_the_original_stays() {
         members.as_array().unwrap().iter().any(|m| x(&m))
     };
     let mut x = start(&data);
-    eventually("x is a member", || alive(&x).then_some(()));
+    let ready = |x: &Agent| alive(x) && x.get("/readyz").status == 200;
+    eventually("x is a member", || ready(&x).then_some(()));
     assert_eq!(x.put("/v1/kv/before", b"v").status, 200);
     x.signal("TERM");
     assert_eq!(x.wait(), Some(0));
     copy(&data, &copied);
     let x = start(&data);
-    eventually("x is a member again", || alive(&x).then_some(()));
+    eventually("x is a member again", || ready(&x).then_some(()));
 
     let mut second = start(&copied);
     assert_eq!(second.wait(), Some(1), "{}", second.log());
