@@ -4,13 +4,15 @@
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
 TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --workspace --locked
+REAL = --tests --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
+SIMULATED_LOG = target/tmp/simulated.log
 # The only simulation with a limit in real time. It runs alone.
 TIMED = a_thousand_idle_nodes_run_fast
 
 # The example is not run: with it among the targets, cargo gives the dependencies the features that
 # the tests need, so that `make test` finds them built.
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
-	@test -e target/debug/tidings || echo "The first build takes about two minutes on two cores."
+	@test -e target/debug/tidings || echo "The first build takes about a minute on two cores."
 	$(CARGO) build --locked --no-default-features -p tidings-agent -p tidings -p tidings-proto \
 		--bin tidings --example membership
 	./target/debug/tidings demo
@@ -29,20 +31,22 @@ test-crates:                ## the archives for crates.io, and the tutorial from
 	./release/tutorial
 
 test:                       ## the same tests as `cargo test --workspace`, in less time
-	$(TEST) --no-run
-	$(TEST) --lib
-	$(TEST) --doc
+	$(TEST) $(REAL) --no-run
+	@echo "The tests take about five minutes on two cores. The results of simulations come last."
+	@$(MAKE) --jobs=2 --no-print-directory test-real test-simulated; status=$$?; \
+		cat $(SIMULATED_LOG); exit $$status
 	$(TEST) --test sim $(TIMED)
-	@echo "The remaining tests take about four minutes on two cores, and print their results at the end."
-	@$(MAKE) --jobs=2 --output-sync --no-print-directory test-real test-simulated
+	$(TEST) --doc
 
-# Tests with real processes mostly wait, so simulations run at the same time. These have the lowest
-# priority and so delay no real process. Their own time is virtual.
+# Tests with real processes mostly wait, so the simulations are built and run at the same time. These
+# have the lowest priority and so delay no real process. Their own time is virtual.
 test-real:
-	$(TEST) --tests --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
+	$(TEST) $(REAL)
 
+# The pause lets test-real pass cargo's build lock first.
 test-simulated:
-	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED)
+	@mkdir -p $(dir $(SIMULATED_LOG)) && sleep 2
+	nice -n 19 $(TEST) --lib --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
 test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
