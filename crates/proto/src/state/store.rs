@@ -210,6 +210,7 @@ impl Store {
         match self.find(&entry.keyspace, &entry.key) {
             // The value can contain writes of others besides the one that names it.
             Some(kept) if kept.entry.kind() >= entry.kind() => kept.entry.includes(entry),
+            Some(_) if merged.context().writers() == 0 => false,
             None if merged.is_empty() => false,
             // If all of its writes were applied, the value was cleared and garbage-collected.
             _ => self.has_all(merged, &|dot| self.vector.covers(dot)),
