@@ -9,12 +9,10 @@ SIMULATED_LOG = target/tmp/simulated.log
 # The only simulation with a limit in real time. It runs alone.
 TIMED = a_thousand_idle_nodes_run_fast
 
-# The example is not run: with it among the targets, cargo gives the dependencies the features that
-# the tests need, so that `make test` finds them built.
+# tokio gets the features that the tests need, so that `make test` finds it built.
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
 	@test -e target/debug/tidings || echo "The first build takes about a minute on two cores."
-	$(CARGO) build --locked --no-default-features -p tidings-agent -p tidings -p tidings-proto \
-		--bin tidings --example membership
+	$(CARGO) build --locked --no-default-features -p tidings-agent --features tokio/rt-multi-thread,tokio/test-util
 	./target/debug/tidings demo
 
 build:                      ## the optimised binary with all commands: target/release/tidings
@@ -36,6 +34,7 @@ test:                       ## the same tests as `cargo test --workspace`, in le
 	@$(MAKE) --jobs=2 --no-print-directory test-real test-simulated; status=$$?; \
 		cat $(SIMULATED_LOG); exit $$status
 	$(TEST) --test sim $(TIMED)
+	$(TEST) --lib
 	$(TEST) --doc
 
 # Tests with real processes mostly wait, so the simulations are built and run at the same time. These
@@ -46,7 +45,8 @@ test-real:
 # The pause lets test-real pass cargo's build lock first.
 test-simulated:
 	@mkdir -p $(dir $(SIMULATED_LOG)) && sleep 2
-	nice -n 19 $(TEST) --lib --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
+	nice -n 19 $(TEST) --no-run
+	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
 test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it

@@ -324,9 +324,9 @@ mod tests {
         let mut rng = Rng::from_u64(5);
         let (a, b) = (rng.u64(), rng.u64());
         let check = |element| alone(element, &key()).check;
-        let both = check(a) ^ check(b);
-        let c = std::iter::repeat_with(|| rng.u64()).find(|&c| check(a ^ b ^ c) == both ^ check(c));
-        let three = [a, b, c.expect("an endless search")];
+        let c = 0x0124_97ca_0b78_30eb; // found by trying random numbers
+        assert_eq!(check(a ^ b ^ c), check(a) ^ check(b) ^ check(c), "three look like one");
+        let three = [a, b, c];
         let mut decoder = Decoder::new(key());
         for symbol in symbols(three.into_iter(), 0..20, &key()) {
             decoder.push(symbol, Symbol::default());
