@@ -64,6 +64,7 @@ impl Buckets {
 
     /// Takes this amount if anything is left or the key owes less than `overdraft`, and returns
     /// whether it did.
+    #[inline]
     pub fn overdraw(
         &mut self,
         key: u32,

@@ -26,6 +26,7 @@ pub enum Unreadable {
 }
 
 /// Appends a header and returns the start of the packet. [`seal`] completes it.
+#[inline]
 pub fn begin(out: &mut Vec<u8>, key: &HashKey, sender: NodeId) -> usize {
     let start = out.len();
     out.push(VERSION);

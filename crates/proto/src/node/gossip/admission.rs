@@ -153,8 +153,10 @@ impl GossipCx<'_> {
 fn is_liveness(bytes: &[u8]) -> bool {
     use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
     // Some acks follow a coordinate.
-    let kinds = [PING, SHORT_PING, ACK, COORDINATE, PING_REQ, INDIRECT_ACK, NACK, NOT_ME];
-    let probing = bytes.get(HEADER_BYTES).is_some_and(|first| kinds.contains(first));
+    let probing = matches!(
+        bytes.get(HEADER_BYTES),
+        Some(&(PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME))
+    );
     probing && bytes.len() <= LIVENESS_BYTES
 }
 

@@ -457,7 +457,7 @@ impl GossipCx<'_> {
     /// Fills the rest of a packet with updates and sends it.
     pub(crate) fn fill_and_send(&mut self, start: usize, to: SocketAddr) {
         let first_update = self.env.out.bytes.len();
-        if self.add_updates(start, 1) {
+        if !self.gossip.queue.is_empty() && self.add_updates(start, 1) {
             let limit = self.transmit_limit();
             self.gossip.queue.sent(1, limit);
         }

@@ -178,6 +178,7 @@ impl ReplicaCx<'_> {
 
     /// Writes all changes of this step in one transaction: the entries together with the version
     /// vectors that cover them.
+    #[inline]
     pub(crate) fn flush_disk(&mut self) {
         if !self.env.config.durable
             || self.replica.writes.failed

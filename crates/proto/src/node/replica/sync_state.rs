@@ -46,6 +46,7 @@ impl SyncState {
     }
 
     /// When this node has to continue its own sync.
+    #[inline]
     pub(crate) fn deadline(&self) -> Time {
         match *self {
             SyncState::Idle | SyncState::Delegated { .. } | SyncState::Serving { .. } => {

@@ -13,6 +13,7 @@ use crate::wire::frame::{Frames, kind};
 
 impl SwimCx<'_> {
     /// Answers the ping of a member. With a summary, the ack asks the member to start a sync.
+    #[inline(always)] // once for each ping
     pub(crate) fn send_ack(
         &mut self,
         ping: &Ping,

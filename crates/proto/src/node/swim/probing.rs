@@ -387,6 +387,7 @@ impl SwimCx<'_> {
 
     /// Answers with an ack, or with "not me" if the ping was meant for another node. Any accusation
     /// against the sender comes along.
+    #[inline(always)] // once for each ping
     pub(crate) fn answer_ping(
         &mut self,
         ping: &Ping,
