@@ -324,7 +324,7 @@ pub(crate) enum Keyspace {
         /// eventual or causal. Stronger guarantees need consensus, see `tidings advise`.
         #[arg(long, value_name = "PROMISE")]
         consistency: Option<String>,
-        /// How long keys live unless a write sets another lifetime, such as 60s; 0s: forever.
+        /// How long plain values live unless a write sets another lifetime, such as 60s; 0s: forever.
         #[arg(long, value_name = "TIME")]
         lifetime: Option<String>,
         /// How updates travel: push, pull (for updates that can wait) or push-pull.

@@ -8,7 +8,7 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tidings::Error;
 use tidings::errors::CommandError;
-use tidings::kv::Policy;
+use tidings::kv::{Policy, Values};
 use tidings_settings::duration;
 
 use super::query::Query;
@@ -77,7 +77,7 @@ pub(super) async fn declare(
 ) -> Result<Response, ApiError> {
     let body = body_within(body, DECLARATION_BYTES_MAX, "declaration").await?;
     let declaration: Declaration = serde_json::from_slice(&body).map_err(|error| {
-        let expected = r#"JSON such as {"kind":"counter","consistency":"causal","lifetime":"60s"}"#;
+        let expected = r#"JSON such as {"kind":"lww","consistency":"causal","lifetime":"60s"}"#;
         ApiError::bad(format!("declaration: {error}: expected {expected}"))
     })?;
     let all = app.node.keyspaces().await?;
@@ -95,6 +95,10 @@ pub(super) async fn declare(
         if let Some(value) = value {
             policy.set(word, &value).map_err(|error| refused(&error))?;
         }
+    }
+    if let (Values::Merging(kind), Some(_)) = (policy.values, policy.lifetime_ms) {
+        let kind = kind.as_str();
+        return Err(ApiError::bad(format!("lifetime: a {kind} cannot expire: expected 0s")));
     }
     app.node.declare(&name, policy).await?;
     json(&record(&name, Some(policy)), query.pretty())

@@ -163,6 +163,9 @@ pub(super) async fn native_update(
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
     check_write(&app, &key, &query)?;
+    if query.text("ttl").is_some() {
+        return Err(ApiError::bad("ttl: values that merge cannot expire".to_owned()));
+    }
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let asked =

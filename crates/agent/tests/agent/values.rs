@@ -96,3 +96,12 @@ fn counters_work_from_the_command_line() {
     assert_eq!(wrong.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&wrong.stderr).contains("expected a 64-bit integer"));
 }
+
+#[test]
+fn a_lifetime_for_values_that_merge_is_refused() {
+    let agent = Agent::start("a", &[]);
+    assert_eq!(change(&agent, "hits?ttl=2s", &json!({"do": "add", "with": 1})), 400);
+    let set =
+        run_with(&agent, &["keyspace", "set", "hits", "--kind", "counter", "--lifetime", "2s"]);
+    assert!(String::from_utf8_lossy(&set.stderr).contains("cannot expire"), "{set:?}");
+}

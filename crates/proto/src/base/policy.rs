@@ -149,6 +149,7 @@ pub struct Policy {
     /// What readers without a session can rely on.
     pub consistency: Consistency,
     /// Milliseconds that a key lives unless its write says otherwise; `None` means forever.
+    /// Values that merge never expire.
     pub lifetime_ms: Option<u64>,
     /// How updates spread.
     pub mode: Mode,
