@@ -509,7 +509,7 @@ pub struct Conflict {
     pub discarded: (Dot, Hlc),
     /// The discarded value, up to
     /// [`CONFLICT_VALUE_BYTES_MAX`](crate::limits::CONFLICT_VALUE_BYTES_MAX) bytes; `None` if it
-    /// was a delete.
+    /// was a delete. A value that merges is given as text, such as `42` or `a, b`.
     pub value: Option<Arc<[u8]>>,
     /// Length of the complete value in bytes.
     pub value_len: usize,

@@ -297,9 +297,9 @@ const BUDGET: [(&str, usize); 16] = [
     ("node/", 2900),
     ("node/gossip/", 750),
     ("node/lifecycle/", 1050),
-    ("node/replica/", 4700),
+    ("node/replica/", 4650),
     ("node/swim/", 2500),
-    ("state/", 3000),
+    ("state/", 3050),
 ];
 
 #[test]

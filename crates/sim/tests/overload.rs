@@ -226,3 +226,54 @@ fn tenfold_overload_is_refused_and_ends_quickly() {
     );
     assert_eq!(world.seen().counts.false_failed, 0);
 }
+
+fn write_a_backlog(world: &mut World) {
+    for key in 0..3500 {
+        world.set(0, format!("k{key}"), vec![b'v'; 850]);
+    }
+    world.run_for(secs(1));
+}
+
+#[test]
+fn the_first_node_does_not_flood_new_members_with_what_they_have_synced() {
+    let mut world = rested(1, 1, &Config::lan());
+    write_a_backlog(&mut world);
+    for name in ["b", "c"] {
+        let host = world.add_node_with(name, Config::lan(), &[], &[]);
+        world.join(host, &[0]);
+    }
+    settle(&mut world, secs(60));
+    world.run_for(secs(20));
+    assert_eq!([0, 1, 2].map(|host| world.node(host).stats().drop_limited), [0; 3]);
+}
+
+/// After a partition, members forward what they have synced, and the duplicates are throttled.
+#[test]
+fn throttled_gossip_loses_no_probe() {
+    let mut world = rested(1, 3, &Config { stream_probe: false, ..Config::lan() });
+    world.split_off([0]);
+    world.run_for(secs(60));
+    write_a_backlog(&mut world);
+    let repeated = |world: &World| [0, 1, 2].map(|host| world.node(host).stats().probes_repeated);
+    let before = repeated(&world);
+    world.net.heal();
+    settle(&mut world, secs(60));
+    world.run_for(secs(20));
+    assert!(world.node(0).stats().drop_limited > 0);
+    assert_eq!(repeated(&world), before);
+}
+
+#[test]
+fn a_node_over_its_budget_is_not_reported_as_blocked_by_a_firewall() {
+    let config = Config { bytes_per_second: 2000, spread_target: secs(2), ..Config::lan() };
+    let mut world = rested(1, 2, &config);
+    for key in ["a", "b", "c"] {
+        world.set(0, key, vec![b'v'; 500_000]);
+        world.run_for(secs(2));
+        world.set(0, "small", key);
+        world.run_for(secs(40));
+    }
+    settle(&mut world, secs(300));
+    assert!(world.node(0).stats().budget_unanswered >= 3);
+    assert_eq!(world.node(1).stats().streams_blocked, 0);
+}

@@ -203,6 +203,11 @@ impl UpdateQueue {
         }
     }
 
+    /// Removes all updates of a topic.
+    pub fn clear(&mut self, topic: Topic) {
+        while self.classes[topic as usize].shed() {}
+    }
+
     /// An update with which the next packet may begin, accusations excepted: one of those that were
     /// sent least.
     pub fn first(&self) -> Option<(Topic, u64)> {

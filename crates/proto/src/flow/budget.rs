@@ -23,7 +23,7 @@ const BURST: Duration = Duration::from_secs(1);
 /// Largest debt, as the time that it takes to pay back. Only traffic that cannot wait (answers,
 /// joins, failure detection) gets that far.
 pub const DEBT_MAX: Duration = Duration::from_secs(30);
-/// With a larger debt than this, requests of peers about state are not answered. They ask again, or
+/// With a larger debt than this, requests of peers about state are declined. They ask again, or
 /// ask another node.
 const ANSWERS_DEBT: Duration = Duration::from_secs(2);
 /// Share of the rate that a node spends on syncs that it starts. The peer sends those bytes.

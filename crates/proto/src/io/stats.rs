@@ -150,7 +150,7 @@ counters! {
     reconfigured: "Changes of settings without a restart.",
     pace_changes: "Changes of the adaptive pace of gossip.",
     budget_waits: "Rounds that the byte budget delayed.",
-    budget_unanswered: "Requests not answered because of the byte budget.",
+    budget_unanswered: "Requests declined because of the byte budget.",
     bytes_over_budget: "Bytes sent beyond the byte budget.",
     gossip_packets_sent: "Gossip packets sent.",
     pulls_sent: "Pull requests sent.",

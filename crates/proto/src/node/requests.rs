@@ -185,7 +185,7 @@ impl Node {
         };
         let understood = self.dispatch_response(id, asked, sender, body).is_ok();
         if !understood && body.is_empty() {
-            // A node that is starting answers with an empty body. The request is repeated later.
+            // A node that is starting or over its byte budget answers with an empty body.
             self.env.stats.requests_failed += 1;
         } else if !understood {
             self.env.stats.drop_malformed += 1;

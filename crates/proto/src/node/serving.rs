@@ -76,9 +76,9 @@ impl Node {
             self.swim().on_sign_of_life(sender);
         }
         if !self.gossip.pace.budget.allows_answers() && asks_for_state(body) {
+            // An empty response means "ask again later". Silence would look like a firewall.
             self.env.stats.budget_unanswered += 1;
-            self.env.out.bytes.truncate(start);
-            return;
+            return self.gossip().send_response(BytesFor::Digest, id, start);
         }
         let looked_at = self.env.stats.entries_looked_at;
         // Build the response in a buffer of its own, because serving a request can append other

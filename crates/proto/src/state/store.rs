@@ -857,7 +857,8 @@ fn conflict(kept: &Entry, discarded: &Entry) -> Conflict {
 
 /// A conflict for a discarded write when the winning write is not known.
 pub fn conflict_without_winner(discarded: &Entry) -> Conflict {
-    let value = discarded.value.as_ref().filter(|_| discarded.is_live());
+    let readable = discarded.merged.as_ref().map(|merged| merged.to_text());
+    let value = readable.as_deref().or(discarded.value.as_deref()).filter(|_| discarded.is_live());
     Conflict {
         keyspace: discarded.keyspace.clone(),
         key: discarded.key.clone(),

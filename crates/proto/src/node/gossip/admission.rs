@@ -28,8 +28,6 @@ const LIVENESS_SHARE: f32 = 1.0 / 8.0;
 const PROBE_PACKETS: f32 = 4.0;
 /// A member may send us this many times what we send to a member.
 const RATE_TOLERANCE: f32 = 1.25;
-/// No probe or answer to a probe is longer.
-const LIVENESS_BYTES: usize = 256;
 
 /// A request that makes this node examine this many entries without sending them costs as much as
 /// another request. Examining them takes a few milliseconds. A sync that looks through as many
@@ -149,15 +147,14 @@ impl GossipCx<'_> {
     }
 }
 
-/// Whether the first frame belongs to a probe or an answer to one.
+/// Whether the first frame belongs to a probe or an answer to one. Updates may be piggybacked on it.
 fn is_liveness(bytes: &[u8]) -> bool {
     use kind::{ACK, COORDINATE, INDIRECT_ACK, NACK, NOT_ME, PING, PING_REQ, SHORT_PING};
     // Some acks follow a coordinate.
-    let probing = matches!(
+    matches!(
         bytes.get(HEADER_BYTES),
         Some(&(PING | SHORT_PING | ACK | COORDINATE | PING_REQ | INDIRECT_ACK | NACK | NOT_ME))
-    );
-    probing && bytes.len() <= LIVENESS_BYTES
+    )
 }
 
 /// Whether the frame carries an update that can be a duplicate.
@@ -195,7 +192,7 @@ mod tests {
         let mut node = Alone::new(Config::lan());
         let payer = RateLimitKey(node.add_member(2));
         let limit = node.gossip().packet_limit(payer);
-        let mut admits = |frame: u8| node.gossip().admits_packet(payer, &[frame; 60], limit);
+        let mut admits = |frame: u8| node.gossip().admits_packet(payer, &[frame; 1200], limit);
         assert!((0..100_000).any(|_| !admits(kind::ENTRY)));
         for frame in [kind::PING, kind::SHORT_PING, kind::ACK, kind::COORDINATE] {
             assert!(admits(frame), "frame {frame}");

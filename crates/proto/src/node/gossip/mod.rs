@@ -182,13 +182,11 @@ impl GossipCx<'_> {
         accusations + members + state + events > 0
     }
 
-    /// The lowest-priority topic to send now. Without live peers, packets only go to addresses that
-    /// are probably dead, so entries and events stay in the queue.
+    /// The lowest-priority topic that the byte budget allows now.
     fn lowest_topic(&self) -> Topic {
         match self.gossip.pace.budget.last_allowed() {
             None => Topic::Accusation,
             Some(Traffic::Members | Traffic::Syncs) => Topic::Member,
-            Some(_) if self.swim.table.live().is_empty() => Topic::Member,
             Some(Traffic::State) => Topic::State,
             Some(Traffic::Events) => Topic::Event,
         }
@@ -205,6 +203,11 @@ impl GossipCx<'_> {
     /// Sends queued updates to a few peers, and schedules the next round.
     pub(crate) fn run_round(&mut self) {
         let now = self.env.now.mono;
+        if self.swim.table.live().is_empty() && self.env.config.anti_entropy {
+            // Any future peer gets these by a sync. The backlog would flood it with duplicates.
+            self.gossip.queue.clear(Topic::State);
+            self.gossip.queue.clear(Topic::Event);
+        }
         let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
         let k = if prompt { self.env.config.eager_fanout } else { self.env.config.fanout };
         let peers = self.gossip_to(k, prompt);
@@ -616,11 +619,10 @@ mod tests {
     }
 
     #[test]
-    fn entries_stay_in_the_queue_until_there_is_a_live_peer() {
+    fn a_node_without_peers_keeps_no_backlog() {
         let mut node = with_peers(0);
+        node.gossip().run_round();
         assert_eq!(piggybacked(&mut node), 0);
-        node.add_member(2);
-        assert_eq!(piggybacked(&mut node), 1);
     }
 
     #[test]

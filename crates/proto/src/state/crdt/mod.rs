@@ -149,6 +149,19 @@ impl Merged {
         })
     }
 
+    /// The contents for people to read: a number, or the parts separated by commas.
+    pub(crate) fn to_text(&self) -> Vec<u8> {
+        let field =
+            |(_, name, value): (Kind, &[u8], Merged)| [name, b"=", &value.to_text()].concat();
+        let parts: Vec<Vec<u8>> = match (self.kind, self.number()) {
+            (_, Some(number)) => return number.to_string().into(),
+            (Kind::Flag, _) => return self.is_enabled().to_string().into(),
+            (Kind::Map, _) => self.fields().map(field).collect(),
+            _ => self.elements().chain(self.siblings()).map(|part| part.to_vec()).collect(),
+        };
+        parts.join(&b", "[..])
+    }
+
     // Encoding.
 
     #[doc(hidden)]
@@ -326,6 +339,7 @@ mod tests {
         let both =
             joined(&[at(1, &counter, Operation::Add(2)), at(2, &counter, Operation::Add(-4))]);
         assert_eq!(both.number(), Some(3));
+        assert_eq!([both.to_text(), set.to_text()], [b"3", b"x"]);
         let max = at(1, &Merged::new(Kind::Max), Operation::Offer(-3));
         assert_eq!(joined(&[at(2, &max, Operation::Offer(9)), max.clone()]).number(), Some(9));
     }
