@@ -15,6 +15,6 @@ SECTIONS {
         *(.text.*tidings_proto*Outbox* .text.*tidings_proto*5Table* .text.*tidings_proto9detection*)
         *(.text.*tidings_proto4base4hash* .text.*tidings_proto4base3rng* .text.*tidings_proto4wire*)
         *(.text.*tidings_proto4node4Node* .text.*tidings_proto4node7packets* .text.*tidings_proto4node6probes*)
-        *(.text.*tidings_proto4node9admission* .text.*tidings_proto4node6gossip* .text.*tidings_proto4node4swim*)
+        *(.text.*tidings_proto5tuner* .text.*tidings_proto4node6gossip* .text.*tidings_proto4node4swim*)
     }
 } INSERT BEFORE .text;

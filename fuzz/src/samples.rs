@@ -78,7 +78,7 @@ pub fn frames() -> Samples {
         (
             kind::REFUTATION,
             vec![body(|out| {
-                Refutation { subject: id(1).short(), incarnation: 2, sum: 7 }.put(out)
+                Refutation { subject: id(1).short(), incarnation: 2, sum: 7 }.put(out);
             })],
         ),
         (kind::COORDINATE, places()),

@@ -448,7 +448,7 @@ impl World {
             }
             Waiting::Unreachable { to } => self.handle(host, Input::Unreachable { to }),
             Waiting::Request { call, from, bytes } => {
-                self.deliver_request(host, call, from, &bytes)
+                self.deliver_request(host, call, from, &bytes);
             }
             Waiting::Response { id, result, .. } => {
                 let result = result.as_deref().map_err(|e| *e);

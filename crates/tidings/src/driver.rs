@@ -510,7 +510,7 @@ impl Driver {
                     let _ = reply.send(Err(identity_taken()));
                 }
                 Some(DriverRequest::Command { command, reply }) => {
-                    self.submit(command, Some(reply))
+                    self.submit(command, Some(reply));
                 }
                 Some(DriverRequest::CommandIf { condition, command, reply }) => {
                     match condition(&self.core.view()) {
@@ -525,7 +525,7 @@ impl Driver {
                 }
                 Some(DriverRequest::Keys(request)) => self.answer_keys(request),
                 Some(DriverRequest::Ask { to, text, limit, reply }) => {
-                    self.ask(to, &text, limit, reply)
+                    self.ask(to, &text, limit, reply);
                 }
                 Some(DriverRequest::Stop) | None => {
                     self.end(None);

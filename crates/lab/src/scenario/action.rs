@@ -505,7 +505,7 @@ pub fn check_deaths(
                 }
             }
             ActionKind::Restart(who) | ActionKind::Join(who) => {
-                dead = dead.saturating_sub(who.most())
+                dead = dead.saturating_sub(who.most());
             }
             _ => {}
         }

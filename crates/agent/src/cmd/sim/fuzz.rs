@@ -78,7 +78,7 @@ fn run_batch(flags: &Flags, work: &Work<'_>) -> Result<(), Failure> {
     let range = flags.seeds.clone().expect("clap asks for seeds or a file");
     let asked = range.end - range.start;
     let results = run_seeds(work, flags.generation, range, text(flags), &|violation| {
-        report(flags, violation)
+        report(flags, violation);
     });
     summarize(flags, &results, asked, started.elapsed());
     if flags.shrink {
