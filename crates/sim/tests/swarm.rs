@@ -41,6 +41,10 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
         "an event was delivered twice after its sender was dropped; an old delete came late",
     ),
     (3, &[3319], "a writer that came back during a garbage collection was dropped"),
+    (3, &[5231, 7692], "a lone node that was told to join a dead address ignored its seeds"),
+    (3, &[5847], "a peer with a closed port was replaced by itself, again and again"),
+    (3, &[9338], "join requests timed out on a network that was slow, but fit the probe period"),
+    (3, &[5065], "rule 8 expected a probe although the only peer had the node's own address"),
     (4, &[128, 2566], "a node on an old copy of its disk was ready before it had a new identity"),
     (4, &[625], "a member that stopped as its partition ended handed its writes to no other"),
     (

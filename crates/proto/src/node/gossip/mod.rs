@@ -232,9 +232,11 @@ impl GossipCx<'_> {
         let at = |&slot: &Slot| self.swim.table.in_use(slot) && self.swim.table.addr(slot) == to;
         let Some(place) = self.gossip.choice.last.iter().position(at) else { return };
         let slot = self.gossip.choice.last.swap_remove(place);
+        // A peer that has refused before is only chosen if there is no better one.
+        let last_resort = self.gossip.choice.refused.contains(slot, now);
         self.gossip.choice.refused.add(slot, now);
         let listens = |&slot: &Slot| !self.gossip.choice.refused.contains(slot, now);
-        if !self.swim.table.live().iter().any(listens) {
+        if last_resort || !self.swim.table.live().iter().any(listens) {
             return; // no other peer is left; the next round tries them all again
         }
         if let Some(first_update) = self.gossip.choice.last_update {

@@ -27,6 +27,7 @@ use crate::wire::packet;
 
 /// A join command without `retry` is answered within this time.
 const JOIN_DEADLINE: Duration = Duration::from_millis(3800);
+/// A longer probe period replaces this timeout, because it means that the network is slow.
 const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
 /// A node is refused while another live member has its name. It retries for this many probe
 /// periods, which is enough for a dead holder to be declared failed, and then ends.
@@ -233,7 +234,8 @@ impl Node {
         self.swim.put_member(ME, &mut self.env.out.bytes);
         let asked =
             PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };
-        let sent = self.gossip().ask(start, asked, JOIN_REQUEST_TIMEOUT).is_some();
+        let timeout = JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period);
+        let sent = self.gossip().ask(start, asked, timeout).is_some();
         if let Some(attempt) = self.swim.joins.get(id) {
             attempt.pending += usize::from(sent);
         } else if let (Some(search), false) = (&mut self.swim.joins.search, sent) {
@@ -331,7 +333,8 @@ impl Node {
         MemberDigest { cursor: next, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
         let ask = RequestKind::Join { attempt, cursor: next };
         let asked = PendingRequest { ask, peer: Some(peer), addr };
-        if self.gossip().ask(start, asked, JOIN_REQUEST_TIMEOUT).is_none() {
+        let timeout = JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period);
+        if self.gossip().ask(start, asked, timeout).is_none() {
             self.on_join_failed(attempt, addr, JoinFailure::Timeout);
         }
         Ok(())

@@ -257,7 +257,15 @@ impl Node {
             return;
         }
         self.swim.synced &= !self.swim.table.live().is_empty();
-        let search = self.swim.joins.search.get_or_insert_with(|| SeedSearch::new(now));
+        let search = self.swim.joins.search.get_or_insert_with(|| {
+            let mut search = SeedSearch::new(now);
+            if !self.swim.synced {
+                // Until this node is synced, only the search contacts its earlier seeds.
+                let seeds = self.swim.seeds.iter().map(|seed| seed.addr);
+                search.add(&Vec::from_iter(seeds.filter(|&addr| known.insert(addr))), false);
+            }
+            search
+        });
         search.is_seed |= is_seed;
         search.add(&addrs, remembered);
         search.at = now;
