@@ -177,6 +177,7 @@ impl Coordinates {
     }
 
     /// Appends this node's coordinate to one ack in `SEND_EVERY`, and to all of the first ones.
+    #[inline(always)] // once for each ping
     pub fn put_sometimes(&mut self, out: &mut Vec<u8>) {
         self.acks = self.acks.wrapping_add(1);
         if self.acks <= SENT_AT_FIRST || self.acks.is_multiple_of(SEND_EVERY) {

@@ -90,6 +90,7 @@ impl Syncs {
     }
 
     /// The peer has the same state as this node, so earlier failures with it no longer matter.
+    #[inline(always)] // once for each ping
     fn on_equal(&mut self, peer: NodeId) {
         self.pace.settled();
         // This runs for nearly every ping, and the map is nearly always empty.

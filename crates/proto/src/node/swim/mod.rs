@@ -205,6 +205,7 @@ impl Swim {
 
     /// Writes any accusation or verdict against the receiver, so that it can refute at once (the
     /// buddy system of Lifeguard).
+    #[inline(always)] // once for each ping
     pub(crate) fn put_buddy(&self, id: NodeId, out: &mut Vec<u8>) {
         let Some(slot) = self.slot_of(id) else { return };
         if let Some(s) = self.suspicions.get(slot) {
@@ -236,6 +237,7 @@ impl Swim {
 
     /// The member that has sent a packet, if the driver authenticated it or the packet comes from
     /// its address. This runs before the packet is verified, so only rate limits may rely on it.
+    #[inline(always)] // once for each ping
     pub(crate) fn identify_sender(
         &mut self,
         from: SocketAddr,
@@ -318,6 +320,7 @@ impl SwimCx<'_> {
     }
 
     /// Sends a packet of the failure detector, together with heartbeat counters and updates.
+    #[inline(always)] // once for each ping
     pub(crate) fn send(&mut self, spent: BytesFor, start: usize, to: SocketAddr) {
         self.gossip().count_since(spent, start);
         self.piggyback_counters(start);
