@@ -112,7 +112,7 @@ impl Cluster {
     fn start(count: usize) -> Cluster {
         let seed = format!("{}:7946", host(0));
         let parent = std::process::id().to_string();
-        let agents: Vec<Agent> = (0..count)
+        let (agents, heard) = (0..count)
             .map(|index| {
                 let bind = format!("{}:7946", host(index));
                 let mut flags = vec!["--profile", "lan", "--bind", &bind];
@@ -120,10 +120,11 @@ impl Cluster {
                 if index > 0 {
                     flags.extend(["--join", &seed]);
                 }
-                Agent::start(&format!("n{index}"), &flags)
+                let agent = Agent::start(&format!("n{index}"), &flags);
+                let heard = follow(&agent);
+                (agent, heard)
             })
-            .collect();
-        let heard = agents.iter().map(follow).collect();
+            .unzip();
         let cluster = Cluster { agents, heard };
         eventually("all see all", || cluster.all_alive().then_some(()));
         for agent in &cluster.agents {
@@ -436,7 +437,10 @@ fn a_flood_of_garbage_is_counted_by_reason_and_harms_nobody() {
         assert!(dropped >= JUNK_DATAGRAMS as u64 * 9 / 10, "{dropped} drops counted");
         cluster.nobody_failed("during the flood");
         assert!(cluster.all_alive(), "all are alive, and nobody else is known");
-        assert_eq!(cluster.changes("join").len(), 0, "no member came out of garbage");
+        for (by, name) in cluster.changes("join") {
+            let is_real = (0..cluster.agents.len()).any(|index| name == format!("n{index}"));
+            assert!(is_real, "{by} made the member {name:?} out of garbage");
+        }
     });
 }
 
