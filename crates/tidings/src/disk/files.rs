@@ -283,7 +283,17 @@ struct Files {
     dir: PathBuf,
     /// The device and the inode of the data file.
     identity: (u64, u64),
-    _lock: File,
+    _lock: DirectoryLock,
+}
+
+/// Closing the file is not enough to release the lock: a child process that another thread is
+/// starting shares the descriptor until it calls exec.
+struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        let _ = self.0.unlock(); // if this fails, the last close releases it
+    }
 }
 
 impl Files {
@@ -298,6 +308,7 @@ impl Files {
             Err(TryLockError::WouldBlock) => return Err(DataDirFault::InUse),
             Err(TryLockError::Error(e)) => return Err(e.into()),
         }
+        let lock = DirectoryLock(lock);
         private::tighten(dir);
         let path = dir.join(DATA_FILE);
         if !path.try_exists()? {
@@ -642,6 +653,15 @@ mod tests {
         assert!(matches!(fault(dir.path()).await, DataDirFault::InUse));
         disk.close().await;
         open(dir.path()).await.0.close().await;
+    }
+
+    #[test]
+    fn a_descriptor_in_a_child_process_does_not_keep_the_lock() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let inherited = file.reopen().unwrap();
+        inherited.lock().unwrap();
+        drop(DirectoryLock(inherited.try_clone().unwrap()));
+        file.as_file().try_lock().unwrap();
     }
 
     #[tokio::test]

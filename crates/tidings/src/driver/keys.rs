@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Driver;
+use crate::Status;
 use crate::secure::keyring::{KeyId, Keyring, PLAIN};
 use crate::secure::packet::Dropped;
 use crate::secure::{KEYS_TAG, KeyStatus, LastKey, Rekeyed};
@@ -110,8 +111,10 @@ impl Driver {
         }
         let view = self.core.view();
         self.key_watch.chosen = Some(Instant::now());
-        // While members still arrive, those without a key may be missing.
-        self.key_watch.changed = self.security.has_choice() && view.joining();
+        // Look again later while members still arrive, because those without a key may be missing,
+        // and while one is leaving, because no event reports that it has finished.
+        let leaving = || view.tag(KEYS_TAG).any(|(_, status, _)| status == Status::Leaving);
+        self.key_watch.changed = self.security.has_choice() && (view.joining() || leaving());
         if !view.joining()
             && let Some(key) = self.security.choose(view.tag(KEYS_TAG))
         {
