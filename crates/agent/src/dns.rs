@@ -62,7 +62,9 @@ impl Dns {
                 or a loopback address";
             return Err(loaded.refuse("dns", &addr.to_string(), expected));
         }
-        match sockets(addr) {
+        // The TCP port that the system picks may be taken for UDP.
+        let tries = if addr.port() == 0 { BIND_TRIES } else { 1 };
+        match (1..tries).fold(sockets(addr), |bound, _| bound.or_else(|_| sockets(addr))) {
             Ok((datagrams, streams)) => Ok(Some(Dns {
                 addr: streams.local_addr().unwrap_or(addr),
                 datagrams,
@@ -98,6 +100,8 @@ impl Dns {
         Ok(())
     }
 }
+
+const BIND_TRIES: usize = 32;
 
 /// Both kinds of socket on one port, which may be 0.
 fn sockets(addr: SocketAddr) -> io::Result<(std::net::UdpSocket, std::net::TcpListener)> {
