@@ -17,6 +17,8 @@ CHECKOUT = HERE.parent
 INSTALLED = CHECKOUT / "target" / "clients"
 TIDINGS = os.environ.get("TIDINGS_BIN", CHECKOUT / "target" / "debug" / "tidings")
 DEBIAN = {"victoria-metrics": "victoria-metrics", "haproxy": "haproxy", "dig": "bind9-dnsutils"}
+# The system assigns only higher ports, so these stay free while an agent restarts.
+PORTS = iter(range(20_000 + os.getpid() % 100 * 100, 32_768))
 PATIENCE = 30  # seconds until a client must have followed a change
 
 
@@ -72,9 +74,15 @@ def call(command, **options):
 
 
 def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    for port in PORTS:
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            try:
+                tcp.bind(("127.0.0.1", port))
+                udp.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+            return port
+    raise SystemExit("FAILED: no free port")
 
 
 def request(addr, method, path, body=None, headers={}):

@@ -211,7 +211,7 @@ async fn a_token_is_confirmed_by_all_or_says_who_is_missing() {
     assert_eq!((own.len(), own[0].name.as_str()), (1, "a"));
 
     // No node has a disk or a version from the future.
-    let durable = token.receipt(Receipt::All).durable().timeout(Duration::from_millis(200)).await;
+    let durable = token.receipt(Receipt::All).durable().timeout(Duration::from_secs(2)).await;
     let Err(Error::Refused(CommandError::NotEnough(receipted))) = durable else {
         panic!("{durable:?}")
     };

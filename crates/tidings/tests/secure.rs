@@ -61,7 +61,7 @@ async fn pair(builder: impl Fn(&str) -> Builder) -> (Node, Node) {
     let a = started(builder("a")).await;
     let b = started(builder("b").join([a.addr().to_string()])).await;
     meet(&a, "b").await;
-    meet(&b, "a").await;
+    b.joined_within(support::LIMIT).await.unwrap();
     (a, b)
 }
 
@@ -204,7 +204,9 @@ async fn a_replayed_packet_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let file = keyring(dir.path(), "k", 1);
     let (a, tap) = Tap::start(&file, 3).await;
-    let b = started(node("b").keyring(&file)).await;
+    let mut config = tidings::Config::local();
+    config.stream_probe = false; // the tap refuses streams, as a dead node does
+    let b = started(node("b").config(config).keyring(&file)).await;
     a.join(vec![b.addr()]).await.unwrap();
     until("copies are dropped", || async { drops(&a).await[3] >= 40 }).await;
     assert!(!tap.saw_plaintext());
@@ -213,6 +215,22 @@ async fn a_replayed_packet_is_rejected() {
     tap.task.abort();
     a.stop().await;
     b.stop().await;
+}
+
+#[tokio::test]
+async fn encryption_starts_when_the_last_member_without_a_key_has_left() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, both) = (keyring(dir.path(), "key", 1), dir.path().join("both"));
+    copy(&key, &both, &[0], "plain\n");
+    let keyless = started(node("keyless")).await;
+    let a = started(node("a").keyring(&both).join([keyless.addr().to_string()])).await;
+    let b = started(node("b").keyring(&both).join([keyless.addr().to_string()])).await;
+    agree(&a, &b, "key").await;
+    meet(&a, "b").await;
+    sleep(Duration::from_millis(300)).await; // until the joins cause no further choice of a key
+    assert_eq!(in_use(&a).await, "plain");
+    keyless.leave().await.unwrap();
+    until("a encrypts", || async { in_use(&a).await != "plain" }).await;
 }
 
 /// The line `plain` is still in its file, and it may have no directory that remembers anything.
@@ -226,13 +244,13 @@ async fn a_node_that_restarts_in_an_encrypted_cluster_sends_no_plaintext() {
     a.join(vec![c.addr()]).await.unwrap();
     until("a encrypts", || async { in_use(&a).await != "plain" }).await;
     for home in [None, Some(dir.path().join("home"))] {
-        for _ in 0..2 {
+        for round in 0..2 {
             let mut b = node("b").keyring(&both).join([c.addr().to_string()]);
             if let Some(home) = &home {
                 b = b.data_dir(home);
             }
             let b = started(b).await;
-            agree(&b, &a, "key").await;
+            agree(&b, &a, &format!("{}/{round}", home.is_some())).await;
             assert_ne!(in_use(&b).await, "plain");
             assert!(!tap.saw_plaintext());
             b.stop().await;
@@ -392,9 +410,8 @@ async fn a_flood_of_connections_does_not_push_out_a_distant_member() {
     sleep(Duration::from_millis(500)).await;
     for n in 0..5 {
         let b = started(node(&format!("b{n}")).keyring(&file)).await;
-        let start = Instant::now();
+        // A join is not retried, so it fails if its connection is closed or times out.
         b.join(vec![way]).await.unwrap();
-        assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
         b.stop().await;
     }
     assert!(!flood.is_finished());

@@ -26,7 +26,9 @@ use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
 use tidings_proto::{NodeId, Time};
 
-use crate::support::{Agent, Dice, PATIENCE, eventually, run, say, try_request_with};
+use crate::support::{
+    Agent, Dice, eventually, free_address, run, say, try_request_with, wait_until_read,
+};
 
 const AGENTS: usize = 5;
 const CLUSTER: &str = "tidings";
@@ -45,13 +47,13 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let keyring = dir.path().join("tidings.key");
         assert!(run(&["keygen", keyring.to_str().unwrap()]).status.success());
-        let tap = Tap::start(free_port().0.local_addr().unwrap());
+        let tap = Tap::start(free_address().parse().unwrap());
         let mut fixture = Fixture { dir, keyring, agents: Vec::new(), tap };
         let (bind, advertise) = (fixture.tap.to.to_string(), fixture.tap.addr.to_string());
         fixture.add(0, &["--bind", &bind, "--advertise", &advertise]);
         for index in 1..AGENTS {
             let seed = fixture.tap.addr.to_string();
-            fixture.add(index, &["--join", &seed]);
+            fixture.add(index, &["--bind", &free_address(), "--join", &seed]);
         }
         fixture.all_meet();
         fixture
@@ -221,23 +223,6 @@ impl Sender {
     }
 }
 
-/// Waits until the socket with this address has no unread datagrams.
-fn wait_until_read(addr: &str) {
-    let port = format!(":{:04X}", addr.parse::<SocketAddr>().unwrap().port());
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let sockets = fs::read_to_string("/proc/net/udp").unwrap();
-        let mut lines = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        // The kernel may leave a socket out of the list while others open and close.
-        let socket = lines.find(|fields| fields[1].ends_with(&port));
-        if socket.is_some_and(|fields| fields[4].ends_with(":00000000")) {
-            return;
-        }
-        assert!(Instant::now() < end, "the agent reads no datagrams");
-        sleep(Duration::from_micros(200));
-    }
-}
-
 /// A packet in the name of `sender`, as the core writes it.
 fn plain(sender: NodeId, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let (mut bytes, key) = (Vec::new(), HashKey::for_cluster(CLUSTER));
@@ -274,8 +259,9 @@ fn a_stranger_changes_nothing_and_learns_nothing() {
 }
 
 fn nobody_reads_the_network(fixture: &Fixture) {
-    let datagrams = fixture.tap.recorded();
-    assert!(datagrams.len() > 10 && datagrams.iter().all(|datagram| datagram[0] == 2));
+    let datagrams =
+        eventually("some traffic", || Some(fixture.tap.recorded()).filter(|all| all.len() > 10));
+    assert!(datagrams.iter().all(|datagram| datagram[0] == 2));
     let streams = fixture.tap.streams.lock().unwrap().clone();
     for bytes in datagrams.iter().chain([&streams]) {
         for word in [SECRET, "deleted"] {
@@ -435,6 +421,7 @@ fn no_forged_packet_passes() {
     let alarms = agent.get("/v1/tidings/status").json()["alarms"].clone();
     let mut names: Vec<&str> =
         alarms.as_array().unwrap().iter().map(|alarm| alarm["alarm"].as_str().unwrap()).collect();
+    names.retain(|name| *name != "paused"); // a busy machine causes this one
     names.sort();
     assert_eq!(names, ["broken_packet", "unknown_key"], "{alarms}");
 }

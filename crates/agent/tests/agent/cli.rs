@@ -108,8 +108,10 @@ fn alarms_have_one_name_in_the_log_in_status_and_in_the_documentation() {
     let line = crate::support::eventually("the log tells of two nodes with one name", || {
         holder.log().lines().find(|l| l.contains("alarm: name_conflict: ")).map(str::to_owned)
     });
-    let alarm = &holder.get("/v1/tidings/status").json()["alarms"][0];
-    assert_eq!(alarm["alarm"], "name_conflict");
+    let alarm = crate::support::eventually("the status lists the alarm", || {
+        let status = holder.get("/v1/tidings/status").json();
+        status["alarms"].as_array()?.iter().find(|it| it["alarm"] == "name_conflict").cloned()
+    });
     assert!(line.ends_with(alarm["text"].as_str().unwrap()), "{line}: {alarm}");
     let page = documentation("operating.md");
     for name in tidings_proto::io::Alarm::NAMES {

@@ -15,10 +15,10 @@ fn round_trips_between_any_two_members_are_estimated() {
     let estimate = record["estimate_ms"].as_f64().expect("an estimate");
     assert!((0.0..1_000.0).contains(&estimate), "{record}");
     assert!(record["measured_ms"].is_null(), "a cannot have measured it: {record}");
+    eventually("a has measured c", || a.get("/v1/tidings/rtt/c").json()["measured_ms"].as_f64());
     let own = rtt(&["c"]);
     let told = String::from_utf8_lossy(&own.stdout).into_owned();
     assert!(own.status.success() && told.contains("c to a: estimated"), "{told}");
-    assert!(a.get("/v1/tidings/rtt/c").json()["measured_ms"].is_number());
 
     let unknown = rtt(&["b", "nobody"]);
     assert_eq!(unknown.status.code(), Some(1));

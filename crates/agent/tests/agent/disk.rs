@@ -145,7 +145,7 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
     eventually("writes are taken again", || {
         (agent.put("/v1/kv/after", b"kept").status == 200).then_some(())
     });
-    eventually("it is ready again", || (agent.get("/readyz").status == 200).then_some(()));
+    agent.wait_until_ready();
     for missing in [&key[..], "/v1/kv/still"] {
         for agent in [&agent, &peer] {
             assert_eq!(agent.get(missing).status, 404, "{missing} was refused");
@@ -314,7 +314,7 @@ fn after_its_data_directory_was_deleted_an_agent_accepts_no_write_and_is_not_rea
     fs::remove_dir_all(&data).unwrap();
     eventually("not ready without a write", || (idle.get("/readyz").status == 503).then_some(()));
     assert!(idle.get("/readyz").text().contains("data directory"));
-    assert!(idle.log().contains("deleted or replaced"), "{}", idle.log());
+    eventually("the log says why", || idle.log().contains("deleted or replaced").then_some(()));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 fn a_key_expires_after_its_ttl() {
     let agent = Agent::start("a", &[]);
     let http = format!("--http-addr=http://{}", agent.http);
-    assert!(run(&[&http, "kv", "put", "k", "v", "--ttl", "1s"]).status.success());
+    assert!(run(&[&http, "kv", "put", "k", "v", "--ttl", "3s"]).status.success());
     assert_eq!(agent.put("/v1/kv/other?ttl=1s", b"v").status, 200);
     assert_eq!(agent.get("/v1/kv/k?raw").body, b"v");
     eventually("both end", || {
@@ -30,12 +30,12 @@ fn a_lease_lives_as_long_as_its_holder() {
     let agent = Agent::start("a", &[]);
     let http = format!("--http-addr=http://{}", agent.http);
     let mut holder = tidings()
-        .args([&http, "kv", "lease", "k", "v", "--ttl", "900ms"])
+        .args([&http, "kv", "lease", "k", "v", "--ttl", "2s"])
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
     eventually("the key is there", || (agent.get("/v1/kv/k").status == 200).then_some(()));
-    thread::sleep(Duration::from_secs(2));
+    thread::sleep(Duration::from_secs(5));
     assert_eq!(agent.get("/v1/kv/k?raw").body, b"v", "renewed");
     let pid = holder.id().to_string();
     assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());

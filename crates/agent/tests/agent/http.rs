@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, PATIENCE};
+use crate::support::{Agent, PATIENCE, free_address};
 
 #[test]
 fn the_watch_begins_with_a_snapshot_of_this_node() {
@@ -105,10 +105,7 @@ fn tags_are_merged_and_unset() {
 #[test]
 fn a_join_that_cannot_work_is_an_error_within_four_seconds() {
     let agent = Agent::start("a", &[]);
-    let closed = {
-        let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        socket.local_addr().unwrap().to_string()
-    };
+    let closed = free_address();
     // A port that accepts and never answers.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mute_addr = mute.local_addr().unwrap().to_string();

@@ -6,7 +6,7 @@ use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -19,7 +19,9 @@ struct Cluster {
     /// Where the writer finds agents that are up.
     up: Arc<Mutex<Vec<String>>>,
     writing: Arc<AtomicBool>,
-    writer: Option<thread::JoinHandle<(usize, Vec<String>)>>,
+    writes: Arc<AtomicUsize>,
+    /// Returns the writes that failed.
+    writer: Option<thread::JoinHandle<Vec<String>>>,
 }
 
 const AGENTS: usize = 20;
@@ -33,7 +35,8 @@ impl Cluster {
             agents.push(member(index, Some(&seed), flags));
         }
         let up = Arc::new(Mutex::new(agents.iter().map(|agent| agent.http.clone()).collect()));
-        let mut cluster = Cluster { agents, up, writing: Arc::default(), writer: None };
+        let mut cluster =
+            Cluster { agents, up, writing: Arc::default(), writes: Arc::default(), writer: None };
         cluster.all_meet();
         cluster.write();
         cluster
@@ -51,11 +54,12 @@ impl Cluster {
 
     /// A hundred writes a second, each to the next agent, until `written`.
     fn write(&mut self) {
-        let (up, writing) = (self.up.clone(), self.writing.clone());
+        let (up, writing, writes) = (self.up.clone(), self.writing.clone(), self.writes.clone());
         writing.store(true, Ordering::Relaxed);
         self.writer = Some(thread::spawn(move || {
-            let (mut count, mut failed) = (0, Vec::new());
+            let mut failed = Vec::new();
             while writing.load(Ordering::Relaxed) {
+                let count = writes.fetch_add(1, Ordering::Relaxed);
                 let next = Instant::now() + WRITE_EVERY;
                 let up = up.lock().unwrap(); // an agent that ends is taken out before
                 let addr = &up[count % up.len()];
@@ -65,17 +69,17 @@ impl Cluster {
                     other => failed.push(format!("write {count} at {addr}: {other:?}")),
                 }
                 drop(up);
-                count += 1;
                 sleep(next.saturating_duration_since(Instant::now()));
             }
-            (count, failed)
+            failed
         }));
     }
 
     /// How many writes there were; none may have failed.
     fn written(&mut self) -> usize {
         self.writing.store(false, Ordering::Relaxed);
-        let (count, failed) = self.writer.take().unwrap().join().unwrap();
+        let failed = self.writer.take().unwrap().join().unwrap();
+        let count = self.writes.load(Ordering::Relaxed);
         assert!(failed.is_empty(), "{} of {count}: {}", failed.len(), failed[0]);
         count
     }
@@ -87,11 +91,11 @@ impl Cluster {
 
     fn put_back(&self, index: usize) {
         let agent = &self.agents[index];
-        eventually("it takes writes", || (agent.get("/readyz").status == 200).then_some(()));
+        agent.wait_until_ready();
         self.up.lock().unwrap().push(agent.http.clone());
     }
 
-    /// Agents but `stopped` read their keyring again.
+    /// Makes all agents except `stopped` read their keyring again, and waits for further writes.
     fn reload(&self, stopped: Option<usize>) {
         for (index, agent) in self.agents.iter().enumerate() {
             if Some(index) != stopped {
@@ -99,6 +103,9 @@ impl Cluster {
                 assert_eq!(answer.status, 200, "{}", answer.text());
             }
         }
+        let writes = || self.writes.load(Ordering::Relaxed);
+        let enough = writes() + 30;
+        eventually("the writes continue", || (writes() >= enough).then_some(()));
     }
 
     /// Waits until the key that is not `before` encrypts everywhere, and returns it.
@@ -196,9 +203,9 @@ fn a_plaintext_cluster_becomes_encrypted_without_a_failed_write() {
     let mut cluster = Cluster::start(&[]);
     for index in 0..AGENTS {
         cluster.take_out(index);
+        assert_eq!(key_in_use(&cluster.agents[(index + 1) % AGENTS]), "plain");
         cluster.agents[index].signal("TERM");
         assert_eq!(cluster.agents[index].wait(), Some(0));
-        assert_eq!(key_in_use(&cluster.agents[(index + 1) % AGENTS]), "plain");
         let seed = cluster.agents[(index + 1) % AGENTS].gossip.clone();
         let flags = ["--keyring", file.to_str().unwrap()];
         cluster.agents[index] = member(index, Some(&seed), &flags);

@@ -4,7 +4,6 @@
 //! and restarted. `SEED=n` repeats the choices of a run. `SOAK=1` kills 100 agents instead of 10.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -15,7 +14,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
-use crate::support::{Agent, Dice, PATIENCE, eventually, request, say, tidings, try_request};
+use crate::support::{
+    Agent, Dice, PATIENCE, eventually, free_address, random_seed, request, say, tidings,
+    try_request,
+};
 
 const AGENTS: usize = 4;
 const SHARED_KEYS: usize = 5;
@@ -33,7 +35,7 @@ struct Seat {
 
 impl Seat {
     fn new(index: usize, home: &Path, first: Option<&Seat>) -> Seat {
-        let (gossip, http) = (quiet_address(), quiet_address());
+        let (gossip, http) = (free_address(), free_address());
         let data = home.join(format!("n{index}"));
         let mut flags = vec!["--bind", &gossip, "--http", &http, "--data-dir"];
         flags.push(data.to_str().unwrap());
@@ -81,23 +83,6 @@ impl Seat {
         process.kill().expect("a child");
         process.wait().expect("a child");
     }
-}
-
-/// An address that stays free while its agent is down: below the ports that connections leave from.
-fn quiet_address() -> String {
-    let mut dice = Dice::new(random_seed());
-    for _ in 0..1000 {
-        let addr = format!("127.0.0.1:{}", 10_240 + dice.below(20_000));
-        if TcpListener::bind(&addr).is_ok() && UdpSocket::bind(&addr).is_ok() {
-            return addr;
-        }
-    }
-    panic!("no free port");
-}
-
-fn random_seed() -> u64 {
-    use std::hash::{BuildHasher, RandomState};
-    RandomState::new().hash_one(Instant::now())
 }
 
 /// What a writer asked for, and the answer if there was one.

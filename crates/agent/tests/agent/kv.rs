@@ -74,6 +74,7 @@ fn all_64_bits_of_flags_reach_other_agents_and_the_disk() {
         entry[0]["Flags"].as_u64()
     };
     let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
     eventually("b has the flags", || {
         (flags(&b, "k") == Some(3304740253564472344) && flags(&b, "most") == Some(u64::MAX))
             .then_some(())
@@ -81,7 +82,7 @@ fn all_64_bits_of_flags_reach_other_agents_and_the_disk() {
     drop(b);
     a.kill();
     let a = Agent::start("a", &data);
-    eventually("a has looked for b", || (a.get("/readyz").status == 200).then_some(()));
+    a.wait_until_ready();
     assert_eq!(flags(&a, "k"), Some(3304740253564472344));
     assert_eq!(a.put("/v1/kv/k", b"v").status, 200);
     assert_eq!(flags(&a, "k"), Some(0), "a write replaces them with the value");

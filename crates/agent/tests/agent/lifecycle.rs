@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::support::{Agent, eventually, one_line_failure, run};
+use crate::support::{Agent, eventually, free_address, one_line_failure, run};
 
 #[test]
 fn a_taken_port_is_named_and_exits_1() {
@@ -40,7 +40,7 @@ fn sigterm_and_sigint_leave_and_exit_0() {
     for signal in ["TERM", "INT"] {
         let stays = Agent::start("stays", &[]);
         let mut goes = Agent::start("goes", &["--join", &stays.gossip]);
-        eventually("both know both", || stays.sees("goes", "alive").then_some(()));
+        goes.wait_until_ready();
         goes.signal(signal);
         assert_eq!(goes.wait(), Some(0), "{}", goes.log());
         eventually("the leave is known", || stays.sees("goes", "left").then_some(()));
@@ -51,7 +51,7 @@ fn sigterm_and_sigint_leave_and_exit_0() {
 fn a_leaving_agent_is_not_ready() {
     let stays = Agent::start("stays", &[]);
     let mut goes = Agent::start("goes", &["--join", &stays.gossip]);
-    eventually("both know both", || stays.sees("goes", "alive").then_some(()));
+    goes.wait_until_ready();
     stays.signal("STOP"); // the leave takes longer when nobody answers
     goes.signal("TERM");
     let refused = eventually("not ready", || {
@@ -184,13 +184,8 @@ fn an_agent_that_reaches_no_seed_is_not_ready_and_says_why() {
 fn an_agent_that_is_its_own_seed_begins_a_cluster() {
     let own = free_address();
     let agent = Agent::start("a", &["--bind", &own, "--join", &own, "--join", "127.0.0.1:1"]);
-    eventually("it is ready", || (agent.get("/readyz").status == 200).then_some(()));
+    agent.wait_until_ready();
     assert_eq!(agent.put("/v1/kv/k", b"v").status, 200);
-}
-
-/// An address where nothing listens now.
-fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 #[test]

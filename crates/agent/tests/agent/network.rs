@@ -18,7 +18,7 @@ use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 
-use crate::support::{Agent, Dice, PATIENCE, eventually, say};
+use crate::support::{Agent, Dice, PATIENCE, eventually, say, wait_until_read};
 
 /// A network namespace that lives as long as the process that holds it open, which ends when its
 /// input does: at the latest with this test, however that ends.
@@ -97,7 +97,7 @@ pub(crate) fn rules(rules: &[&str]) {
     assert!(nft.wait().unwrap().success(), "{text}");
 }
 
-/// Agents of the LAN profile that know each other, and all that each tells about members.
+/// A cluster of agents with the LAN profile, and the member events of each since its start.
 struct Cluster {
     agents: Vec<Agent>,
     heard: Vec<Arc<Mutex<Vec<Value>>>>,
@@ -127,9 +127,7 @@ impl Cluster {
             .unzip();
         let cluster = Cluster { agents, heard };
         eventually("all see all", || cluster.all_alive().then_some(()));
-        for agent in &cluster.agents {
-            eventually("writes are taken", || (agent.get("/readyz").status == 200).then_some(()));
-        }
+        cluster.agents.iter().for_each(Agent::wait_until_ready);
         cluster
     }
 
@@ -141,7 +139,7 @@ impl Cluster {
         })
     }
 
-    /// (who says it, of whom) for each such change so far.
+    /// The names of the observer and the member, for each such change so far.
     fn changes(&self, change: &str) -> Vec<(String, String)> {
         let mut found = Vec::new();
         for (index, heard) in self.heard.iter().enumerate() {
@@ -201,10 +199,11 @@ impl Cluster {
     }
 }
 
-/// Collects what an agent tells about members until it ends.
+/// Collects the member events of an agent until it ends.
 fn follow(agent: &Agent) -> Arc<Mutex<Vec<Value>>> {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let (mut watch, sink) = (agent.watch("?types=member"), Arc::clone(&heard));
+    assert_eq!(watch.event()["type"], "snapshot");
     std::thread::spawn(move || {
         while let Ok(Some(line)) = watch.try_line() {
             let event: Value = serde_json::from_str(&line).expect("one object per line");
@@ -312,7 +311,8 @@ fn a_split_removes_no_service_that_can_be_reached() {
                         split.elapsed()
                     );
                 }
-                sleep(Duration::from_millis(10));
+                // Wrong verdicts can only cross over once the split has healed.
+                sleep(Duration::from_millis(if healed.is_some() { 10 } else { 100 }));
             }
             eventually("all services are back", || all_seen().then_some(()));
         }
@@ -444,7 +444,7 @@ fn a_flood_of_garbage_is_counted_by_reason_and_harms_nobody() {
     });
 }
 
-/// At a pace that a socket buffer takes: what the kernel drops nobody could count.
+/// Sends only as fast as the agent reads, because it cannot count what the kernel drops.
 fn flood_datagrams(target: &str, own: NodeId, dice: &mut Dice) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let key = HashKey::for_cluster("tidings");
@@ -455,7 +455,7 @@ fn flood_datagrams(target: &str, own: NodeId, dice: &mut Dice) {
         }
         socket.send_to(&bytes, target).unwrap();
         if number % 32 == 31 {
-            sleep(Duration::from_millis(4));
+            wait_until_read(target);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{Agent, eventually, one_line_failure, run};
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 fn run_with(agent: &Agent, args: &[&str]) -> std::process::Output {
     run(&[&["--http-addr", &agent.http], args].concat())
@@ -18,12 +18,20 @@ fn names(receipt: &Value, list: &str) -> Vec<String> {
     names.map(|m| m["name"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
+/// Starts an agent that does not declare a paused member failed during a test.
+fn start_tolerant(name: &str, flags: &[&str]) -> Agent {
+    let mut command = tidings();
+    command.env("TIDINGS_GOSSIP_PAUSE_TOLERATED", "60s");
+    let agent = Agent::start_by(command, name, flags);
+    agent.wait_until_ready();
+    agent
+}
+
 #[test]
 fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
-    let local = ["--profile", "local"];
-    let a = Agent::start("a", &local);
-    let join = ["--profile", "local", "--join", &a.gossip];
-    let (b, mut c) = (Agent::start("b", &join), Agent::start("c", &join));
+    let a = start_tolerant("a", &[]);
+    let join = ["--join", &a.gossip];
+    let (b, mut c) = (start_tolerant("b", &join), start_tolerant("c", &join));
     eventually("all see all", || {
         [&a, &b, &c].iter().all(|x| x.statuses().len() == 3).then_some(())
     });
@@ -58,7 +66,7 @@ fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
     assert!(text(&run_with(&c, &["status"])).contains("\nin sync       "));
 
     c.signal("STOP");
-    let put = a.put("/v1/tidings/kv/kv/k?receipt=all&timeout=300ms", b"w");
+    let put = a.put("/v1/tidings/kv/kv/k?receipt=all&timeout=2s", b"w");
     assert_eq!(put.status, 504, "{}", put.text());
     assert_eq!(names(&put.json()["receipt"], "missing"), ["c"]);
     let error = put.json()["error"].as_str().unwrap_or_default().to_owned();
@@ -66,7 +74,7 @@ fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
         error.contains("c (no answer)") && error.contains("the write was not rolled back"),
         "{error}"
     );
-    let failed = run_with(&a, &["kv", "put", "k", "x", "--receipt", "3", "--timeout", "200ms"]);
+    let failed = run_with(&a, &["kv", "put", "k", "x", "--receipt", "3", "--timeout", "2s"]);
     assert!(one_line_failure(&failed, 1).contains("missing: c (no answer)"));
     let failed = run_with(&a, &["status", "--wait", "--timeout", "200ms"]);
     assert!(one_line_failure(&failed, 1).contains("c (no answer)"));

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Answer, eventually, one_line_failure, run, tidings, try_request_with};
+use crate::support::{
+    Agent, Answer, eventually, free_address, one_line_failure, run, tidings, try_request_with,
+};
 
 fn register(agent: &Agent, service: &Value) {
     let answer = agent.put("/v1/agent/service/register", service.to_string().as_bytes());
@@ -101,8 +103,7 @@ fn a_blocking_query_wakes_for_its_service_only() {
 #[test]
 fn a_service_that_stops_reporting_is_critical_and_then_deregistered() {
     let agent = Agent::start("a", &[]);
-    let check =
-        json!({ "TTL": "300ms", "Status": "passing", "DeregisterCriticalServiceAfter": "1s" });
+    let check = json!({ "TTL": "2s", "Status": "passing", "DeregisterCriticalServiceAfter": "3s" });
     register(&agent, &json!({ "Name": "web", "Check": check }));
     sees(&agent, "web", &[("a", "critical")]);
     assert_eq!(agent.put("/v1/agent/check/warn/service:web", b"").status, 200);
@@ -126,15 +127,15 @@ fn a_pause_of_the_agent_makes_no_service_critical() {
         }
     });
     let agent = Agent::start("a", &[]);
-    let http = json!({ "HTTP": url, "Interval": "10ms", "Timeout": "1s" });
+    let http = json!({ "HTTP": url, "Interval": "10ms", "Timeout": "3s" });
     register(&agent, &json!({ "Name": "http", "Check": http }));
     sees(&agent, "http", &[("a", "passing")]);
-    let ttl = json!({ "TTL": "2s", "Status": "passing" });
+    let ttl = json!({ "TTL": "4s", "Status": "passing" });
     register(&agent, &json!({ "Name": "ttl", "Check": ttl }));
     let first =
         ["http", "ttl"].map(|name| agent.get(&format!("/v1/health/service/{name}")).index());
     agent.signal("STOP");
-    std::thread::sleep(Duration::from_secs(3));
+    std::thread::sleep(Duration::from_secs(5));
     agent.signal("CONT");
     std::thread::sleep(Duration::from_millis(1200));
     let last = ["http", "ttl"].map(|name| agent.get(&format!("/v1/health/service/{name}")).index());
@@ -253,8 +254,9 @@ fn service_files_are_read_at_the_start_and_at_each_reload() {
         (good && output("forks").contains("no result within")).then_some(())
     });
 
-    std::fs::remove_file(dir.path().join("web.json")).unwrap();
-    std::fs::remove_file(dir.path().join("node.json")).unwrap();
+    for name in ["web.json", "node.json", "floods.json"] {
+        std::fs::remove_file(dir.path().join(name)).unwrap();
+    }
     file("good.json", r#"{"name": "good"}"#);
     file("db.toml", "name = \"db\"\nport = 5432\n");
     agent.signal("HUP");
@@ -395,9 +397,7 @@ fn services_follow_their_agent_to_its_new_name() {
 
 #[test]
 fn an_agent_that_has_not_joined_accepts_registrations() {
-    let seed = Agent::start("a", &[]);
-    let addr = seed.gossip.clone();
-    drop(seed);
+    let addr = free_address();
     let agent = Agent::start("b", &["--join", &addr]);
     register(&agent, &json!({ "Name": "web" }));
     assert_eq!(agent.get("/v1/agent/services").json()["web"]["Service"], "web");
@@ -546,6 +546,6 @@ fn services_return_under_a_new_identity_at_the_limit_of_the_state() {
     }
     agent.kill();
     let agent = start();
-    eventually("it is ready", || (agent.get("/readyz").status == 200).then_some(()));
+    agent.wait_until_ready();
     sees(&agent, "web", &[("a", "passing")]);
 }

@@ -1,14 +1,17 @@
 //! Helpers that run the program and send it HTTP requests.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Anything that should happen happens within this, on a busy machine too.
+/// The limit for every wait. It is long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The program, with nothing of the caller's environment that it would read.
@@ -22,7 +25,7 @@ pub(crate) fn tidings() -> Command {
     command
 }
 
-/// A line for who watches the tests, also where the test harness keeps back what a test prints.
+/// Prints a line even if the test harness captures the output.
 pub(crate) fn say(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
@@ -68,15 +71,47 @@ pub(crate) fn one_line_failure(output: &Output, code: i32) -> String {
     stderr.trim_end().to_owned()
 }
 
-/// Looks until there is something to see.
+/// Polls until `look` returns a value. The pauses grow, so that long waits cost little CPU time.
 pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(10));
+        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(150)));
+    }
+}
+
+/// An address that stays free while its agent is down. Its port is below those that the system
+/// assigns, and no other test gets it.
+pub(crate) fn free_address() -> String {
+    static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(random_seed()));
+    let next = |_| format!("127.0.0.1:{}", 10_240 + NEXT.fetch_add(1, Ordering::Relaxed) % 20_000);
+    let is_free = |addr: &String| TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok();
+    (0..1000).map(next).find(is_free).expect("a free port")
+}
+
+pub(crate) fn random_seed() -> u64 {
+    RandomState::new().hash_one(Instant::now())
+}
+
+/// Waits until the socket with this address has no unread datagrams.
+pub(crate) fn wait_until_read(addr: &str) {
+    let addr: SocketAddrV4 = addr.parse().unwrap();
+    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(addr.ip().octets()), addr.port());
+    let end = Instant::now() + PATIENCE;
+    loop {
+        // This thread may be in a network namespace of its own.
+        let sockets = std::fs::read_to_string("/proc/thread-self/net/udp").unwrap();
+        // The kernel may leave a socket out of the list while others open and close.
+        let socket = sockets.lines().find(|line| line.split_whitespace().nth(1) == Some(&local));
+        let queues = socket.and_then(|line| line.split_whitespace().nth(4));
+        if queues.is_some_and(|queues| queues.ends_with(":00000000")) {
+            return;
+        }
+        assert!(Instant::now() < end, "the agent reads no datagrams");
+        sleep(Duration::from_millis(1));
     }
 }
 
@@ -86,6 +121,7 @@ pub(crate) struct Agent {
     pub(crate) http: String,
     pub(crate) gossip: String,
     log: Arc<Mutex<Vec<String>>>,
+    log_reader: JoinHandle<()>,
 }
 
 impl Agent {
@@ -114,7 +150,7 @@ impl Agent {
         let log = Arc::new(Mutex::new(Vec::new()));
         let lines = BufReader::new(process.stderr.take().expect("piped"));
         let shared = Arc::clone(&log);
-        std::thread::spawn(move || {
+        let log_reader = std::thread::spawn(move || {
             for line in lines.lines().map_while(Result::ok) {
                 shared.lock().unwrap().push(line);
             }
@@ -129,7 +165,7 @@ impl Agent {
             let rest = started.split(name).nth(1).unwrap_or_else(|| panic!("{name} in {started}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };
-        Agent { http: field("http="), gossip: field("gossip="), process, log }
+        Agent { http: field("http="), gossip: field("gossip="), process, log, log_reader }
     }
 
     pub(crate) fn log(&self) -> String {
@@ -142,8 +178,15 @@ impl Agent {
         assert!(status.expect("kill runs").success());
     }
 
-    /// Waits for the end; the exit code, or `None` for a signal.
+    /// Waits until the agent has synced with its cluster and accepts writes.
+    pub(crate) fn wait_until_ready(&self) {
+        eventually("the agent is ready", || (self.get("/readyz").status == 200).then_some(()));
+    }
+
+    /// Waits until the agent has ended and its log is complete. Returns the exit code, or `None`
+    /// for a signal.
     pub(crate) fn wait(&mut self) -> Option<i32> {
+        eventually("the log ends", || self.log_reader.is_finished().then_some(()));
         eventually("the agent ends", || self.process.try_wait().expect("a child")).code()
     }
 
@@ -247,7 +290,7 @@ pub(crate) fn request(addr: &str, method: &str, path: &str, body: &[u8]) -> Answ
     try_request(addr, method, path, body).expect("a whole answer in time")
 }
 
-/// For agents that may be killed meanwhile: half an answer is none.
+/// Sends a request to an agent that may be killed meanwhile. An incomplete answer is an error.
 pub(crate) fn try_request(addr: &str, method: &str, path: &str, body: &[u8]) -> io::Result<Answer> {
     try_request_with(addr, method, path, "Host: localhost", body)
 }

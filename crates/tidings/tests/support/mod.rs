@@ -24,7 +24,7 @@ pub(crate) async fn pair() -> (Node, Node) {
     let a = started(node("a")).await;
     let b = started(node("b").join([a.addr().to_string()])).await;
     meet(&a, "b").await;
-    meet(&b, "a").await;
+    b.joined_within(LIMIT).await.unwrap();
     (a, b)
 }
 
