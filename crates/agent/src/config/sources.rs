@@ -76,12 +76,12 @@ pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
 /// Refuses a name that is close to a known one. Others are not ours: Kubernetes sets `TIDINGS_PORT`
 /// and more for a service called tidings.
 fn misspelt(name: &str, known: &[String]) -> Option<String> {
+    let letters = name.strip_prefix("TIDINGS_")?.len();
     let others = VARIABLES_OF_COMMANDS.iter().copied();
     let known = known.iter().map(String::as_str).chain(others);
     let distance = |other| strsim::damerau_levenshtein(name, other);
     let closest = known.min_by_key(|other| distance(other))?;
     let wrong = distance(closest);
-    let letters = name.strip_prefix("TIDINGS_")?.len();
     (wrong > 0 && wrong <= letters.div_ceil(4))
         .then(|| format!("unknown environment variable {name}: expected {closest}"))
 }

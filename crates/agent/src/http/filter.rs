@@ -107,7 +107,7 @@ impl Element {
         if known.iter().any(|field| field.starts_with(&parent)) {
             known.retain(|field| field.starts_with(&parent));
         }
-        known.sort_by_key(|field| strsim::damerau_levenshtein(field, &wrong));
+        known.sort_by_cached_key(|field| strsim::damerau_levenshtein(field, &wrong));
         Err(format!("a known field instead of {wrong:?}: {}", known.join(", ")))
     }
 }
