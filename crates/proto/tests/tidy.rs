@@ -294,11 +294,11 @@ const BUDGET: [(&str, usize); 16] = [
     ("flow/", 700),
     ("io/", 750),
     ("membership/", 1050),
-    ("node/", 2900),
+    ("node/", 2830),
     ("node/gossip/", 750),
-    ("node/lifecycle/", 1050),
-    ("node/replica/", 4650),
-    ("node/swim/", 2500),
+    ("node/lifecycle/", 870),
+    ("node/replica/", 4780),
+    ("node/swim/", 2620),
     ("state/", 3050),
 ];
 

@@ -19,7 +19,7 @@ use crate::membership::table::Slot;
 use crate::state::disk::{Recovered, Reserved};
 use crate::state::store::Store;
 
-/// The components of node 1, and its outbox.
+/// The components and the outbox of one node, by default node 1.
 pub(crate) struct Alone {
     pub env: Env,
     pub gossip: Gossip,
@@ -27,7 +27,7 @@ pub(crate) struct Alone {
     pub replica: Replica,
 }
 
-fn identity(number: u8) -> Identity {
+pub(crate) fn identity(number: u8) -> Identity {
     Identity {
         id: NodeId([number; 16]),
         name: format!("n{number}"),
@@ -45,17 +45,21 @@ pub(crate) fn addr(number: u8) -> SocketAddr {
 
 impl Alone {
     pub(crate) fn new(config: Config) -> Alone {
-        let (me, seed, key) = (identity(1), [7; 32], HashKey::for_cluster(&config.cluster));
+        Alone::with_identity(config, &identity(1))
+    }
+
+    pub(crate) fn with_identity(config: Config, me: &Identity) -> Alone {
+        let (seed, key) = ([7; 32], HashKey::for_cluster(&config.cluster));
         let now = Now { mono: Time::ZERO + Duration::from_secs(1), wall_ms: 1_800_000_000_000 };
         let (own, precedence) =
-            own_record(&key, &config.zones, &me, None, now).expect("a short name");
+            own_record(&key, &config.zones, me, None, now).expect("a short name");
         let own = (FactStore::default(), own, precedence);
         let store = Store::with_limits(key, config.durable, config.limits);
         Alone {
             gossip: Gossip::new(&config, &seed, now.mono),
             swim: Swim::new(&config, me.id, &seed, own, now.mono),
             replica: Replica::new(&config, me.id, &seed, store, &Recovered::default(), now),
-            env: Env::new(config, key, &me, false, Reserved::default(), now),
+            env: Env::new(config, key, me, false, Reserved::default(), now),
         }
     }
 

@@ -1,12 +1,11 @@
 //! Sends requests over streams and dispatches their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::Node;
 use super::packets::{BytesFor, Source};
-use super::replica::reconciling::Comparison;
-use super::replica::resync::Resync;
+use super::replica::requests::SyncRequest;
 use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::dissemination::trail::Provenance;
@@ -14,7 +13,6 @@ use crate::io::{Alarm, Event, JoinFailure, RequestError, RequestId};
 use crate::limits::{CURSORS_MAX, STREAM_BYTES_MAX};
 use crate::membership::record::Precedence;
 use crate::membership::table::Slot;
-use crate::state::epochs::Epochs;
 use crate::state::store::EntrySlot;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
@@ -56,19 +54,9 @@ pub(super) enum RequestKind {
         sent: BTreeMap<NodeId, Precedence>,
     },
     Push,
-    Vectors,
-    /// Like `Vectors`, but this node is leaving and asks the peer to fetch what it lacks.
+    Sync(SyncRequest),
+    /// This node is leaving: it sends its version vectors, so that the peer fetches what it lacks.
     Handover,
-    Delta(SyncProgress),
-    Compare {
-        /// The request carries data to estimate the difference by.
-        hinted: bool,
-        /// How often this sync has requested symbols.
-        turn: u32,
-    },
-    Exchange(Box<Comparison>),
-    /// Requests the complete state, after this node missed a garbage collection.
-    Resync(Resync),
     Fetch {
         dot: Dot,
         /// How the announcement of the entry arrived.
@@ -80,31 +68,6 @@ pub(super) enum RequestKind {
     },
 }
 
-/// The progress of a sync that takes several pages.
-#[derive(Debug)]
-pub(super) struct SyncProgress {
-    pub exchange: SyncPurpose,
-    /// The GC epochs of the peer, if this node held nothing when it asked.
-    pub epochs: Option<Epochs>,
-    pub count: u32,
-    /// An entry could not be stored.
-    pub holes: bool,
-    /// Groups of entries of which only a part has arrived. The limit on staged entries bounds this
-    /// set.
-    pub groups: BTreeSet<(NodeId, u64)>,
-}
-
-/// Why entries are requested.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SyncPurpose {
-    Repair,
-    Joining,
-    /// The version vectors are equal but the entries differ, so all entries are compared.
-    Full,
-    /// A client session has seen a write that this node lacks.
-    Reader,
-}
-
 impl RequestKind {
     /// The counter for the bytes of the request.
     pub(super) fn byte_category(&self) -> BytesFor {
@@ -112,34 +75,26 @@ impl RequestKind {
             RequestKind::StreamProbe => BytesFor::Probe,
             RequestKind::Join { .. } | RequestKind::Newcomers { .. } => BytesFor::Join,
             RequestKind::Push => BytesFor::Delta,
-            RequestKind::Compare { .. } | RequestKind::Exchange(_) => BytesFor::Sketch,
+            RequestKind::Sync(request) if request.is_comparison() => BytesFor::Sketch,
             RequestKind::Members { .. }
-            | RequestKind::Vectors
+            | RequestKind::Sync(_)
             | RequestKind::Handover
-            | RequestKind::Delta(_)
-            | RequestKind::Resync(_)
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => BytesFor::Digest,
         }
     }
 
     pub(super) fn is_sync(&self) -> bool {
-        matches!(
-            self,
-            RequestKind::Members { .. }
-                | RequestKind::Vectors
-                | RequestKind::Delta(_)
-                | RequestKind::Resync(_)
-                | RequestKind::Compare { .. }
-                | RequestKind::Exchange(_)
-        )
+        matches!(self, RequestKind::Members { .. } | RequestKind::Sync(_))
     }
 
     /// Whether the response contains entries. They are only accepted from a peer in the same GC
     /// epoch. `Resync` is exempt.
     pub(super) fn expects_entries(&self) -> bool {
-        use RequestKind::{Compare, Delta, Exchange, Handover, Vectors};
-        matches!(self, Vectors | Handover | Delta(_) | Compare { .. } | Exchange(_))
+        match self {
+            RequestKind::Sync(request) => !matches!(request, SyncRequest::Resync(_)),
+            other => matches!(other, RequestKind::Handover),
+        }
     }
 }
 
@@ -223,20 +178,10 @@ impl Node {
                 self.swim().on_sync_page(peer, asked.addr, cursor, fingerprints, sent, body)
             }
             RequestKind::Push => self.swim().on_push_response(body),
-            RequestKind::Vectors => self.replica().on_vectors_response(peer, asked.addr, body),
+            RequestKind::Sync(request) => {
+                self.replica().on_response(request, peer, asked.addr, body)
+            }
             RequestKind::Handover => self.on_handover_response(Some(body)),
-            RequestKind::Resync(resync) => {
-                self.replica().on_resync_page(peer, asked.addr, resync, body)
-            }
-            RequestKind::Delta(pages) => {
-                self.replica().on_delta_response(peer, asked.addr, pages, body)
-            }
-            RequestKind::Compare { hinted, turn } => {
-                self.replica().on_compare_response(peer, asked.addr, (hinted, turn), body)
-            }
-            RequestKind::Exchange(comparison) => {
-                self.replica().on_exchange_response(peer, asked.addr, comparison, body)
-            }
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
                 self.gossip.provenance = trail;
@@ -310,12 +255,8 @@ impl Node {
             }
             RequestKind::Members { .. }
             | RequestKind::Push
-            | RequestKind::Vectors
-            | RequestKind::Delta(_)
-            | RequestKind::Compare { .. }
-            | RequestKind::Exchange(_)
+            | RequestKind::Sync(_)
             | RequestKind::Fetch { .. }
-            | RequestKind::Resync(_)
             | RequestKind::Repair { .. } => {}
         }
     }

@@ -5,29 +5,17 @@ use std::net::SocketAddr;
 
 use super::gossip::admission::RateLimitKey;
 use super::packets::{BytesFor, Source};
-use super::replica::resync::asks_for_state;
+use super::replica::resync::{asks_for_state, is_about_state};
+use super::swim::joiners::Refusal;
 use super::{Node, Phase};
-use crate::anti_entropy::compare::SymbolRequest;
-use crate::anti_entropy::digest::{DeltaRequest, MemberDigest};
+use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::detection::message::Ping;
 use crate::io::{Alarm, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::record::Record;
-use crate::state::entry::{Advert, Entry};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
-
-/// The counter for the bytes of an answer to this kind of request.
-fn byte_category_of(request: u8) -> Option<BytesFor> {
-    match request {
-        kind::PING => Some(BytesFor::Probe),
-        kind::JOIN => Some(BytesFor::Join),
-        kind::VECTOR_REQUEST => Some(BytesFor::Digest),
-        kind::COMPARE | kind::TREE => Some(BytesFor::Sketch),
-        _ => None,
-    }
-}
 
 impl Node {
     pub(super) fn on_request(
@@ -63,7 +51,7 @@ impl Node {
         };
         if sender == self.env.id && self.env.phase != Phase::Left {
             self.env.stats.drop_own += 1;
-            return self.answer_own_request(id, body, start);
+            return self.swim().answer_own_request(id, body, start);
         }
         if self.env.phase == Phase::Left {
             self.env.out.bytes.truncate(start);
@@ -101,7 +89,7 @@ impl Node {
         }
     }
 
-    /// Writes the answer and returns the counter for its bytes.
+    /// Has the responsible component write the response, and returns the counter for its bytes.
     fn serve(
         &mut self,
         sender: NodeId,
@@ -109,19 +97,32 @@ impl Node {
         body: &[u8],
         response: &mut Vec<u8>,
     ) -> Result<BytesFor, DecodeError> {
-        let mut joining = false;
-        let mut requests = 0;
-        let mut spent = BytesFor::Delta;
-        let mut records = Vec::new();
-        let mut exchange = None;
-        let mut given = Vec::new();
+        let question = question_of(body)?;
+        if question.is_some_and(is_for_replica) {
+            let in_sync = self.in_sync();
+            self.replica().serve(sender, body, in_sync, response)?;
+        } else {
+            self.serve_membership(sender, from, body, response)?;
+        }
+        Ok(match question {
+            Some(kind::PING) => BytesFor::Probe,
+            Some(kind::JOIN) => BytesFor::Join,
+            Some(kind::VECTOR_REQUEST) => BytesFor::Digest,
+            Some(kind::COMPARE | kind::TREE) => BytesFor::Sketch,
+            _ => BytesFor::Delta,
+        })
+    }
+
+    fn serve_membership(
+        &mut self,
+        sender: NodeId,
+        from: SocketAddr,
+        body: &[u8],
+        response: &mut Vec<u8>,
+    ) -> Result<(), DecodeError> {
+        let (mut joining, mut records) = (false, Vec::new());
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
-            requests += usize::from(requests_page(kind));
-            if requests > 1 {
-                return Err(DecodeError::Invalid("second question"));
-            }
-            spent = byte_category_of(kind).unwrap_or(spent);
             match kind {
                 kind::PING => self.swim().answer_ping(&Ping::decode(body)?, None, sender, response),
                 kind::ACCUSATION | kind::VERDICT => {
@@ -130,54 +131,41 @@ impl Node {
                 kind::JOIN => joining = true,
                 kind::MEMBER if joining => {
                     joining = false;
-                    self.serve_join(&Record::decode(body)?, sender, response)?;
+                    let record = Record::decode(body)?;
+                    let refusal = self.swim().serve_join(&record, sender, response)?;
+                    if refusal == Some(Refusal::NameTaken) {
+                        self.replica().take_over_writes(&record);
+                    }
                 }
                 kind::MEMBER => records.push(Record::decode(body)?),
                 kind::MEMBER_PUSH => {} // the records follow
                 kind::MEMBER_DIGEST => {
                     self.swim().put_members_page(&MemberDigest::decode(body)?, response);
                 }
-                kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
-                kind::DELTA_REQUEST => {
-                    let request = DeltaRequest::decode(body)?;
-                    let in_sync = self.in_sync();
-                    self.replica().put_delta_page(&request, in_sync, response);
-                    self.replica().note_gap(sender, request.have);
-                }
-                kind::COMPARE | kind::TREE | kind::FILTER => {
-                    self.replica().serve_comparison(kind, body, sender, response)?;
-                }
-                kind::EXCHANGE => exchange = Some(SymbolRequest::decode(body)?),
-                kind::ENTRY if exchange.is_some() => {
-                    match Entry::decode(body, &self.env.key, self.env.now)? {
-                        Some(entry) => given.push(entry),
-                        None => self.env.stats.entry_checksum += 1,
-                    }
-                }
-                kind::EPOCH | kind::RESYNC => {} // handled before
-                kind::FETCH => self.replica().put_fetched(&Advert::decode(body)?, response),
                 _ => self.env.stats.frame_unknown += 1,
             }
-        }
-        if let Some(exchange) = exchange {
-            self.replica().put_exchanged(&exchange, given, sender, response);
         }
         self.env.stats.sync_records_received += records.len() as u64;
         for record in &records {
             self.swim().apply_record(record, Source::Sync);
             self.swim().put_removed(record, response);
         }
-        Ok(spent)
+        Ok(())
     }
 }
 
-/// Whether the frame requests a page. A request may contain only one such frame, which bounds the
-/// work for it.
-fn requests_page(frame: u8) -> bool {
-    use kind::{
-        COMPARE, DELTA_REQUEST, EXCHANGE, FETCH, FILTER, JOIN, MEMBER_DIGEST, PING, TREE,
-        VECTOR_REQUEST,
-    };
-    let asks = [PING, JOIN, MEMBER_DIGEST, VECTOR_REQUEST, DELTA_REQUEST, FETCH];
-    asks.contains(&frame) || [COMPARE, EXCHANGE, TREE, FILTER].contains(&frame)
+/// The kind of the frame that asks for a page. A request may contain only one such frame, which
+/// bounds the work for it.
+fn question_of(body: &[u8]) -> Result<Option<u8>, DecodeError> {
+    let is_for_swim = |kind| matches!(kind, kind::PING | kind::JOIN | kind::MEMBER_DIGEST);
+    let kinds = Frames::new(body).flatten().map(|(kind, _)| kind);
+    let mut questions = kinds.filter(|&kind| is_for_swim(kind) || is_for_replica(kind));
+    match (questions.next(), questions.next()) {
+        (question, None) => Ok(question),
+        _ => Err(DecodeError::Invalid("second question")),
+    }
+}
+
+fn is_for_replica(question: u8) -> bool {
+    is_about_state(question) || question == kind::FETCH
 }

@@ -8,22 +8,19 @@ use std::time::Duration;
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::io::{
-    Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError, RequestId,
-};
+use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
 use crate::limits::SEEDS_MAX;
-use crate::membership::facts::Facts;
-use crate::membership::record::{Record, Standing, put_record};
-use crate::membership::table::{ME, Slot, Table};
+use crate::membership::table::{ME, Table};
 use crate::node::lifecycle::arriving::Arrival;
 use crate::node::lifecycle::searching::SeedSearch;
-use crate::node::packets::{BytesFor, Source};
-use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose};
+use crate::node::packets::Source;
+use crate::node::replica::requests::SyncPurpose;
+use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::swim::joiners::Refusal;
 use crate::node::{Node, Phase, Seed, reply};
 use crate::state::disk;
-use crate::wire::codec::{DecodeError, Reader, put_id};
+use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind, put_frame};
-use crate::wire::packet;
 
 /// A join command without `retry` is answered within this time.
 const JOIN_DEADLINE: Duration = Duration::from_millis(3800);
@@ -67,22 +64,6 @@ struct PendingJoin {
     pending: usize,
     deadline: Time,
     failure: (Option<SocketAddr>, JoinFailure),
-}
-
-/// Why a node is not admitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-enum Refusal {
-    /// A live member at another address has the name.
-    NameTaken = 1,
-    /// The name belongs to an identity that has ended. The node must name it in `replaces` and
-    /// retry.
-    Replaces = 2,
-    /// The identity is retired, another process uses it, or the cluster has seen a higher
-    /// incarnation of it than the node knows.
-    Identity = 3,
-    /// The request was sent by this very process.
-    OwnRequest = 4,
 }
 
 impl Joins {
@@ -389,136 +370,4 @@ impl Node {
         self.on_join_failed(attempt, addr, failure);
         Ok(())
     }
-
-    /// Handles a join request. If the node is admitted, its record is broadcast and the response
-    /// contains the first page of members. A node that is itself refused is no member, so it admits
-    /// nobody: the joiner gets an empty response and tries again later.
-    pub(crate) fn serve_join(
-        &mut self,
-        record: &Record<'_>,
-        joiner: NodeId,
-        response: &mut Vec<u8>,
-    ) -> Result<(), DecodeError> {
-        if record.id != joiner {
-            return Err(DecodeError::Invalid("joiner"));
-        }
-        if self.swim.joins.refused().is_some() {
-            return Ok(());
-        }
-        if let Some((refusal, holder)) = self.refusal(record) {
-            put_refusal(refusal, holder, response);
-            if refusal == Refusal::NameTaken {
-                self.notify_name_holder(record);
-                self.take_over_writes(record);
-            }
-            return Ok(());
-        }
-        self.swim().apply_record(record, Source::Gossip(joiner));
-        self.swim().put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
-        Ok(())
-    }
-
-    /// Answers a join request that carries our own id. Either this node contacted itself, or
-    /// another process uses our identity; the boot number tells which.
-    pub(crate) fn answer_own_request(&mut self, id: RequestId, body: &[u8], start: usize) {
-        let mut frames = Frames::new(body).flatten();
-        let joins = frames.next().is_some_and(|(kind, _)| kind == kind::JOIN);
-        let record = frames.next().filter(|&(kind, _)| joins && kind == kind::MEMBER);
-        let record = record.and_then(|(_, body)| Record::decode(body).ok());
-        let facts = record.and_then(|record| self.swim.facts.decode(record.facts).ok());
-        let Some(facts) = facts else { return self.env.out.bytes.truncate(start) };
-        let mine = facts.boot == self.env.boot;
-        let refusal = if mine { Refusal::OwnRequest } else { Refusal::Identity };
-        put_refusal(refusal, self.env.id, &mut self.env.out.bytes);
-        self.gossip().send_response(BytesFor::Join, id, start);
-    }
-
-    /// Fetches the writes of a node that was refused its name. It accepts no more writes, but may
-    /// hold acknowledged ones that no other node has. This happens once per process.
-    fn take_over_writes(&mut self, record: &Record<'_>) {
-        let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
-        let fetched = self.replica.sync.cursors.get(&facts.id).is_some_and(|at| at.0 == facts.boot);
-        if !fetched && !self.replica().is_syncing_from(facts.id) {
-            self.replica().start_delta_sync(facts.id, facts.addr, SyncPurpose::Repair);
-        }
-    }
-
-    /// Whether the joiner may be a second process with the same identity, which would corrupt data.
-    /// A member on another machine that did not leave may still run behind a partition, so the
-    /// joiner must take a new identity. Of two live processes, the older one keeps the identity. On
-    /// the same machine the old process can be probed instead.
-    fn may_be_a_copy(&self, slot: Slot, joiner: &Facts) -> bool {
-        let known = self.swim.table.facts(slot);
-        let (live, over) =
-            (self.swim.table.is_live(slot), self.swim.table.standing(slot) == Standing::Left);
-        let far = known.addr.ip() != joiner.addr.ip() && !over;
-        let renamed = live && known.addr != joiner.addr && known.name != joiner.name;
-        (far || renamed) && (known.accepted <= joiner.accepted || !live)
-    }
-
-    fn refusal(&mut self, record: &Record<'_>) -> Option<(Refusal, NodeId)> {
-        let facts = self.swim.facts.decode(record.facts).ok()?;
-        if let Some(slot) = self.swim.table.find(record.id) {
-            let retired = self.swim.table.standing(slot) == Standing::Retired;
-            let rolled_back = self.swim.table.facts(slot).boot != facts.boot
-                && self.swim.table.incarnation(slot) >= record.incarnation;
-            if retired || rolled_back || self.may_be_a_copy(slot, &facts) {
-                return Some((Refusal::Identity, record.id));
-            }
-        } else if self.swim.removed.incarnations.get(&record.id) == Some(&u64::MAX) {
-            return Some((Refusal::Identity, record.id));
-        }
-        // Naming one old identity in `replaces` covers all that have ended under this name.
-        let (mut taken, mut over, mut named) = (None, None, false);
-        self.swim.table.each_named(&facts.name, |slot| {
-            let other = self.swim.table.facts(slot);
-            if self.swim.is_live_elsewhere(other.id, facts.addr) {
-                // This also applies to the joiner's own identity and the one that it replaces: a
-                // process on a copy of a data directory must not displace the original.
-                taken = Some((Refusal::NameTaken, other.id));
-            } else if facts.replaces == Some(other.id) {
-                named = true;
-            } else if other.id != facts.id && self.swim.table.standing(slot) != Standing::Retired {
-                over = Some((Refusal::Replaces, other.id));
-            }
-        });
-        let answer = taken.or(over.filter(|_| !named));
-        if matches!(answer, Some((Refusal::NameTaken, _))) {
-            self.env.stats.name_conflicts += 1;
-        }
-        answer
-    }
-
-    /// Notifies the holder of a name that another node was refused it.
-    pub(crate) fn notify_name_holder(&mut self, record: &Record<'_>) {
-        let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
-        let Some(slot) = self.swim.table.find_name(&facts.name) else { return };
-        let alarm = Alarm::NameConflict {
-            name: facts.name.to_string(),
-            holder: self.swim.table.id(slot),
-            loser: facts.id,
-        };
-        self.env.alarm(alarm);
-        if slot == ME || !self.swim.table.is_live(slot) {
-            return;
-        }
-        let to = self.swim.table.addr(slot);
-        let start = self.env.begin();
-        let frame = self.env.out.bytes.len();
-        put_record(&mut self.env.out.bytes, record.precedence(), record.facts, &record.accusers);
-        // The frame has the layout of a member record, but this kind is not applied to the table.
-        self.env.out.bytes[frame] = kind::NAME_CLAIM;
-        packet::seal(&mut self.env.out.bytes, start, &self.env.key);
-        let bytes = start..self.env.out.bytes.len();
-        self.gossip().count_datagram(bytes.len());
-        self.gossip().count_bytes(BytesFor::Join, bytes.len());
-        self.env.out.items.push(Output::Datagram { to, bytes });
-    }
-}
-
-fn put_refusal(refusal: Refusal, holder: NodeId, out: &mut Vec<u8>) {
-    put_frame(out, kind::JOIN_REFUSED, |out| {
-        out.push(refusal as u8);
-        put_id(out, holder);
-    });
 }

@@ -10,7 +10,7 @@ use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::replica::answering::lacks;
-use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose};
+use crate::node::requests::{PendingRequest, RequestKind};
 use crate::node::{INTERNAL, Node, Phase, reply};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
@@ -143,31 +143,6 @@ impl Node {
         }
     }
 
-    /// Answers a request for our version vectors. A leaving member sends its own vectors along; if
-    /// it has data that this node lacks, this node fetches it at once, unless it is leaving too.
-    pub(crate) fn put_vectors(
-        &mut self,
-        body: &[u8],
-        peer: NodeId,
-        response: &mut Vec<u8>,
-    ) -> Result<(), DecodeError> {
-        if body.is_empty() {
-            self.replica.vectors().put(response);
-            return Ok(());
-        }
-        let theirs = Vectors::decode(body)?;
-        let slot = self.swim.table.find(peer).filter(|_| self.env.phase == Phase::Running);
-        let Some(slot) = slot else { return Ok(()) };
-        self.replica.vectors().put(response);
-        if !self.replica().covers(&theirs) && !self.replica().is_syncing_from(peer) {
-            let addr = self.swim.table.addr(slot);
-            self.replica().start_delta_sync(peer, addr, SyncPurpose::Reader);
-        }
-        Ok(())
-    }
-}
-
-impl Node {
     /// Leaves because another node won the conflict over our name.
     pub(crate) fn leave_after_conflict(&mut self, holder: NodeId) {
         if self.env.phase == Phase::Running {

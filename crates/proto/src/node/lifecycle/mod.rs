@@ -4,7 +4,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `searching` | contacts seeds until one answers, or starts a new cluster |
-//! | `joining` | sends join requests, and answers those of other nodes |
+//! | `joining` | sends join requests, and handles the responses |
 //! | `arriving` | learns of nodes that have joined at the same time |
 //! | `leaving` | hands data over before the node leaves |
 

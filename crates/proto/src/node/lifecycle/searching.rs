@@ -16,7 +16,7 @@ use crate::io::{Alarm, CommandError, Event, JoinFailure, Reply};
 use crate::membership::table::Slot;
 use crate::node::Node;
 use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
-use crate::node::requests::{RequestKind, SyncPurpose};
+use crate::node::replica::requests::{SyncPurpose, SyncRequest};
 
 /// The first rounds are fast so that nodes that start together find each other soon. Later rounds
 /// are slower to spare the network.
@@ -323,10 +323,11 @@ impl Node {
 
     /// Requests the state from one member at a time, so that it is not transferred twice.
     pub(crate) fn ask_for_state(&mut self) {
-        let joining = |ask: &RequestKind| matches!(ask, RequestKind::Delta(p) if p.exchange == SyncPurpose::Joining);
-        let taking = self.env.asked.values().any(|asked| joining(&asked.ask));
+        let syncing = self.replica().pending_requests().any(|(_, request)| {
+            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
+        });
         let lowest = self.lowest_peer().filter(|&(id, _)| id < self.env.id);
-        let Some(search) = self.swim.joins.search.as_mut().filter(|_| !taking) else { return };
+        let Some(search) = self.swim.joins.search.as_mut().filter(|_| !syncing) else { return };
         let next = search
             .next_member()
             .or_else(|| lowest.filter(|_| !std::mem::replace(&mut search.asked_lowest, true)));

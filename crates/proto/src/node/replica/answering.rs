@@ -17,10 +17,11 @@ use crate::config::Reconciliation;
 use crate::limits::{CODED_ELEMENTS_MAX, PAGE_BYTES};
 use crate::node::Phase;
 use crate::node::replica::reconciling::EntryOutcome;
+use crate::node::replica::requests::SyncPurpose;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::entry::{Advert, Entry};
 use crate::wire::codec::{DecodeError, Reader};
-use crate::wire::frame::{kind, put_frame};
+use crate::wire::frame::{Frames, kind, put_frame};
 
 /// Entries examined for one page, sent or not. This bounds the work per request.
 const SCAN_MAX: usize = 100_000;
@@ -37,8 +38,70 @@ impl Replica {
 }
 
 impl ReplicaCx<'_> {
+    /// Writes the response to a request for state. `in_sync` is how far this node has joined.
+    pub(crate) fn serve(
+        &mut self,
+        sender: NodeId,
+        body: &[u8],
+        in_sync: InSync,
+        response: &mut Vec<u8>,
+    ) -> Result<(), DecodeError> {
+        let (mut exchange, mut given) = (None, Vec::new());
+        for frame in Frames::new(body) {
+            let (kind, body) = frame?;
+            match kind {
+                kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
+                kind::DELTA_REQUEST => {
+                    let request = DeltaRequest::decode(body)?;
+                    self.put_delta_page(&request, in_sync, response);
+                    self.note_gap(sender, request.have);
+                }
+                kind::COMPARE | kind::TREE | kind::FILTER => {
+                    self.serve_comparison(kind, body, sender, response)?;
+                }
+                kind::EXCHANGE => exchange = Some(SymbolRequest::decode(body)?),
+                kind::ENTRY if exchange.is_some() => {
+                    match Entry::decode(body, &self.env.key, self.env.now)? {
+                        Some(entry) => given.push(entry),
+                        None => self.env.stats.entry_checksum += 1,
+                    }
+                }
+                kind::FETCH => self.put_fetched(&Advert::decode(body)?, response),
+                kind::EPOCH | kind::RESYNC => {} // `may_send_state` has read them
+                _ => self.env.stats.frame_unknown += 1,
+            }
+        }
+        if let Some(exchange) = exchange {
+            self.put_exchanged(&exchange, given, sender, response);
+        }
+        Ok(())
+    }
+
+    /// Answers a request for our version vectors. A leaving member sends its own vectors along; if
+    /// it has data that this node lacks, this node fetches it at once, unless it is leaving too.
+    fn put_vectors(
+        &mut self,
+        body: &[u8],
+        peer: NodeId,
+        response: &mut Vec<u8>,
+    ) -> Result<(), DecodeError> {
+        if body.is_empty() {
+            self.replica.vectors().put(response);
+            return Ok(());
+        }
+        let theirs = Vectors::decode(body)?;
+        let slot = self.swim.table.find(peer).filter(|_| self.env.phase == Phase::Running);
+        let Some(slot) = slot else { return Ok(()) };
+        self.replica.vectors().put(response);
+        if !self.covers(&theirs) && !self.is_syncing_from(peer) {
+            let addr = self.swim.table.addr(slot);
+            self.start_delta_sync(peer, addr, SyncPurpose::Reader);
+        }
+        Ok(())
+    }
+
     /// Answers a comparison by sums, hash tree or filter.
-    pub(crate) fn serve_comparison(
+    fn serve_comparison(
         &mut self,
         kind: u8,
         body: &[u8],
@@ -140,7 +203,7 @@ impl ReplicaCx<'_> {
 
     /// Applies the entries that the peer sends. Answers with symbols, the entries that it wants, and those that
     /// win over the ones it sent.
-    pub(crate) fn put_exchanged(
+    fn put_exchanged(
         &mut self,
         exchange: &SymbolRequest,
         given: Vec<Entry>,
@@ -196,12 +259,7 @@ impl ReplicaCx<'_> {
 
     /// Writes one page of entries and events that the requester lacks. The page that reaches the
     /// end also carries our version vectors.
-    pub(crate) fn put_delta_page(
-        &mut self,
-        request: &DeltaRequest,
-        in_sync: InSync,
-        out: &mut Vec<u8>,
-    ) {
+    fn put_delta_page(&mut self, request: &DeltaRequest, in_sync: InSync, out: &mut Vec<u8>) {
         let now = self.env.now.mono;
         let known = request.boot == self.env.boot;
         let mut cursor = if known { request.cursor.min(self.replica.store.head()) } else { 0 };
@@ -247,7 +305,7 @@ impl ReplicaCx<'_> {
         vectors
     }
 
-    pub(crate) fn put_fetched(&mut self, wanted: &Advert<'_>, out: &mut Vec<u8>) {
+    fn put_fetched(&mut self, wanted: &Advert<'_>, out: &mut Vec<u8>) {
         if let Some(kept) = self.replica.store.find(wanted.keyspace, wanted.key) {
             kept.entry.put(out, &self.env.key, self.env.now.mono);
         }

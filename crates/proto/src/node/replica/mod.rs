@@ -7,6 +7,7 @@
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `pulling`, `interest`, `tree` | keyspaces that are pulled; hot keys; events broadcast along a tree |
 //! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
+//! | `requests` | sends the requests of a sync and dispatches their responses |
 //! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
 //! | `collecting`, `resync` | garbage collection; resync of members that missed one |
 //! | `readers` | reads that wait until this node has caught up with a client session |
@@ -23,6 +24,7 @@ pub(crate) mod pulling;
 pub(crate) mod readers;
 pub(crate) mod reconciling;
 pub(crate) mod refusals;
+pub(crate) mod requests;
 pub(crate) mod resync;
 pub(crate) mod scrub;
 pub(crate) mod sync;

@@ -14,8 +14,8 @@ use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::READERS_WAITING_MAX;
 use crate::membership::table::ME;
 use crate::node::replica::ReplicaCx;
+use crate::node::replica::requests::SyncPurpose;
 use crate::node::reply;
-use crate::node::requests::SyncPurpose;
 
 /// How long to wait for gossip before requesting the missing writes.
 const ASK_AFTER: Duration = Duration::from_millis(30);

@@ -18,13 +18,12 @@ use crate::anti_entropy::mismatch::FingerprintState;
 use crate::base::id::NodeId;
 use crate::config::Reconciliation;
 use crate::detection::message::{Fingerprints, StateSummary};
-use crate::flow::SYNC_TIMEOUT;
 use crate::io::{Alarm, Event};
 use crate::limits::{PAGE_BYTES, SYNC_REQUESTS_MAX};
 use crate::node::packets::Source;
+use crate::node::replica::requests::{SyncPurpose, SyncRequest};
 use crate::node::replica::sync_state::SyncState;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::node::requests::{PendingRequest, RequestKind, SyncPurpose as Delta};
 use crate::state::entry::Entry;
 use crate::state::store::EntrySlot;
 use crate::wire::codec::{DecodeError, Reader};
@@ -91,10 +90,7 @@ impl ReplicaCx<'_> {
         if let SyncState::AwaitingTree { peer, .. } = self.replica.sync.state {
             return Some(peer);
         }
-        let compares = |asked: &&PendingRequest| {
-            matches!(asked.ask, RequestKind::Compare { .. } | RequestKind::Exchange(_))
-        };
-        self.env.asked.values().find(compares)?.peer
+        self.pending_requests().find(|(_, request)| request.is_comparison()).map(|(peer, _)| peer)
     }
 
     /// Whether a comparison with this peer would be in the way of another one. Entries travel in both
@@ -180,14 +176,14 @@ impl ReplicaCx<'_> {
         self.update_live_set();
         let failed = self.replica.sync.pace.started();
         if self.has_refusals() {
-            return self.start_delta_sync(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
         let method = self.method_with(peer);
         if failed.is_multiple_of(VECTORS_EVERY)
             || self.replica.live.is_empty()
             || method == Method::Digest
         {
-            return self.start_delta_sync(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
         if self.is_comparing(peer) {
             return;
@@ -215,7 +211,7 @@ impl ReplicaCx<'_> {
     ) {
         let beyond = self.sums().entries.wrapping_sub(theirs.entries);
         if beyond == 0 {
-            return self.start_delta_sync(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
         if let Some(slot) = self.replica.live.get(beyond) {
             self.env.stats.state_syncs += 1;
@@ -233,12 +229,11 @@ impl ReplicaCx<'_> {
     }
 
     fn request_sums(&mut self, peer: NodeId, addr: SocketAddr, hint: Hint, turn: u32) {
-        let ask = RequestKind::Compare { hinted: hint != Hint::None, turn: turn + 1 };
+        let request = SyncRequest::Compare { hinted: hint != Hint::None, turn: turn + 1 };
         let start = self.env.begin();
         Compare { sums: self.sums(), hint }.put(&mut self.env.out.bytes);
-        let asked =
-            self.gossip().ask(start, PendingRequest { ask, peer: Some(peer), addr }, SYNC_TIMEOUT);
-        self.env.stats.state_syncs += u64::from(asked.is_some());
+        let sent = self.send_request(start, request, peer, addr);
+        self.env.stats.state_syncs += u64::from(sent);
     }
 
     pub(crate) fn on_compare_response(
@@ -251,7 +246,7 @@ impl ReplicaCx<'_> {
         self.update_live_set();
         let Some(frame) = Frames::new(body).next() else {
             // The peer does not know this kind of request.
-            self.start_delta_sync(peer, addr, Delta::Repair);
+            self.start_delta_sync(peer, addr, SyncPurpose::Repair);
             return Ok(());
         };
         match frame? {
@@ -259,7 +254,7 @@ impl ReplicaCx<'_> {
                 Compared::Equal => self.env.stats.syncs_equal += 1,
                 Compared::Busy => self.set_fallback(peer, Method::Digest, BUSY_BACKOFF),
                 Compared::Unclear { .. } if turn >= TURNS_MAX => {
-                    self.start_delta_sync(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, SyncPurpose::Repair);
                 }
                 Compared::Unclear { .. } if hinted => {
                     let hint = self.replica.samples();
@@ -291,7 +286,7 @@ impl ReplicaCx<'_> {
                 let waits_for_causes = self.env.stats.entries_held > held;
                 if waits_for_causes || self.replica.is_waiting_for_parts(&comparison) {
                     // Whatever is missing was deleted or replaced. Only the vectors show that.
-                    self.start_delta_sync(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, SyncPurpose::Repair);
                 } else if let Some(entry) = comparison.lost.pop() {
                     // This may be a fault. The next response with the peer's sums shows whether it is.
                     let fingerprint = entry.fingerprint(&self.env.key) as u64;
@@ -301,7 +296,7 @@ impl ReplicaCx<'_> {
                     self.env.stats.syncs_single += 1;
                 }
             }
-            _ => self.start_delta_sync(peer, addr, Delta::Repair),
+            _ => self.start_delta_sync(peer, addr, SyncPurpose::Repair),
         }
         Ok(())
     }
@@ -336,7 +331,7 @@ impl ReplicaCx<'_> {
         let forced = self.env.config.reconciliation == Reconciliation::Sketch;
         let same = theirs.entries == self.sums().entries;
         if same || !forced && choose(situation) == Method::Digest {
-            return self.start_delta_sync(peer, addr, Delta::Repair);
+            return self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
         if let Some(bits) = filter_bits(situation).filter(|_| !forced && turn < TURNS_MAX) {
             let parts = (0..1u32 << bits).map(|index| Shard { bits, index }).collect();
@@ -363,7 +358,7 @@ impl ReplicaCx<'_> {
         let filter = self.replica.live.filter(part, self.gossip.choice.rng.u64());
         let start = self.env.begin();
         Filtered { part, filter }.put(&mut self.env.out.bytes);
-        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_request(start, SyncRequest::Exchange(comparison), peer, addr);
     }
 
     pub(crate) fn request_tree(
@@ -381,7 +376,7 @@ impl ReplicaCx<'_> {
         comparison.difference.requests += 1;
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::TREE, |out| page.put(out));
-        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_request(start, SyncRequest::Exchange(comparison), peer, addr);
     }
 
     /// Continues a comparison of hash trees after a pause.
@@ -403,10 +398,6 @@ impl ReplicaCx<'_> {
         let complete = self.replica.live.tree().settle(TREE_STEP);
         self.replica.sync.next_tree_step = (!complete).then(|| self.env.now.mono + TREE_PAUSE);
         complete
-    }
-
-    fn send_comparison(&mut self, start: usize, ask: RequestKind, peer: NodeId, addr: SocketAddr) {
-        self.gossip().ask(start, PendingRequest { ask, peer: Some(peer), addr }, SYNC_TIMEOUT);
     }
 
     /// Handles a page of the peer's hash tree. At the end, exchanges the entries that differ.
@@ -461,7 +452,7 @@ impl ReplicaCx<'_> {
                 }
                 (kind::EXCHANGED, _) if self.refused_entries() > refused => {
                     // A limit was reached. Entries that still fit arrive in the peer's apply order.
-                    self.start_delta_sync(peer, addr, Delta::Repair);
+                    self.start_delta_sync(peer, addr, SyncPurpose::Repair);
                     return Ok(());
                 }
                 (kind::EXCHANGED, _) if matches!(comparison.search, Traversal::Filters(_)) => {
@@ -593,7 +584,7 @@ impl ReplicaCx<'_> {
         let last = difference.has_sent_all();
         SymbolRequest { last, symbols, wants }.put(&mut self.env.out.bytes);
         self.env.out.bytes.extend_from_slice(&entries);
-        self.send_comparison(start, RequestKind::Exchange(comparison), peer, addr);
+        self.send_request(start, SyncRequest::Exchange(comparison), peer, addr);
     }
 
     /// The next syncs with this peer use `method`, until both agree or the time is over.
@@ -640,7 +631,7 @@ impl ReplicaCx<'_> {
             }
         } else if ours.rest != theirs.rest || self.replica.is_waiting_for_parts(comparison) {
             // The missing parts of a group were deleted or replaced. Only the vectors show that.
-            self.start_delta_sync(peer, addr, Delta::Repair);
+            self.start_delta_sync(peer, addr, SyncPurpose::Repair);
         }
     }
 }

@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use crate::anti_entropy::digest::{DeltaRequest, InSync, Vectors};
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
-use crate::flow::SYNC_TIMEOUT;
 use crate::io::Event;
 use crate::node::packets::Source;
 use crate::node::replica::ReplicaCx;
-use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::replica::requests::SyncRequest;
+use crate::node::requests::RequestKind;
 use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
 use crate::state::flag;
@@ -42,7 +42,7 @@ pub(crate) fn asks_for_state(body: &[u8]) -> bool {
 }
 
 /// Requests whose responses contain entries.
-fn is_about_state(frame: u8) -> bool {
+pub(crate) fn is_about_state(frame: u8) -> bool {
     use kind::{COMPARE, DELTA_REQUEST, EXCHANGE, FILTER, TREE, VECTOR_REQUEST};
     matches!(frame, DELTA_REQUEST | VECTOR_REQUEST | COMPARE | EXCHANGE | FILTER | TREE)
 }
@@ -96,7 +96,7 @@ impl ReplicaCx<'_> {
         addr: SocketAddr,
         body: &'a [u8],
     ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let is_resync = matches!(ask, RequestKind::Resync(_));
+        let is_resync = matches!(ask, RequestKind::Sync(SyncRequest::Resync(_)));
         let mut r = Reader::new(body);
         if r.is_empty() || r.u8("frame kind")? != kind::EPOCHS {
             // Both are in the same epoch now, so no resync is needed.
@@ -104,7 +104,7 @@ impl ReplicaCx<'_> {
         }
         let (theirs, knows_us) = Epochs::read_from_peer(r.bytes(usize::MAX, "epochs")?)?;
         let theirs = theirs.with_plausible_floor(self.replica.clock.wall_ms());
-        if let RequestKind::Resync(resync) = ask {
+        if let RequestKind::Sync(SyncRequest::Resync(resync)) = ask {
             // A garbage collection between two pages may affect the earlier ones, so the resync
             // starts again.
             let changed = resync.at != (0, 0) && resync.epochs != theirs;
@@ -118,7 +118,7 @@ impl ReplicaCx<'_> {
         match ask {
             // This node holds no entries that could have been deleted. It takes over the epochs
             // when the sync is complete.
-            RequestKind::Delta(pages)
+            RequestKind::Sync(SyncRequest::Delta(pages))
                 if pages.epochs.as_ref().map_or(holds_nothing, |known| *known == theirs) =>
             {
                 pages.epochs = Some(theirs);
@@ -137,7 +137,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn resync(&mut self, peer: NodeId, addr: SocketAddr) {
         let now = self.env.now.mono;
         let running =
-            self.env.asked.values().any(|asked| matches!(asked.ask, RequestKind::Resync(_)));
+            self.pending_requests().any(|(_, request)| matches!(request, SyncRequest::Resync(_)));
         if running || now < self.replica.gc.next_resync {
             return;
         }
@@ -156,8 +156,7 @@ impl ReplicaCx<'_> {
             .put(&mut self.env.out.bytes);
         let head = self.replica.gc.epochs.head();
         put_frame(&mut self.env.out.bytes, kind::RESYNC, |out| put_u64(out, head));
-        let asked = PendingRequest { ask: RequestKind::Resync(resync), peer: Some(peer), addr };
-        self.gossip().ask(start, asked, SYNC_TIMEOUT);
+        self.send_request(start, SyncRequest::Resync(resync), peer, addr);
     }
 
     pub(crate) fn on_resync_page(

@@ -17,15 +17,15 @@ use crate::flow::aimd::SyncPace;
 use crate::flow::budget::Traffic;
 use crate::io::{Alarm, Event};
 use crate::limits::BACKOFFS_MAX;
+use crate::membership::record::Record;
 use crate::node::Phase;
 use crate::node::packets::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::reconciling::set_of;
 use crate::node::replica::refusals::{Refusals, SYNC_EVERY};
+use crate::node::replica::requests::{SyncProgress, SyncPurpose, SyncRequest};
 use crate::node::replica::sync_state::{Gap, SyncState};
-use crate::node::requests::{
-    FETCHES_MAX, PAGES_MAX, PendingRequest, RequestKind, SyncProgress, SyncPurpose,
-};
+use crate::node::requests::{FETCHES_MAX, PAGES_MAX, PendingRequest, RequestKind};
 use crate::state::entry::{Advert, Entry};
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::DecodeError;
@@ -263,8 +263,7 @@ impl ReplicaCx<'_> {
         }
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::VECTOR_REQUEST, |_| {});
-        let asked = PendingRequest { ask: RequestKind::Vectors, peer: Some(peer), addr };
-        self.gossip().ask(start, asked, SYNC_TIMEOUT);
+        self.send_request(start, SyncRequest::Vectors, peer, addr);
         None
     }
 
@@ -272,25 +271,20 @@ impl ReplicaCx<'_> {
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
-        exchange: SyncPurpose,
+        purpose: SyncPurpose,
     ) {
-        let waited_for = matches!(exchange, SyncPurpose::Joining | SyncPurpose::Reader);
+        let waited_for = matches!(purpose, SyncPurpose::Joining | SyncPurpose::Reader);
         if self.env.syncs() >= self.env.config.syncs_max && !waited_for {
             return;
         }
         self.env.stats.state_syncs += 1;
         self.env.stats.syncs_digest += 1;
-        let (boot, cursor) = match exchange {
+        let (boot, cursor) = match purpose {
             SyncPurpose::Full => (0, 0),
             _ => self.replica.sync.cursors.get(&peer).copied().unwrap_or((0, 0)),
         };
-        let pages = SyncProgress {
-            exchange,
-            epochs: None,
-            count: 0,
-            holes: false,
-            groups: BTreeSet::new(),
-        };
+        let pages =
+            SyncProgress { purpose, epochs: None, count: 0, holes: false, groups: BTreeSet::new() };
         self.request_delta(peer, addr, (boot, cursor), pages);
     }
 
@@ -301,19 +295,27 @@ impl ReplicaCx<'_> {
         (boot, cursor): (u64, u64),
         pages: SyncProgress,
     ) {
-        let full = pages.exchange == SyncPurpose::Full;
+        let full = pages.purpose == SyncPurpose::Full;
         let start = self.env.begin();
         DeltaRequest { boot, cursor, full, have: self.replica.vectors() }
             .put(&mut self.env.out.bytes);
-        let asked = PendingRequest { ask: RequestKind::Delta(pages), peer: Some(peer), addr };
-        self.gossip().ask(start, asked, SYNC_TIMEOUT);
+        self.send_request(start, SyncRequest::Delta(pages), peer, addr);
+    }
+
+    /// Fetches the writes of a node that was refused its name. It accepts no more writes, but may
+    /// hold acknowledged ones that no other node has. This happens once per process.
+    pub(crate) fn take_over_writes(&mut self, record: &Record<'_>) {
+        let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
+        let fetched = self.replica.sync.cursors.get(&facts.id).is_some_and(|at| at.0 == facts.boot);
+        if !fetched && !self.is_syncing_from(facts.id) {
+            self.start_delta_sync(facts.id, facts.addr, SyncPurpose::Repair);
+        }
     }
 
     /// Whether this node is receiving entries from this peer.
     pub(crate) fn is_syncing_from(&self, peer: NodeId) -> bool {
-        let from =
-            |a: &PendingRequest| a.peer == Some(peer) && matches!(a.ask, RequestKind::Delta(_));
-        self.env.asked.values().any(from)
+        self.pending_requests()
+            .any(|(to, request)| to == peer && matches!(request, SyncRequest::Delta(_)))
     }
 
     pub(crate) fn on_vectors_response(
@@ -368,10 +370,10 @@ impl ReplicaCx<'_> {
         mut pages: SyncProgress,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        let exchange = pages.exchange;
-        let via = if exchange == SyncPurpose::Joining { Source::Joining } else { Source::Sync };
-        let full = exchange == SyncPurpose::Full;
-        let had_all = exchange == SyncPurpose::Repair && pages.count == 0 && self.covers_page(body);
+        let purpose = pages.purpose;
+        let via = if purpose == SyncPurpose::Joining { Source::Joining } else { Source::Sync };
+        let full = purpose == SyncPurpose::Full;
+        let had_all = purpose == SyncPurpose::Repair && pages.count == 0 && self.covers_page(body);
         let known = self.env.stats.entries_applied + self.env.stats.events_delivered;
         let page = self.take_entry_page(body, via, |replica, entry| {
             let Some(entry) = entry else {
@@ -393,7 +395,7 @@ impl ReplicaCx<'_> {
         if nothing_new && had_all {
             self.pause_with(peer);
         }
-        let wasted = nothing_new && exchange != SyncPurpose::Joining;
+        let wasted = nothing_new && purpose != SyncPurpose::Joining;
         let wasted = wasted && self.on_wasted_bytes(body.len());
         self.on_page_applied(peer, addr, pages, page, wasted)
     }
@@ -502,12 +504,12 @@ impl ReplicaCx<'_> {
         &mut self,
         peer: NodeId,
         addr: SocketAddr,
-        exchange: SyncPurpose,
+        purpose: SyncPurpose,
         theirs: &Vectors,
         fingerprint: u64,
     ) {
         let equal = *theirs == self.replica.vectors() && !self.replica.store.vector().has_holes();
-        if equal && fingerprint != self.replica.fingerprint() && exchange == SyncPurpose::Repair {
+        if equal && fingerprint != self.replica.fingerprint() && purpose == SyncPurpose::Repair {
             self.env.stats.state_faults += 1;
             self.env.out.event(Event::Alarm(Alarm::StateFault { peer }));
             self.start_delta_sync(peer, addr, SyncPurpose::Full);
@@ -546,7 +548,7 @@ impl ReplicaCx<'_> {
                 }
                 self.finish_delta_sync(peer, at, &vectors, &beyond, &pages.groups, in_sync);
                 self.on_all_examined(fingerprint);
-                self.check_for_divergence(peer, addr, pages.exchange, &vectors, fingerprint);
+                self.check_for_divergence(peer, addr, pages.purpose, &vectors, fingerprint);
             }
             Some((vectors, fingerprint)) => {
                 if self.lacks_own_writes(&vectors, &beyond) {

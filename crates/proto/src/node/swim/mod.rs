@@ -3,6 +3,8 @@
 //! | file | what it does |
 //! |---|---|
 //! | `members` | applies records to the member table and drops old ones |
+//! | `joiners` | admits or refuses nodes that want to join |
+//! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
 //! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members and seeds |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
@@ -13,6 +15,7 @@
 mod acks;
 pub(crate) mod detector;
 pub(crate) mod flapping;
+pub(crate) mod joiners;
 pub(crate) mod members;
 pub(crate) mod naming;
 pub(crate) mod partitions;

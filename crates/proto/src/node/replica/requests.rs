@@ -1,0 +1,173 @@
+//! Sends the requests of a sync and dispatches their responses. A pending request holds the
+//! progress of its sync, so a request that fails leaves nothing to clean up.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::base::id::NodeId;
+use crate::flow::SYNC_TIMEOUT;
+use crate::node::replica::ReplicaCx;
+use crate::node::replica::reconciling::Comparison;
+use crate::node::replica::resync::Resync;
+use crate::node::requests::{PendingRequest, RequestKind};
+use crate::state::epochs::Epochs;
+use crate::wire::codec::DecodeError;
+
+/// What this node has requested from a peer.
+#[derive(Debug)]
+pub(crate) enum SyncRequest {
+    /// The peer's version vectors.
+    Vectors,
+    /// A page of the entries that this node's version vectors do not cover.
+    Delta(SyncProgress),
+    /// How much the live entries differ.
+    Compare {
+        /// The request carries data to estimate the difference by.
+        hinted: bool,
+        /// How often this sync has requested symbols.
+        turn: u32,
+    },
+    /// The next symbols, hashes or entries of a comparison.
+    Exchange(Box<Comparison>),
+    /// A page of the complete state, after this node missed a garbage collection.
+    Resync(Resync),
+}
+
+/// The progress of a sync that takes several pages.
+#[derive(Debug)]
+pub(crate) struct SyncProgress {
+    pub purpose: SyncPurpose,
+    /// The GC epochs of the peer, if this node held nothing when it asked.
+    pub epochs: Option<Epochs>,
+    pub count: u32,
+    /// An entry could not be stored.
+    pub holes: bool,
+    /// Groups of entries of which only a part has arrived. The limit on staged entries bounds this
+    /// set.
+    pub groups: BTreeSet<(NodeId, u64)>,
+}
+
+/// Why entries are requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SyncPurpose {
+    Repair,
+    Joining,
+    /// The version vectors are equal but the entries differ, so all entries are compared.
+    Full,
+    /// A client session has seen a write that this node lacks.
+    Reader,
+}
+
+impl SyncRequest {
+    pub(crate) fn is_comparison(&self) -> bool {
+        matches!(self, SyncRequest::Compare { .. } | SyncRequest::Exchange(_))
+    }
+}
+
+impl ReplicaCx<'_> {
+    /// Sends the packet that begins at `start`. Returns false if too many requests are pending.
+    pub(super) fn send_request(
+        &mut self,
+        start: usize,
+        request: SyncRequest,
+        peer: NodeId,
+        addr: SocketAddr,
+    ) -> bool {
+        let asked = PendingRequest { ask: RequestKind::Sync(request), peer: Some(peer), addr };
+        self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some()
+    }
+
+    pub(crate) fn pending_requests(&self) -> impl Iterator<Item = (NodeId, &SyncRequest)> {
+        self.env.asked.values().filter_map(|asked| match &asked.ask {
+            RequestKind::Sync(request) => Some((asked.peer?, request)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn on_response(
+        &mut self,
+        request: SyncRequest,
+        peer: NodeId,
+        addr: SocketAddr,
+        body: &[u8],
+    ) -> Result<(), DecodeError> {
+        match request {
+            SyncRequest::Vectors => self.on_vectors_response(peer, addr, body),
+            SyncRequest::Delta(pages) => self.on_delta_response(peer, addr, pages, body),
+            SyncRequest::Compare { hinted, turn } => {
+                self.on_compare_response(peer, addr, (hinted, turn), body)
+            }
+            SyncRequest::Exchange(comparison) => {
+                self.on_exchange_response(peer, addr, comparison, body)
+            }
+            SyncRequest::Resync(resync) => self.on_resync_page(peer, addr, resync, body),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::anti_entropy::digest::InSync;
+    use crate::config::{Config, Reconciliation};
+    use crate::io::{Output, Stats};
+    use crate::node::alone::{Alone, addr, identity};
+    use crate::wire::packet::HEADER_BYTES;
+
+    /// Two replicas that share 50 keys. The second one has `more` further keys.
+    fn replicas(reconciliation: Reconciliation, more: usize) -> [Alone; 2] {
+        let config = Config { reconciliation, ..Config::lan() };
+        let [mut a, mut b] = [1, 2].map(|n| Alone::with_identity(config.clone(), &identity(n)));
+        (0..50).for_each(|n| b.set(&format!("shared/{n}")));
+        sync(&mut a, &mut b);
+        (0..more).for_each(|n| b.set(&format!("more/{n}")));
+        a.env.stats = Stats::default();
+        [a, b]
+    }
+
+    /// Carries the requests of one sync from `a` to `b`, and the responses back.
+    fn sync(a: &mut Alone, b: &mut Alone) {
+        a.replica().start_repair(b.env.id, addr(2), None);
+        for _ in 0..20 {
+            let out = std::mem::take(&mut a.env.out);
+            for item in out.items {
+                let Output::Request { id, bytes, .. } = item else { continue };
+                let (body, mut response) = (&out.bytes[bytes][HEADER_BYTES..], Vec::new());
+                b.replica().serve(a.env.id, body, InSync::Yes, &mut response).unwrap();
+                let asked = a.env.asked.remove(&id).unwrap();
+                let RequestKind::Sync(request) = asked.ask else { panic!("{asked:?}") };
+                a.replica().on_response(request, b.env.id, addr(2), &response).unwrap();
+            }
+        }
+        assert_eq!(a.env.syncs(), 0, "the sync has ended");
+    }
+
+    #[test]
+    fn each_method_transfers_only_the_missing_entries() {
+        // The setting, the missing keys, and the counter of the method that must be used.
+        let cases: [(Reconciliation, usize, fn(&Stats) -> u64); 5] = [
+            (Reconciliation::Auto, 1, |stats| stats.syncs_single),
+            (Reconciliation::Auto, 40, |stats| stats.syncs_digest), // one writer: a short vector
+            (Reconciliation::Sketch, 40, |stats| stats.syncs_sketch),
+            (Reconciliation::Merkle, 40, |stats| stats.syncs_merkle),
+            (Reconciliation::Digest, 40, |stats| stats.syncs_digest),
+        ];
+        for (method, missing, used) in cases {
+            let [mut a, mut b] = replicas(method, missing);
+            sync(&mut a, &mut b);
+            assert_eq!(a.replica.fingerprint(), b.replica.fingerprint(), "{method}, {missing}");
+            assert_eq!(a.env.stats.sync_entries_received, missing as u64, "{method}");
+            assert_eq!(used(&a.env.stats), 1, "{method}, {missing}");
+        }
+    }
+
+    #[test]
+    fn one_comparison_repairs_both_replicas() {
+        for method in [Reconciliation::Sketch, Reconciliation::Merkle] {
+            let [mut a, mut b] = replicas(method, 5);
+            a.set("only at a");
+            sync(&mut a, &mut b);
+            assert_eq!([&a, &b].map(|node| node.replica.store.counts().0), [56, 56], "{method}");
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Decides whether a node may join, and answers its request. A node is refused if another process
+//! may have its name or its identity.
+
+use crate::anti_entropy::digest::MemberDigest;
+use crate::base::id::NodeId;
+use crate::io::{Alarm, Output, RequestId};
+use crate::membership::facts::Facts;
+use crate::membership::record::{Record, Standing, put_record};
+use crate::membership::table::{ME, Slot};
+use crate::node::packets::{BytesFor, Source};
+use crate::node::swim::SwimCx;
+use crate::wire::codec::{DecodeError, put_id};
+use crate::wire::frame::{Frames, kind, put_frame};
+use crate::wire::packet;
+
+/// Why a node is not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Refusal {
+    /// A live member at another address has the name.
+    NameTaken = 1,
+    /// The name belongs to an identity that has ended. The node must name it in `replaces` and
+    /// retry.
+    Replaces = 2,
+    /// The identity is retired, another process uses it, or the cluster has seen a higher
+    /// incarnation of it than the node knows.
+    Identity = 3,
+    /// The request was sent by this very process.
+    OwnRequest = 4,
+}
+
+impl SwimCx<'_> {
+    /// Handles a join request. If the node is admitted, its record is broadcast and the response
+    /// contains the first page of members. A node that is itself refused is no member, so it admits
+    /// nobody: the joiner gets an empty response and tries again later.
+    pub(crate) fn serve_join(
+        &mut self,
+        record: &Record<'_>,
+        joiner: NodeId,
+        response: &mut Vec<u8>,
+    ) -> Result<Option<Refusal>, DecodeError> {
+        if record.id != joiner {
+            return Err(DecodeError::Invalid("joiner"));
+        }
+        if self.swim.joins.refused().is_some() {
+            return Ok(None);
+        }
+        if let Some((refusal, holder)) = self.refusal(record) {
+            put_refusal(refusal, holder, response);
+            if refusal == Refusal::NameTaken {
+                self.notify_name_holder(record);
+            }
+            return Ok(Some(refusal));
+        }
+        self.apply_record(record, Source::Gossip(joiner));
+        self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
+        Ok(None)
+    }
+
+    /// Answers a join request that carries our own id. Either this node contacted itself, or
+    /// another process uses our identity; the boot number tells which.
+    pub(crate) fn answer_own_request(&mut self, id: RequestId, body: &[u8], start: usize) {
+        let mut frames = Frames::new(body).flatten();
+        let joins = frames.next().is_some_and(|(kind, _)| kind == kind::JOIN);
+        let record = frames.next().filter(|&(kind, _)| joins && kind == kind::MEMBER);
+        let record = record.and_then(|(_, body)| Record::decode(body).ok());
+        let facts = record.and_then(|record| self.swim.facts.decode(record.facts).ok());
+        let Some(facts) = facts else { return self.env.out.bytes.truncate(start) };
+        let mine = facts.boot == self.env.boot;
+        let refusal = if mine { Refusal::OwnRequest } else { Refusal::Identity };
+        put_refusal(refusal, self.env.id, &mut self.env.out.bytes);
+        self.gossip().send_response(BytesFor::Join, id, start);
+    }
+
+    /// Whether the joiner may be a second process with the same identity, which would corrupt data.
+    /// A member on another machine that did not leave may still run behind a partition, so the
+    /// joiner must take a new identity. Of two live processes, the older one keeps the identity. On
+    /// the same machine the old process can be probed instead.
+    fn may_be_a_copy(&self, slot: Slot, joiner: &Facts) -> bool {
+        let known = self.swim.table.facts(slot);
+        let (live, over) =
+            (self.swim.table.is_live(slot), self.swim.table.standing(slot) == Standing::Left);
+        let far = known.addr.ip() != joiner.addr.ip() && !over;
+        let renamed = live && known.addr != joiner.addr && known.name != joiner.name;
+        (far || renamed) && (known.accepted <= joiner.accepted || !live)
+    }
+
+    fn refusal(&mut self, record: &Record<'_>) -> Option<(Refusal, NodeId)> {
+        let facts = self.swim.facts.decode(record.facts).ok()?;
+        if let Some(slot) = self.swim.table.find(record.id) {
+            let retired = self.swim.table.standing(slot) == Standing::Retired;
+            let rolled_back = self.swim.table.facts(slot).boot != facts.boot
+                && self.swim.table.incarnation(slot) >= record.incarnation;
+            if retired || rolled_back || self.may_be_a_copy(slot, &facts) {
+                return Some((Refusal::Identity, record.id));
+            }
+        } else if self.swim.removed.incarnations.get(&record.id) == Some(&u64::MAX) {
+            return Some((Refusal::Identity, record.id));
+        }
+        // Naming one old identity in `replaces` covers all that have ended under this name.
+        let (mut taken, mut over, mut named) = (None, None, false);
+        self.swim.table.each_named(&facts.name, |slot| {
+            let other = self.swim.table.facts(slot);
+            if self.swim.is_live_elsewhere(other.id, facts.addr) {
+                // This also applies to the joiner's own identity and the one that it replaces: a
+                // process on a copy of a data directory must not displace the original.
+                taken = Some((Refusal::NameTaken, other.id));
+            } else if facts.replaces == Some(other.id) {
+                named = true;
+            } else if other.id != facts.id && self.swim.table.standing(slot) != Standing::Retired {
+                over = Some((Refusal::Replaces, other.id));
+            }
+        });
+        let answer = taken.or(over.filter(|_| !named));
+        if matches!(answer, Some((Refusal::NameTaken, _))) {
+            self.env.stats.name_conflicts += 1;
+        }
+        answer
+    }
+
+    /// Notifies the holder of a name that another node was refused it.
+    fn notify_name_holder(&mut self, record: &Record<'_>) {
+        let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
+        let Some(slot) = self.swim.table.find_name(&facts.name) else { return };
+        let alarm = Alarm::NameConflict {
+            name: facts.name.to_string(),
+            holder: self.swim.table.id(slot),
+            loser: facts.id,
+        };
+        self.env.alarm(alarm);
+        if slot == ME || !self.swim.table.is_live(slot) {
+            return;
+        }
+        let to = self.swim.table.addr(slot);
+        let start = self.env.begin();
+        let frame = self.env.out.bytes.len();
+        put_record(&mut self.env.out.bytes, record.precedence(), record.facts, &record.accusers);
+        // The frame has the layout of a member record, but this kind is not applied to the table.
+        self.env.out.bytes[frame] = kind::NAME_CLAIM;
+        packet::seal(&mut self.env.out.bytes, start, &self.env.key);
+        let bytes = start..self.env.out.bytes.len();
+        self.gossip().count_datagram(bytes.len());
+        self.gossip().count_bytes(BytesFor::Join, bytes.len());
+        self.env.out.items.push(Output::Datagram { to, bytes });
+    }
+}
+
+fn put_refusal(refusal: Refusal, holder: NodeId, out: &mut Vec<u8>) {
+    put_frame(out, kind::JOIN_REFUSED, |out| {
+        out.push(refusal as u8);
+        put_id(out, holder);
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::Identity;
+    use crate::node::alone::{Alone, addr, identity};
+
+    /// Node 1 with the member n2.
+    fn seed(standing: Standing) -> Alone {
+        let mut node = Alone::new(Config::lan());
+        let slot = node.add_member(2);
+        if standing != Standing::Alive {
+            node.swim().change_standing(slot, standing);
+        }
+        node
+    }
+
+    fn join(seed: &mut Alone, joiner: &Identity) -> Option<Refusal> {
+        let (mut request, mut response) = (Vec::new(), Vec::new());
+        Alone::with_identity(Config::lan(), joiner).swim.put_member(ME, &mut request);
+        let (_, record) = Frames::new(&request).next().unwrap().unwrap();
+        let record = Record::decode(record).unwrap();
+        let before = seed.swim.table.fingerprint();
+        let refusal = seed.swim().serve_join(&record, joiner.id, &mut response).unwrap();
+        let expected = if refusal.is_some() { kind::JOIN_REFUSED } else { kind::MEMBER };
+        assert_eq!(response[0], expected);
+        assert_eq!(seed.swim.table.fingerprint() == before, refusal.is_some());
+        refusal
+    }
+
+    fn named(name: &str) -> Identity {
+        Identity { name: name.to_owned(), ..identity(3) }
+    }
+
+    #[test]
+    fn a_node_is_refused_if_another_process_may_have_its_name_or_identity() {
+        use Refusal::{Identity as NewIdentity, NameTaken, Replaces};
+        use Standing::{Alive, Failed, Retired};
+        let successor = Identity { replaces: Some(identity(2).id), ..named("n2") };
+        let copy = Identity { addr: addr(3), ..identity(2) };
+        let rolled_back = Identity { boot: 9, ..identity(2) };
+        // The joiner, the standing of n2, and the answer.
+        let cases = [
+            (identity(3), Alive, None),
+            (named("n1"), Alive, Some(NameTaken)),
+            (named("n2"), Alive, Some(NameTaken)),
+            (named("n2"), Failed, Some(Replaces)),
+            (successor.clone(), Failed, None),
+            (successor, Alive, Some(NameTaken)),
+            (copy.clone(), Alive, Some(NewIdentity)),
+            (copy, Failed, Some(NewIdentity)),
+            (rolled_back, Failed, Some(NewIdentity)),
+            (identity(2), Retired, Some(NewIdentity)),
+        ];
+        for (joiner, standing, answer) in cases {
+            assert_eq!(join(&mut seed(standing), &joiner), answer, "{joiner:?}, {standing:?}");
+        }
+    }
+
+    #[test]
+    fn the_holder_of_a_name_is_notified_of_a_refused_join() {
+        let mut seed = seed(Standing::Alive);
+        join(&mut seed, &named("n2"));
+        assert_eq!(seed.sent_to(), [addr(2)]);
+    }
+}
