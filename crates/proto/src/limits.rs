@@ -131,6 +131,9 @@ pub const SEEDS_MAX: usize = 64;
 pub const CURSORS_MAX: usize = 256;
 /// Senders whose events are remembered. Events of further ones are dropped and counted.
 pub const EVENT_ORIGINS_MAX: usize = 20_000;
+/// Garbage-collected senders whose last delivered event is remembered, in case they return. A
+/// further one replaces the oldest.
+pub const REMOVED_EVENT_ORIGINS_MAX: usize = 4096;
 /// Writers in a version vector, 19 bytes each in every sync. Entries of further ones are holes.
 /// From half of it on, departed writers are removed early.
 pub const VECTOR_ORIGINS_MAX: usize = 65_536;

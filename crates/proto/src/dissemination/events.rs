@@ -12,7 +12,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::limits::{
     EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
-    EVENTS_WAITING_MAX, NAME_BYTES_MAX,
+    EVENTS_WAITING_MAX, NAME_BYTES_MAX, REMOVED_EVENT_ORIGINS_MAX,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, put_bytes, put_id, put_u32, put_u64, put_varint,
@@ -98,6 +98,8 @@ pub struct EventLog {
     window: Duration,
     per_origin: usize,
     origins: BTreeMap<NodeId, Origin>,
+    /// The last delivered event of senders that were garbage-collected, oldest first.
+    removed: VecDeque<(NodeId, u64)>,
     /// Fingerprint of the last delivered event of each sender. It is part of the state fingerprint.
     fingerprint: Fingerprint,
     waiting: usize,
@@ -138,6 +140,7 @@ impl EventLog {
             window,
             per_origin,
             origins: BTreeMap::new(),
+            removed: VecDeque::new(),
             fingerprint: Fingerprint::default(),
             waiting: 0,
             kept: 0,
@@ -279,12 +282,24 @@ impl EventLog {
         self.origins.get(&origin).is_none_or(|o| o.window.is_empty() && o.waiting.is_empty())
     }
 
-    /// Deletes a sender without events that will never return.
+    /// Garbage-collects a departed sender whose events have expired.
     pub fn remove_origin(&mut self, origin: NodeId) {
         let head = self.head(origin);
         if self.is_quiet(origin) && self.origins.remove(&origin).is_some() && head > 0 {
             self.fingerprint -= fingerprint_of(&self.key, origin, head);
+            if self.removed.len() >= REMOVED_EVENT_ORIGINS_MAX {
+                self.removed.pop_front();
+            }
+            self.removed.push_back((origin, head));
         }
+    }
+
+    /// Undoes the removal of a sender that is a member again. If it was paused, it may still hold
+    /// events that were delivered here. Returns the events that can be delivered now.
+    pub fn restore_origin(&mut self, origin: NodeId) -> Vec<Arc<StoredEvent>> {
+        let at = self.removed.iter().position(|&(id, _)| id == origin);
+        let removed = at.and_then(|at| self.removed.remove(at));
+        removed.map_or_else(Vec::new, |(_, head)| self.skip_to(origin, head))
     }
 
     /// Drops the waiting events of a sender that the cluster has deleted, because the events before
@@ -371,6 +386,20 @@ mod tests {
             }
             assert_eq!(seen, (1..=20).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn a_sender_that_returns_after_its_removal_continues_where_it_stopped() {
+        let (mut log, sender) = (log(), event(1).origin);
+        log.receive(event(1), false);
+        let before = log.fingerprint();
+        log.expire(Time::from_secs(1000));
+        log.remove_origin(sender);
+        assert_eq!(log.origins(), 0);
+        log.restore_origin(sender);
+        assert_eq!(log.fingerprint(), before);
+        assert_eq!(log.receive(event(1), true), Received::Duplicate);
+        assert_eq!(log.receive(event(2), false), Received::Deliver(vec![Arc::new(event(2))]));
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl Node {
         for notice in std::mem::take(&mut self.swim.notices) {
             match notice {
                 MemberNotice::Added(slot) => self.receipts.peer_fingerprints.clear(slot as usize),
-                MemberNotice::MayWrite(id) => self.replica.store.remember_writer(id),
+                MemberNotice::MayWrite(id) => self.replica().restore_writer(id),
                 MemberNotice::Failed(facts) => self.replica().on_member_failed(&facts),
                 MemberNotice::Down(id) => self.remove_from_aggregates(id),
                 MemberNotice::Removed(id) => {

@@ -686,6 +686,13 @@ impl ReplicaCx<'_> {
         self.env.stats.writers_collected += 1;
     }
 
+    /// Undoes `drop_writer` for a node that is a member again.
+    pub(crate) fn restore_writer(&mut self, origin: NodeId) {
+        self.replica.store.remember_writer(origin);
+        let due = self.replica.events.restore_origin(origin);
+        self.deliver(due);
+    }
+
     pub(crate) fn epochs_changed(&mut self) {
         if self.env.config.durable {
             let (at, value) = disk::epochs_change(&self.replica.gc.epochs);
