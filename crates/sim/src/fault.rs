@@ -76,37 +76,38 @@ impl World {
             true => self.hosts[host].disk.pairs(),
             false => Vec::new(),
         };
-        self.start_from(host, pairs);
+        self.start_from(host, pairs, self.hosts[host].join.clone());
     }
 
-    fn start_from(&mut self, host: usize, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
+    fn start_from(&mut self, host: usize, pairs: Vec<(Vec<u8>, Vec<u8>)>, seeds: Vec<SocketAddr>) {
         self.boot(host, Snapshot { pairs, members: None });
         self.checker.started(
             host,
             self.now,
             &self.hosts[host].node.as_ref().expect("booted").view(),
         );
-        let addrs = self.hosts[host].join.clone();
-        if !addrs.is_empty() {
-            let command = tidings_proto::io::Command::Join { addrs, retry: true };
+        if !seeds.is_empty() {
+            let command = tidings_proto::io::Command::Join { addrs: seeds, retry: true };
             self.command(host, command);
         }
     }
 
-    /// Does what the driver does when an identity is taken: restarts the node with its state under
-    /// a new identity that names the old one.
+    /// Does what the driver does when an identity is taken: restarts the node with its state and its
+    /// seeds under a new identity that names the old one.
     pub(crate) fn replace_identity(&mut self, host: usize) {
         let h = &self.hosts[host];
-        let old = h.id;
-        if h.config.durable {
+        let (old, mut seeds) = (h.id, h.join.clone());
+        seeds.extend(self.view(host).seeds().into_iter().filter(|seed| !h.join.contains(seed)));
+        let state = if h.config.durable {
             self.crash(host);
-            self.new_identity(host, Some(old));
-            return self.start(host);
-        }
-        let memory = self.node(host).encoded_state(h.clock.now(self.now));
-        self.end(host, Some(&memory));
+            self.hosts[host].disk.pairs()
+        } else {
+            let memory = self.node(host).encoded_state(h.clock.now(self.now));
+            self.end(host, Some(&memory));
+            memory
+        };
         self.new_identity(host, Some(old));
-        self.start_from(host, memory);
+        self.start_from(host, state, seeds);
     }
 
     /// Adds a host with the same name and a copy of the data directory.

@@ -45,6 +45,9 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (3, &[5847], "a peer with a closed port was replaced by itself, again and again"),
     (3, &[9338], "join requests timed out on a network that was slow, but fit the probe period"),
     (3, &[5065], "rule 8 expected a probe although the only peer had the node's own address"),
+    (3, &[3449, 11801], "a paused sender was garbage-collected, returned, and repeated its events"),
+    (3, &[11794], "a simulated node lost its seeds with its identity, unlike a real one"),
+    (3, &[2021], "the scenario counted on the seeds of a process that had ended"),
     (4, &[128, 2566], "a node on an old copy of its disk was ready before it had a new identity"),
     (4, &[625], "a member that stopped as its partition ended handed its writes to no other"),
     (

@@ -384,7 +384,7 @@ impl<'a> Run<'a> {
     /// gone or have moved. In reality an operator would do that.
     pub(super) fn repair_seeds(&mut self) {
         for cluster in ["tidings", "strangers"] {
-            let ours = |h: &usize| self.world.cluster(*h) == cluster && self.may_start(*h);
+            let ours = |h: &usize| self.world.cluster(*h) == cluster && self.will_run(*h);
             let stay: Vec<usize> = (0..self.world.len()).filter(ours).collect();
             // The last node would wait for lost seeds forever.
             let waits_alone = matches!(stay[..], [host] if !self.seeds_of(host).is_empty());
@@ -398,6 +398,12 @@ impl<'a> Run<'a> {
                 self.set_seeds(host, &others);
             }
         }
+    }
+
+    /// Before generation 4, nobody restarts a process that has ended because it lost its name.
+    fn will_run(&self, host: usize) -> bool {
+        let ended = self.world.is_up(host) && self.world.view(host).left();
+        self.may_start(host) && (!ended || self.options.generation >= 4)
     }
 
     /// Sends the command again while the process still waits for its disk.
