@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::gossip::pace::PaceStatus;
 use super::lifecycle::joining;
 use super::replica::collecting;
-use super::replica::writes::user_event;
+use super::replica::events::user_event;
 use super::{Node, Phase, requests};
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};

@@ -2,7 +2,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `writes` | own writes; entries and events from other members |
+//! | `writes`, `applying`, `events` | own writes; entries from other members; user events |
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `pulling`, `interest`, `tree` | keyspaces that are pulled; hot keys; events broadcast along a tree |
@@ -14,8 +14,10 @@
 //! | `refusals` | handles entries that a limit rejects |
 
 pub(crate) mod answering;
+mod applying;
 pub(crate) mod collecting;
 pub(crate) mod durability;
+pub(crate) mod events;
 pub(crate) mod flags;
 pub(crate) mod interest;
 pub(crate) mod merging;

@@ -1,0 +1,215 @@
+//! Applies entries from other members, forwards those that win, and reports changed keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::clocks::{Dot, Hlc};
+use crate::base::id::NodeId;
+use crate::base::policy::POLICIES;
+use crate::config::Damping;
+use crate::dissemination::queue::Topic;
+use crate::io::{Alarm, Conflict, Event};
+use crate::limits::CONFLICTS_MAX;
+use crate::node::packets::Source;
+use crate::node::replica::ReplicaCx;
+use crate::state::delta::EntryDelta;
+use crate::state::entry::Entry;
+use crate::state::flag;
+use crate::state::store::{EntrySlot, MergeResult};
+
+/// The number of entries that expire in one call.
+const EXPIRATIONS_MAX: usize = 256;
+
+impl ReplicaCx<'_> {
+    /// Applies an entry from another member. Returns false if it could not be stored.
+    pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> bool {
+        let unknown_own = |(origin, _, to): (NodeId, u64, u64)| {
+            origin == self.env.id && to > self.replica.last_own_seq()
+        };
+        let own_dot = (entry.dot.origin, entry.dot.seq, entry.dot.seq);
+        let in_value = entry.merged.as_ref().map_or(0, |m| m.context().upto(self.env.id.short()));
+        if unknown_own(own_dot)
+            || entry.superseded.ranges().any(unknown_own)
+            || in_value > self.replica.last_own_seq()
+        {
+            // Peers know writes of ours that this node does not.
+            let alarm = Alarm::IdentityTaken { id: self.env.id };
+            self.env.out.event(Event::Alarm(alarm));
+            return false;
+        }
+        let by_gossip = matches!(via, Source::Gossip(_));
+        // The writer may have been dropped, or the sender may have missed a garbage collection.
+        // Only a sync compares the GC epochs, so it has to deliver such entries.
+        let outdated = || self.replica.store.without_collected(&entry).is_some();
+        if by_gossip && (self.is_unknown_writer(entry.dot.origin) || outdated()) {
+            self.env.stats.entries_ignored += 1;
+            return false;
+        }
+        let writer = entry.dot.origin;
+        if by_gossip && !self.is_within_write_limit(writer) {
+            self.overrun();
+            return false;
+        }
+        if !self.follow_clock(entry.timestamp, entry.dot.origin) {
+            if !by_gossip {
+                self.refused_by_sync();
+            }
+            return false;
+        }
+        if self.is_keyspace_reserved(&entry) {
+            self.on_entry_refused(by_gossip);
+            return false;
+        }
+        // If there is no space to hold back entries, a sync applies them anyway, and reads wait
+        // until it is complete.
+        let in_time = via != Source::Sync || !self.replica.store.is_holding_all();
+        self.replica.store.hold_back(self.swim.synced && in_time);
+        let known =
+            if by_gossip { self.known_write(&entry.keyspace, &entry.key, entry.dot) } else { None };
+        self.check_for_two_values(&entry);
+        let mut won = Vec::new();
+        let applied = self.replica.store.receive(entry, force, &mut |slot| won.push(slot));
+        self.notify_conflicts();
+        match applied {
+            MergeResult::Stale => {
+                self.env.stats.entries_stale += 1;
+                if let Some(slot) = known {
+                    self.gossip().on_duplicate(Topic::State, u64::from(slot));
+                }
+            }
+            MergeResult::Full => self.on_entry_refused(by_gossip),
+            MergeResult::Won(_) | MergeResult::Lost { .. } => self.env.stats.entries_applied += 1,
+            MergeResult::Held => self.env.stats.entries_held += 1,
+            MergeResult::Staged => {}
+        }
+        if by_gossip && !matches!(applied, MergeResult::Stale | MergeResult::Full) {
+            self.count_write(writer);
+        }
+        for slot in won {
+            self.entry_won(slot, None, via);
+        }
+        applied != MergeResult::Full
+    }
+
+    /// Whether local writes that are not on disk yet need the last free keyspaces.
+    fn is_keyspace_reserved(&self, entry: &Entry) -> bool {
+        let pending = !self.replica.writes.pending.is_empty();
+        pending && entry.is_live() && self.exceeds_keyspaces(&entry.keyspace, true)
+    }
+
+    /// All copies of a write have the same value. If one differs, a member has sent a false copy,
+    /// or two processes use one identity.
+    fn check_for_two_values(&mut self, entry: &Entry) {
+        if entry.merged.is_some() || !self.replica.store.vector().covers(entry.dot) {
+            return;
+        }
+        let Some(kept) = self.replica.store.find(&entry.keyspace, &entry.key) else { return };
+        let same = kept.entry.dot == entry.dot && kept.entry.is_live() && entry.is_live();
+        if same && kept.entry.merged.is_none() && kept.entry.value != entry.value {
+            self.env.stats.entries_contradicted += 1;
+            let (keyspace, key) = (entry.keyspace.clone(), entry.key.clone());
+            self.env.alarm(Alarm::TwoValues { keyspace, key, writer: entry.dot.origin });
+        }
+    }
+
+    /// Finds this write in the store, if the configured damping counts duplicates.
+    pub(crate) fn known_write(&self, keyspace: &str, key: &[u8], dot: Dot) -> Option<EntrySlot> {
+        if matches!(self.env.config.damping, Damping::Sends | Damping::Age) {
+            return None;
+        }
+        let slot = self.replica.store.slot(keyspace, key)?;
+        (self.replica.store.kept(slot).entry.dot == dot).then_some(slot)
+    }
+
+    /// Adjusts the clock to a received timestamp. Returns false if the timestamp is too far ahead,
+    /// because no later write could get a higher one then.
+    pub(crate) fn follow_clock(&mut self, timestamp: Hlc, writer: NodeId) -> bool {
+        let now = self.env.now;
+        if !self.replica.clock.observe(now.wall_ms, timestamp) {
+            self.env.stats.clock_alarms += 1;
+            let by = Duration::from_millis(timestamp.wall_ms().saturating_sub(now.wall_ms));
+            self.env.alarm(Alarm::ClockAhead { by, writer });
+        }
+        let refused = timestamp.is_too_far_ahead(now.wall_ms);
+        self.env.stats.entry_future += u64::from(refused);
+        !refused
+    }
+
+    /// Whether this node does not know the writer, which may have been dropped by garbage
+    /// collection.
+    pub(crate) fn is_unknown_writer(&self, origin: NodeId) -> bool {
+        let known =
+            self.replica.store.vector().knows(origin) || self.swim.table.find(origin).is_some();
+        self.replica.gc.epochs.head() != 0 && !known && origin != self.env.id
+    }
+
+    /// Reports and broadcasts an entry that won. `delta` contains only the change, if it is known.
+    pub(crate) fn entry_won(&mut self, slot: EntrySlot, delta: Option<EntryDelta>, via: Source) {
+        self.key_event(slot);
+        if *self.replica.store.kept(slot).entry.keyspace == *POLICIES {
+            self.read_modes();
+        }
+        self.keep_delta(slot, delta);
+        if via != Source::Joining {
+            let entry = &self.replica.store.kept(slot).entry;
+            let way =
+                self.gossip.delivery_path(self.env.id, via, Some(entry.timestamp), self.env.now);
+            self.gossip.delays.entry(&entry.keyspace, entry.dot, way);
+            let writer = entry.dot.origin;
+            if via != Source::Sync || self.may_broadcast_from_sync(writer) {
+                self.broadcast_entry(slot);
+            }
+        }
+    }
+
+    pub(crate) fn key_event(&mut self, slot: EntrySlot) {
+        let entry = &self.replica.store.kept(slot).entry;
+        let event = Event::Key {
+            keyspace: entry.keyspace.clone(),
+            key: entry.key.clone(),
+            value: entry.value.clone().filter(|_| entry.is_live()),
+            kind: entry.merged.as_ref().map(|merged| merged.kind()),
+            dot: entry.dot,
+            timestamp: entry.timestamp,
+        };
+        let is_flag = *entry.keyspace == *flag::KEYSPACE;
+        // This is an old delete of a key whose tombstone was collected here. It changes nothing for
+        // users.
+        let kept = self.replica.store.kept(slot);
+        let new_here = kept.created == kept.applied;
+        let late = !entry.is_live() && new_here && entry.timestamp <= self.replica.gc.epochs.floor;
+        if !late {
+            self.env.out.event(event);
+        }
+        if is_flag {
+            self.flag_changed(slot);
+        }
+    }
+
+    /// Counts and reports writes that lost against concurrent ones.
+    pub(crate) fn notify_conflicts(&mut self) {
+        for conflict in self.replica.store.take_discarded() {
+            self.notify_conflict(conflict);
+        }
+    }
+
+    pub(crate) fn notify_conflict(&mut self, conflict: Conflict) {
+        self.env.stats.conflicts_discarded += 1;
+        let conflict = Arc::new(conflict);
+        if self.replica.conflicts.len() == CONFLICTS_MAX {
+            self.replica.conflicts.pop_front();
+        }
+        self.replica.conflicts.push_back(Arc::clone(&conflict));
+        self.replica.check_policy_conflict(&conflict, &mut self.env.out);
+        self.env.out.event(Event::Conflict(conflict));
+    }
+
+    /// Expires entries. If there are more than the limit, the next call handles the rest at once.
+    pub(crate) fn expire_entries(&mut self) {
+        for _ in 0..EXPIRATIONS_MAX {
+            let Some(slot) = self.replica.store.expire_next(self.env.now.mono) else { return };
+            self.env.stats.entries_ended += 1;
+            self.key_event(slot);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Sends user events, and delivers and forwards those of other members.
+
+use std::sync::Arc;
+
+use crate::base::clocks::Hlc;
+use crate::dissemination::events::{Received, StoredEvent};
+use crate::dissemination::queue::Topic;
+use crate::dissemination::tree::MemberRange;
+use crate::io::{CommandError, Event, Reply, UserEvent};
+use crate::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX};
+use crate::node::packets::Source;
+use crate::node::replica::ReplicaCx;
+
+impl ReplicaCx<'_> {
+    pub(crate) fn emit(&mut self, name: String, payload: Vec<u8>) -> Result<Reply, CommandError> {
+        let now = self.env.now;
+        let limit = |what, bytes, max| {
+            if bytes > max { Err(CommandError::EventLength { what, bytes, max }) } else { Ok(()) }
+        };
+        limit("name", name.len(), EVENT_NAME_BYTES_MAX)?;
+        limit("payload", payload.len(), EVENT_PAYLOAD_BYTES_MAX)?;
+        if self.replica.events.is_full_for(self.env.id) {
+            return Err(CommandError::Full { what: "events", max: EVENTS_KEPT_MAX });
+        }
+        self.check_backlog(Topic::Event).inspect_err(|_| self.env.stats.overloaded += 1)?;
+        let seq = self.replica.writes.next_event;
+        if self.env.config.durable && seq > self.env.journal.durable.event {
+            return Err(CommandError::DiskFailed);
+        }
+        let event = StoredEvent {
+            origin: self.env.id,
+            seq,
+            // After a restart this is the last event of the earlier process, as far as other
+            // members know it.
+            previous: self.replica.writes.last_event.max(self.replica.events.head(self.env.id)),
+            timestamp: self.replica.clock.timestamp(now.wall_ms, Hlc(0)),
+            from: self.swim.me().name.clone(),
+            name: name.into(),
+            payload: payload.into(),
+            born: now.mono,
+        };
+        self.replica.writes.next_event += 1;
+        self.replica.writes.last_event = seq;
+        self.env.stats.events_sent += 1;
+        self.apply_event(event, Source::Gossip(self.env.id));
+        self.env.reserve_events(self.replica.writes.next_event);
+        Ok(Reply::Sent { seq })
+    }
+
+    pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) {
+        let now = self.env.now;
+        let complete = !matches!(via, Source::Gossip(_));
+        let written = (event.origin, event.seq);
+        let handed = self.replica.branches.handed.take();
+        if event.timestamp.is_too_far_ahead(now.wall_ms) {
+            self.env.stats.entry_future += 1;
+            return;
+        }
+        if self.replica.store.was_pruned(event.origin) {
+            // The sender was dropped, and with it the record of its delivered events.
+            self.env.stats.events_duplicate += 1;
+            return;
+        }
+        if !complete && !self.is_within_write_limit(written.0) {
+            self.overrun();
+            return;
+        }
+        let due = match self.replica.events.receive(event, complete) {
+            Received::Duplicate => {
+                self.env.stats.events_duplicate += 1;
+                if let Some(handed) = handed {
+                    let number = self.replica.events.number_of(written);
+                    self.on_tree_event(written, number, handed);
+                } else if let (false, Some(number)) =
+                    (complete, self.replica.events.number_of(written))
+                {
+                    self.gossip().on_duplicate(Topic::Event, number);
+                }
+                return;
+            }
+            Received::Full => {
+                self.env.stats.event_limit += 1;
+                return;
+            }
+            Received::Waits => Vec::new(),
+            Received::Deliver(due) => due,
+        };
+        if !complete {
+            self.count_write(written.0);
+        }
+        let number = self.replica.events.newest_number();
+        let way = self.gossip.delivery_path(self.env.id, via, None, now);
+        self.gossip.delays.events.add(way);
+        match handed {
+            Some(handed) => self.on_tree_event(written, Some(number), handed),
+            None if !self.uses_tree() && via != Source::Joining => {
+                self.gossip().broadcast(Topic::Event, number);
+            }
+            None if via == Source::Gossip(self.env.id) => {
+                self.send_along_tree(written, number, MemberRange::ALL);
+            }
+            // This event came by gossip instead of the tree, so gossip passes it on. The tree has
+            // delivered events from syncs to the others already.
+            None if matches!(via, Source::Gossip(_)) => {
+                self.gossip().broadcast(Topic::Event, number);
+            }
+            None => {}
+        }
+        self.deliver(due);
+    }
+
+    pub(crate) fn deliver(&mut self, due: Vec<Arc<StoredEvent>>) {
+        for event in due {
+            self.env.stats.events_delivered += 1;
+            self.env.out.event(Event::User(Arc::new(user_event(&event))));
+        }
+    }
+}
+
+pub(crate) fn user_event(event: &StoredEvent) -> UserEvent {
+    UserEvent {
+        origin: event.origin,
+        from: event.from.to_string(),
+        seq: event.seq,
+        name: event.name.to_string(),
+        payload: event.payload.to_vec(),
+        timestamp: event.timestamp,
+    }
+}
