@@ -30,17 +30,17 @@ test-crates:                ## the archives for crates.io, and the tutorial from
 
 test:                       ## the same tests as `cargo test --workspace`, in less time
 	$(TEST) $(REAL) --no-run
-	@echo "The tests take about six minutes on two cores. The results of simulations come last."
+	@echo "The tests take about five minutes on two cores. The results of simulations come last."
 	@$(MAKE) --jobs=2 --no-print-directory test-real test-simulated; status=$$?; \
 		cat $(SIMULATED_LOG); exit $$status
 	$(TEST) --test sim $(TIMED)
-	$(TEST) --lib
-	$(TEST) --doc
 
 # Tests with real processes mostly wait, so the simulations are built and run at the same time. These
 # have the lowest priority and so delay no real process. Their own time is virtual.
 test-real:
 	$(TEST) $(REAL)
+	$(TEST) --lib
+	$(TEST) --doc
 
 # The pause lets test-real pass cargo's build lock first.
 test-simulated:
