@@ -17,7 +17,7 @@ use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
 use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
-use crate::check::{Checker, Joining, Reachability};
+use crate::check::{Checker, IncomingPacket, Joining, Reachability};
 use crate::clock::Clock;
 use crate::disk::{Disk, Outcome};
 use crate::host::{BytesSent, Host, Inbox, Traffic, Waiting};
@@ -107,6 +107,8 @@ pub struct World {
     /// The datagrams of the current call.
     sends: Vec<(SocketAddr, Arc<[u8]>)>,
     wire_versions: Option<WireVersions>,
+    /// The first probe or request of a member that a node ignored.
+    pub(crate) ignored: Option<String>,
     /// Whether a packet was damaged or forged.
     pub(crate) damaged: bool,
     /// Events since the last [`World::take_events`].
@@ -155,6 +157,7 @@ impl World {
             outbox: Outbox::default(),
             sends: Vec::new(),
             wire_versions: None,
+            ignored: None,
             damaged: false,
             recorded: Vec::new(),
             sender: None,
@@ -471,9 +474,14 @@ impl World {
         let mut out = std::mem::take(&mut self.outbox);
         out.clear();
         let now = h.clock.now(self.now);
+        let (packet, dropped) = (IncomingPacket::of(&input), node.stats().drop_limited);
         node.handle(now, input, &mut out);
+        let throttled = node.stats().drop_limited > dropped;
         h.tuner.run(node, now.mono);
         self.trace.outputs(self.now, host, &h.name, &out);
+        if let Some(packet) = packet {
+            self.check_silence(host, packet, throttled, &out);
+        }
         self.dispatch_outputs(host, &mut out);
         self.outbox = out;
         if self.joining.waits_for(host) {

@@ -48,6 +48,7 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (3, &[3449, 11801], "a paused sender was garbage-collected, returned, and repeated its events"),
     (3, &[11794], "a simulated node lost its seeds with its identity, unlike a real one"),
     (3, &[2021], "the scenario counted on the seeds of a process that had ended"),
+    (3, &[469], "a node over its byte budget ignored requests"),
     (4, &[128, 2566], "a node on an old copy of its disk was ready before it had a new identity"),
     (4, &[625], "a member that stopped as its partition ended handed its writes to no other"),
     (
@@ -85,6 +86,7 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[25409], "two nodes pinged each other in step, and each delegated the sync to the other"),
     (4, &[27268], "rule 3 expected a delete to win against a counter that it had not seen"),
     (4, &[10317], "a large queue became empty while a packet was filled"),
+    (5, &[15], "pings with piggybacked updates were throttled"),
 ];
 
 fn asked(name: &str) -> Option<u64> {
@@ -119,6 +121,11 @@ fn seeds_of_the_first_generation_hold() {
 fn processes_start_and_stop_without_harm() {
     let from = asked("FROM").unwrap_or(0);
     run_and_check(4, from..from + asked("SEEDS").unwrap_or(if soak() { 20_000 } else { 400 }));
+}
+
+#[test]
+fn nodes_throttle_each_other_without_harm() {
+    run_and_check(5, 0..if soak() { 3000 } else { 10 });
 }
 
 #[test]

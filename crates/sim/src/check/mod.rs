@@ -20,6 +20,7 @@
 //! | 15 tombstones are garbage-collected | `garbage` | an hour after the last delete |
 //! | 16 a process keeps its name and becomes a member | `swarm/processes.rs` | in random scenarios |
 //! | 17 nodes accept the packets of other nodes | `accepted` | at any moment |
+//! | 18 no node ignores a probe or a request of a live member | `silence` | at every packet |
 //!
 //! [`consistency`] checks the guarantees for clients.
 //!
@@ -52,6 +53,7 @@ mod ready;
 mod repeat;
 mod resurrection;
 mod sequence;
+mod silence;
 mod vector;
 mod verdict;
 
@@ -65,6 +67,7 @@ pub use idle::becomes_idle;
 pub(crate) use reach::Reachability;
 pub(crate) use ready::Joining;
 pub use repeat::same_trace;
+pub(crate) use silence::IncomingPacket;
 pub use vector::vectors_hold;
 
 /// The rules that are checked at every event.

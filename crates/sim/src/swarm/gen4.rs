@@ -97,6 +97,13 @@ pub(super) fn draw(seed: u64) -> Options {
     }
 }
 
+/// The options of generation 5: the lowest rate limit for peers. Its bursts fill whole packets.
+pub(super) fn draw_throttled(seed: u64) -> Options {
+    let mut options = Options { generation: 5, ..draw(seed) };
+    options.settings.insert("peer_allowance".to_owned(), "1024".to_owned());
+    options
+}
+
 fn draw_network_options(rng: &mut Rng) -> NetworkOptions {
     let latency = match rng.below(3) {
         0 => Delay::Constant(500),
@@ -147,6 +154,7 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
     match kind {
         "set" => Action::Set { host: any(rng), key, times: 1 },
         "delete" => Action::Delete { host: any(rng), key },
+        "burst" if run.options.generation == 5 => Action::Burst { host, keys: 1500, bytes: 850 },
         "burst" => {
             let (keys, bytes) = [(40, 20_000), (500, 100), (10, 100)][rng.index(3)];
             Action::Burst { host, keys, bytes }

@@ -18,8 +18,8 @@ use crate::world::WorldConfig;
 ///
 /// Generation 3 is generation 2 with clients whose sessions move from node to node. Generation 4 is
 /// about processes and identities: how nodes stop, start, are copied and named, and what remains of
-/// them.
-pub const GENERATIONS: [u32; 4] = [1, 2, 3, 4];
+/// them. Generation 5 is generation 4 with so much gossip that nodes throttle each other.
+pub const GENERATIONS: [u32; 5] = [1, 2, 3, 4, 5];
 /// The default generation.
 pub const DEFAULT_GENERATION: u32 = 3;
 
@@ -163,6 +163,7 @@ impl Options {
                 Options { generation: 3, clients, ..super::gen2::draw(seed) }
             }
             4 => super::gen4::draw(seed),
+            5 => super::gen4::draw_throttled(seed),
             other => panic!("generation {other}: expected one of {GENERATIONS:?}"),
         }
     }

@@ -117,7 +117,7 @@ impl<'a> Run<'a> {
         self.check()?;
         let healed = match self.options.generation {
             1 => self.recovery_phase_gen1()?,
-            4 => self.final_checks()?,
+            4 | 5 => self.final_checks()?,
             _ => self.recovery_phase()?,
         };
         let (trace, inputs) = (self.world.trace_hash(), self.world.inputs());
@@ -260,7 +260,7 @@ impl<'a> Run<'a> {
             }
             let draw_step = match self.options.generation {
                 1 => gen1::draw_step,
-                4 => gen4::draw_step,
+                4 | 5 => gen4::draw_step,
                 _ => gen2::draw_step,
             };
             let step = draw_step(self, &mut rng);
@@ -321,6 +321,7 @@ impl<'a> Run<'a> {
         }
         within_limits(&self.world, honest)?;
         packets_are_accepted(&self.world)?;
+        self.world.no_member_was_ignored()?;
         if self.options.generation >= 4 {
             self.world.no_reachable_member_failed()?;
             self.world.ready_nodes_are_synced()?;

@@ -25,7 +25,7 @@ pub(crate) struct Flags {
     /// Seeds to run; B is excluded.
     #[arg(long, value_name = "A..B", value_parser = seeds, required_unless_present = "replay")]
     seeds: Option<Range<u64>>,
-    /// Version of the scenario generator, as a replay command names it.
+    /// The kind of scenarios: 1 to 3 for network faults, 4 for restarts, 5 for overload.
     #[arg(long, value_name = "N", default_value_t = DEFAULT_GENERATION)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=GENERATIONS.len() as i64))]
     generation: u32,
