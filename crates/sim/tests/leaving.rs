@@ -110,3 +110,15 @@ fn a_member_that_was_cut_off_hands_over_to_failed_members() {
         assert!((0..3).all(|host| world.view(host).entry_counts().0 == expected));
     }
 }
+
+#[test]
+fn writes_that_wait_for_the_disk_when_the_leave_begins_are_handed_over() {
+    let mut world =
+        joined(1, WorldConfig::default(), 3, &Config { durable: true, ..Config::lan() });
+    world.run_for(secs(5));
+    world.disk_mut(0).latency = Duration::from_millis(100);
+    assert_eq!(write(&mut world, 0, 1000, 850), 0, "no write is on disk yet");
+    assert_eq!(leave(&mut world, 0), Ok(Reply::Done));
+    world.run_for(secs(20));
+    assert_eq!(world.view(1).entry_counts().0, 1000);
+}

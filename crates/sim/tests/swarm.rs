@@ -87,6 +87,8 @@ const SEEDS_THAT_FAILED: &[(u32, &[u64], &str)] = &[
     (4, &[27268], "rule 3 expected a delete to win against a counter that it had not seen"),
     (4, &[10317], "a large queue became empty while a packet was filled"),
     (5, &[15], "pings with piggybacked updates were throttled"),
+    (5, &[975], "writes that waited for the disk were acknowledged, but not handed over"),
+    (5, &[715], "nodes kept gossiping a backlog for minutes after they had converged"),
 ];
 
 fn asked(name: &str) -> Option<u64> {

@@ -117,7 +117,9 @@ impl Node {
                 let theirs = Vectors::decode(body)?;
                 let lacking = |kept: &&_| lacks(&theirs.entries, kept);
                 let held = self.replica.store.since(0).map(|kept| &kept.entry);
-                leaving.lacking = Some(held.filter(lacking).count());
+                // Writes that wait for the disk will be acknowledged, so they must be handed over too.
+                let waiting = self.replica.writes.waiting().count();
+                leaving.lacking = Some(held.filter(lacking).count() + waiting);
             }
             _ => leaving.successor = None,
         }
@@ -131,7 +133,11 @@ impl Node {
         self.env.stats.leaves += 1;
         self.env.phase = Phase::Left;
         self.abandon_receipts();
-        let lacking = leaving.lacking.unwrap_or(self.replica.store.counts().1);
+        let unacknowledged = self.replica.writes.waiting().count();
+        let lacking = match leaving.lacking {
+            Some(lacking) => lacking.saturating_sub(unacknowledged),
+            None => self.replica.store.counts().1,
+        };
         let result = match lacking {
             _ if !successors => Ok(Reply::Done),
             0 => Ok(Reply::Done),

@@ -12,6 +12,7 @@ use crate::base::time::Time;
 use crate::detection::message::{Fingerprints, StateSummary};
 use crate::detection::probe::Purpose;
 use crate::dissemination::events::StoredEvent;
+use crate::dissemination::queue::Topic;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::aimd::SyncPace;
 use crate::flow::budget::Traffic;
@@ -33,6 +34,9 @@ use crate::wire::frame::{Frames, kind, put_frame};
 
 /// How long a node does not sync with a peer that had nothing new, in spread times.
 const PAUSE_SPREADS: u32 = 16;
+/// Syncs overtake the gossip of more queued entries than this. Such a backlog is dropped once the
+/// writes have stopped and a peer has them all; members that still lack some will sync.
+const LONG_BACKLOG: usize = 256;
 
 /// How far syncing the replicated state has come.
 #[derive(Debug, Default)]
@@ -136,6 +140,9 @@ impl ReplicaCx<'_> {
         match self.compare_state(theirs.state, summary.is_some()) {
             FingerprintState::Equal => {
                 self.replica.sync.on_equal(peer);
+                if self.gossip.queue.waiting(Topic::State) > LONG_BACKLOG && !self.is_gossip_due() {
+                    self.gossip.queue.clear(Topic::State);
+                }
             }
             FingerprintState::Late => {}
             FingerprintState::Differs => {
