@@ -42,7 +42,7 @@ pub(crate) enum Command {
     Status(Status),
     /// Show how the latest write of a key reached each member.
     Trace(Trace),
-    /// List how other nodes misbehaved: how often, when, and which one did so last.
+    /// List suspicious traffic by kind, with its count and its latest source.
     Anomalies(Json),
     /// Explain why a member is suspected or failed, or why a service is not healthy.
     Why(Why),
@@ -345,7 +345,7 @@ pub(crate) enum Keyspace {
 /// The client session of a command.
 #[derive(clap::Args, Debug)]
 pub(crate) struct InSession {
-    /// A session that an agent returned, or a file to keep it in, which is created if necessary.
+    /// A session token, or a file that stores it (created if missing).
     /// The command never reads data older than what the session has seen.
     #[arg(long, value_name = "SESSION|FILE")]
     pub(crate) session: Option<String>,
@@ -538,7 +538,7 @@ pub(crate) enum Flag {
         #[arg(long)]
         json: bool,
     },
-    /// Give a flag one value on all nodes at once. This ends a stage.
+    /// Give a flag one value on all nodes at once. This cancels any rollout.
     Set {
         name: String,
         #[arg(allow_hyphen_values = true)]
@@ -549,7 +549,7 @@ pub(crate) enum Flag {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give a flag another value on a share of the nodes. Repeat it to change the share.
+    /// Roll out a new value to a percentage of the nodes. Run it again to change the percentage.
     ///
     /// The stage stops by itself when a node that has the new value fails.
     Stage {

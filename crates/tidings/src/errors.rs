@@ -254,7 +254,7 @@ pub enum RekeyError {
     NoKeyring,
     /// The file cannot be used.
     #[error(
-        "keyring {}: {fault}; until then this node keeps its previous keys, and cannot restart",
+        "keyring {}: {fault}; this node keeps its keys, but cannot restart until you fix the file",
         path.display()
     )]
     Keyring {
@@ -265,8 +265,9 @@ pub enum RekeyError {
     },
     /// A live member has none of these keys.
     #[error(
-        "keyring {}: it has no key that {member:?} holds: expected one, or `tidings reload --force` \
-         to cut that member off; this node keeps its previous keys, but a restart uses this file",
+        "keyring {}: it shares no key with {member:?}: give that member the key first, or run \
+         `tidings reload --force` to cut it off; this node keeps its previous keys, but a restart \
+         uses this file",
         path.display()
     )]
     CutsOff {

@@ -57,7 +57,7 @@ impl Flags {
         self.node.shared().mirror.flags()
     }
 
-    /// Gives a flag a type and one value for all members at once. This ends a stage.
+    /// Gives a flag a type and one value for all members at once. This cancels any rollout.
     pub async fn set(
         &self,
         name: impl Into<String>,

@@ -215,7 +215,8 @@ async fn a_token_is_confirmed_by_all_or_says_who_is_missing() {
     let Err(Error::Refused(CommandError::NotEnough(receipted))) = durable else {
         panic!("{durable:?}")
     };
-    assert!(receipted.missing.iter().any(|m| m.name == "b" && m.why == MissingReason::NoDisk));
+    let reasons: Vec<_> = receipted.missing.iter().map(|member| member.why).collect();
+    assert_eq!(reasons, [MissingReason::NoDisk; 2]);
     let tomorrow = Hlc::new(token.timestamp.wall_ms() + 86_400_000, 0);
     let wait = b.keyspace("config").wait_until("feature/x", tomorrow, Receipt::Quorum);
     assert!(wait.timeout(Duration::from_millis(100)).await.is_err());

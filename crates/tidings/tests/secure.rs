@@ -15,7 +15,7 @@ use support::{meet, next, node, started, until};
 use tidings::errors::RekeyError;
 use tidings::keyring::{KeyringFault, add_key};
 use tidings::watch::{Alarm, What};
-use tidings::{Builder, Event, Node, StartError};
+use tidings::{Builder, Event, Node, StartError, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -230,6 +230,28 @@ async fn encryption_starts_when_the_last_member_without_a_key_has_left() {
     sleep(Duration::from_millis(300)).await; // until the joins cause no further choice of a key
     assert_eq!(in_use(&a).await, "plain");
     keyless.leave().await.unwrap();
+    until("a encrypts", || async { in_use(&a).await != "plain" }).await;
+}
+
+#[tokio::test]
+async fn a_failed_member_delays_encryption_only_while_all_others_accept_plaintext() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, both) = (keyring(dir.path(), "key", 1), dir.path().join("both"));
+    copy(&key, &both, &[0], "plain\n");
+    let keyless = started(node("keyless")).await;
+    let a = started(node("a").keyring(&both).join([keyless.addr().to_string()])).await;
+    let b = started(node("b").keyring(&both).join([keyless.addr().to_string()])).await;
+    agree(&a, &b, "one way").await;
+    agree(&b, &a, "the other way").await;
+    keyless.stop().await;
+    for node in [&a, &b] {
+        let failed = || node.members().iter().any(|member| member.status == Status::Failed);
+        until("it has failed", || async { failed() }).await;
+    }
+    assert_eq!(a.keys().await.unwrap()[0].missing, ["keyless"]);
+    assert_eq!(in_use(&a).await, "plain");
+    copy(&key, &both, &[0], "");
+    b.reload_keyring(false).await.unwrap();
     until("a encrypts", || async { in_use(&a).await != "plain" }).await;
 }
 

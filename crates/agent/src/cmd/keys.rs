@@ -54,9 +54,8 @@ fn state(record: &Record) -> &'static str {
     match (record.in_use, record.missing.is_empty()) {
         _ if !record.in_keyring => "not in this keyring",
         (true, _) => "in use",
-        (false, _) if record.key == PLAIN => "accepted",
-        (false, true) => "not needed",
-        (false, false) => "waiting for all members to hold it",
+        (false, false) if record.key != PLAIN => "waiting for all members to hold it",
+        (false, _) => "accepted",
     }
 }
 
@@ -79,11 +78,13 @@ fn warnings(records: &[Record]) -> Vec<&'static str> {
         ),
         Some(plain) if plain.in_use => warnings.push(
             "Packets are not encrypted until all members hold a key. Until then, whoever reaches the \
-             cluster can read and write all data.",
+             cluster can read and write all data. If a missing member has failed for good, run \
+             `tidings force-leave NAME`.",
         ),
         Some(_) => warnings.push(
-            "WARNING: plaintext is still accepted, so whoever reaches the cluster can write to it. Delete \
-             the line \"plain\" from the keyring of every node, then run `tidings reload` on each.",
+            "WARNING: plaintext is still accepted, so whoever reaches the cluster can write to it, \
+             and may be able to read it. Delete the line \"plain\" from the keyring of every node, \
+             then run `tidings reload` on each.",
         ),
     }
     warnings

@@ -142,7 +142,7 @@ const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
 const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
 pub(super) const BOOLEAN_EXPECTED: &str = "true or false";
-pub(super) const KEYS_EXPECTED: &str = "an address of this host only, or --keyring FILE to encrypt (`tidings \
+pub(super) const KEYS_EXPECTED: &str = "a loopback address, or --keyring FILE to encrypt (`tidings \
                              keygen FILE` makes it), or --plaintext";
 
 fn read_name(settings: &mut Settings, text: &str) -> Option<()> {

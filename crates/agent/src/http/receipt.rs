@@ -61,7 +61,7 @@ impl ReceiptRequest {
         written["receipt"] = receipt;
         if let Some(error) = error {
             written["error"] =
-                json!(format!("{error}; the write was not rolled back: {}", token.text()));
+                json!(format!("{error}; the write was not rolled back (token {})", token.text()));
         }
         Ok((status, answer(&written, pretty)?).into_response())
     }

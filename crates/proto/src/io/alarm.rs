@@ -147,7 +147,7 @@ fn put_conflict(
 }
 
 fn put_datagrams_blocked(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
-    write!(f, "{name} answers over TCP but not over UDP: a filter drops them, or it is overloaded")
+    write!(f, "{name} answers over TCP but not over UDP: check its firewall and its load")
 }
 
 fn put_streams_blocked(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
@@ -165,7 +165,7 @@ fn put_unknown_key(
         "plain" => write!(f, "{from} uses plaintext, which this node refuses")?,
         key => write!(f, "{from} uses the key {key}, which this node lacks")?,
     }
-    write!(f, " ({packets} times; the address may be forged)")?;
+    write!(f, " (count: {packets}; the address may be forged)")?;
     f.write_str(": all members need the same keyring (--keyring FILE)")
 }
 

@@ -221,7 +221,7 @@ impl fmt::Display for JoinFailure {
             JoinFailure::Timeout => "no answer in time",
             JoinFailure::Broken => "the connection broke: expected a member's gossip address",
             JoinFailure::NoSharedKey => {
-                "no key in common: expected the keyring of a member (--keyring FILE) and its --cluster"
+                "no key in common: use the same --keyring and --cluster as the other members"
             }
             JoinFailure::NameTaken => "a live member at another address has this name",
             JoinFailure::Foreign => "the peer belongs to another cluster",
@@ -257,12 +257,12 @@ impl fmt::Display for CommandError {
             }
             CommandError::UnknownMember { name } => write!(f, "no member is named {name:?}"),
             CommandError::MemberAlive { name } => {
-                write!(f, "{name:?} is alive: only the node itself can leave")
+                write!(f, "{name:?} is alive: run `tidings leave` on that node instead")
             }
             CommandError::JoinFailed { addr, reason } => put_join_failed(f, (*addr, *reason)),
             CommandError::Kind { holds } => write!(
                 f,
-                "the key holds a {holds}: use an operation of that kind, or delete the key and wait a minute"
+                "the key holds a {holds}: to change its kind, delete the key and wait a minute"
             ),
             CommandError::Aggregate { name, expected } => {
                 write!(f, "aggregate {name:?}: expected {expected}")
@@ -318,7 +318,7 @@ pub(super) fn put_attempt(
 
 fn put_no_seed(f: &mut fmt::Formatter<'_>, seed: Attempt) -> fmt::Result {
     put_attempt(f, "no seed or known member answers (", seed)?;
-    f.write_str("): this node starts no cluster of its own meanwhile")
+    f.write_str("); still retrying")
 }
 
 fn put_join_failed(f: &mut fmt::Formatter<'_>, attempt: Attempt) -> fmt::Result {
@@ -361,7 +361,7 @@ impl Receipted {
             write!(f, "{comma}{} ({})", missing.name, missing.why.as_str())?;
         }
         match self.missing.len().saturating_sub(MISSING_SHOWN) {
-            0 if self.missing.is_empty() => f.write_str("members that do not exist"),
+            0 if self.missing.is_empty() => f.write_str("none, but the cluster is too small"),
             0 => Ok(()),
             more => write!(f, " and {more} more"),
         }

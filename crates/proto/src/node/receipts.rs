@@ -527,7 +527,13 @@ impl Node {
         let nobody = survey(None, false, waiting.need);
         let survey = waiting.survey.as_ref().unwrap_or(&nobody);
         receipt.writes = survey.goal().runs.first().copied();
-        let me = waiting.own.then_some(()).ok_or(MissingReason::NotApplied);
+        let me = match waiting.own {
+            true => Ok(()),
+            false if survey.goal().durable && !self.env.config.durable => {
+                Err(MissingReason::NoDisk)
+            }
+            false => Err(MissingReason::NotApplied),
+        };
         self.add_member_to(&mut receipt, ME, me, self.own_progress(survey));
         for &slot in self.swim.table.live() {
             let id = self.swim.table.id(slot);

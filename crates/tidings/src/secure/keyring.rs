@@ -250,7 +250,7 @@ pub enum KeyringFault {
         number: usize,
     },
     /// The file holds no key.
-    #[error("it holds no key: expected at least one, as `tidings keygen FILE` adds it")]
+    #[error("it holds no key: add one with `tidings keygen FILE`")]
     Empty,
     /// The library was built without the feature `encryption`.
     #[error("this build cannot encrypt: expected one with the feature `encryption` (`make build`)")]

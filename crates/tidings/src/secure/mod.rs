@@ -89,9 +89,10 @@ pub struct KeyStatus {
     pub key: String,
     /// This node encrypts with it now.
     pub in_use: bool,
-    /// Live members that hold it, this node included.
+    /// Live members that hold it, this node included. During the change from plaintext to
+    /// encryption, failed members count too.
     pub held_by: usize,
-    /// Names of live members that do not.
+    /// The names of those that do not hold it, in order.
     pub missing: Vec<String>,
     /// This node holds it.
     pub in_keyring: bool,
@@ -224,29 +225,33 @@ impl Security {
         members: impl Iterator<Item = Holder<'a>>,
     ) -> Option<KeyId> {
         self.joining = false;
-        let (mut shared, mut count) = (vec![true; self.streams.ring.keys.len()], 0);
-        for (_, status, held) in members {
-            // A node never returns to plaintext, so failed members, which may come back, count too.
-            let counts = is_live(status) || (status == Status::Failed && self.using.is_none());
-            if counts {
-                count += 1;
-                for (shared, key) in shared.iter_mut().zip(&self.streams.ring.keys) {
-                    *shared &= holds(held, key.id);
-                }
-            }
-        }
-        // A node that is alone may be on its way into a cluster that still speaks plaintext.
-        if self.using.is_none() && count < 2 {
+        if !self.has_choice() {
             return None;
         }
-        let newest = shared.iter().rposition(|&shared| shared)?;
-        let key = self.streams.ring.keys[newest].clone();
+        let members = self.deciding(members);
+        // A node that is alone may be on its way into a cluster that still speaks plaintext.
+        if self.using.is_none() && members.len() < 2 {
+            return None;
+        }
+        let is_shared = |key: &&Arc<Key>| members.iter().all(|(_, _, held)| holds(*held, key.id));
+        let key = self.streams.ring.keys.iter().rfind(is_shared)?.clone();
         let id = key.id;
         if self.in_use() == Some(id) {
             return None;
         }
         self.start_using(key);
         Some(id)
+    }
+
+    /// The members that must hold a key before this node uses it. A node never returns to plaintext,
+    /// so it also waits for failed members, as long as all live ones accept plaintext.
+    fn deciding<'a>(&self, members: impl Iterator<Item = Holder<'a>>) -> Vec<Holder<'a>> {
+        let (mut deciding, down): (Vec<_>, Vec<_>) = members.partition(|it| is_live(it.1));
+        let migrating = self.using.is_none() && self.has_choice();
+        if migrating && deciding.iter().all(|(_, _, held)| accepts_plain(*held)) {
+            deciding.extend(down.into_iter().filter(|(_, status, _)| *status == Status::Failed));
+        }
+        deciding
     }
 
     /// Replaces the keyring. Unless forced, it refuses one that has no key in common with a live
@@ -284,11 +289,12 @@ impl Security {
         members: impl Iterator<Item = Holder<'a>>,
         foreign: Option<KeyId>,
     ) -> Vec<KeyStatus> {
-        let live: Vec<Holder<'_>> = members.filter(|(_, status, _)| is_live(*status)).collect();
+        let mut members = self.deciding(members);
+        members.sort_by_key(|(name, ..)| *name);
         let row = |key: String, in_use, holds: &dyn Fn(Option<&str>) -> bool| {
-            let missing = live.iter().filter(|(_, _, held)| !holds(*held));
+            let missing = members.iter().filter(|(_, _, held)| !holds(*held));
             let missing: Vec<String> = missing.map(|(name, ..)| (*name).to_owned()).collect();
-            let held_by = live.len() - missing.len();
+            let held_by = members.len() - missing.len();
             KeyStatus { key, in_use, held_by, missing, in_keyring: true }
         };
         let using = self.in_use();
