@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
-use self::renewal::{Renewal, identity_taken};
+use self::renewal::Renewal;
 use crate::alarms::AlarmLog;
 use crate::disk::{Disk, DiskEvent};
 use crate::errors::DataDirFault;
@@ -139,6 +139,8 @@ pub(crate) struct Driver {
     replies: BTreeMap<CommandId, Waiting>,
     next_number: u64,
     seeds: Vec<SocketAddr>,
+    /// The last user event of each sender that watchers got before the node took a new identity.
+    delivered_before: BTreeMap<NodeId, u64>,
     /// Declarations of keyspaces, which a core with a new identity needs too.
     expected: Vec<Command>,
     seed_task: Option<AbortHandle>,
@@ -210,6 +212,7 @@ impl Driver {
             replies: BTreeMap::new(),
             next_number: 0,
             seeds: Vec::new(),
+            delivered_before: BTreeMap::new(),
             expected: Vec::new(),
             seed_task: None,
             left: None,
@@ -507,7 +510,7 @@ impl Driver {
                 Some(
                     DriverRequest::Command { reply, .. } | DriverRequest::CommandIf { reply, .. },
                 ) if self.renewal == Renewal::Storing => {
-                    let _ = reply.send(Err(identity_taken()));
+                    let _ = reply.send(Err(CommandError::NotSynced));
                 }
                 Some(DriverRequest::Command { command, reply }) => {
                     self.submit(command, Some(reply));
@@ -639,7 +642,12 @@ impl Driver {
                 self.key_watch.member_changed();
                 hide_reserved_tags(Arc::make_mut(member));
             }
-            Event::User(_) => self.events_seen += 1,
+            Event::User(event) => {
+                self.events_seen += 1;
+                if self.delivered_before.get(&event.origin).is_some_and(|&last| event.seq <= last) {
+                    return;
+                }
+            }
             Event::Cut(cut) => {
                 let gone = Arc::make_mut(cut).gone.iter_mut();
                 gone.for_each(|member| hide_reserved_tags(Arc::make_mut(member)));

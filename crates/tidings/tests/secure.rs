@@ -344,17 +344,19 @@ async fn a_member_with_a_restored_data_directory_is_heard_again() {
     meet(&a, "b").await;
     b.stop().await;
     std::fs::create_dir(&backup).unwrap();
-    for entry in std::fs::read_dir(&home).unwrap() {
-        let path = entry.unwrap().path();
-        std::fs::copy(&path, backup.join(path.file_name().unwrap())).unwrap();
-    }
+    let copy_files = |from: &Path, to: &Path| {
+        for entry in std::fs::read_dir(from).unwrap() {
+            let path = entry.unwrap().path();
+            std::fs::copy(&path, to.join(path.file_name().unwrap())).unwrap();
+        }
+    };
+    copy_files(&home, &backup);
     for round in 0..2 {
         let b = start().await;
         agree(&b, &a, &format!("before the restore, {round}")).await;
         b.stop().await;
     }
-    std::fs::remove_dir_all(&home).unwrap();
-    std::fs::rename(&backup, &home).unwrap();
+    copy_files(&backup, &home); // in place, as a snapshot does, so that b starts with its old identity
     let b = start().await;
     agree(&b, &a, "after the restore").await;
     agree(&a, &b, "and back").await;

@@ -185,6 +185,7 @@ fn converged(status: &Value) -> String {
     let percent = of("probability").as_f64().unwrap_or(0.0) * 100.0;
     let rounds = show(of("rounds"));
     match (of("likely_converged").as_bool(), of("rounds_needed").as_u64()) {
+        _ if status["synced"] == false => "no: this node is not synced".to_owned(),
         (Some(true), _) => format!("likely ({percent:.2} %), {rounds} rounds without a change"),
         (_, Some(needed)) => {
             format!("not confirmed yet: {rounds} of {needed} rounds without a change")

@@ -1,9 +1,9 @@
-//! Tests an agent whose name belongs to another member: it reports that in one line and exits.
+//! Tests agents that cannot keep their name or their identity.
 
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, run};
 
 /// A name is given up after 60 probe periods.
 const QUICK: &str = "[gossip]\nprobe_period = \"100ms\"\nprobe_timeout = \"50ms\"\n";
@@ -56,4 +56,68 @@ fn an_agent_on_a_copied_directory_ends_and_the_original_stays() {
     assert_eq!(x.get("/readyz").status, 200);
     assert_eq!(x.put("/v1/kv/after", b"v").status, 200);
     eventually("its writes arrive", || (other.get("/v1/kv/after").status == 200).then_some(()));
+}
+
+/// The only member that knows of the writes after the backup is away when the agent returns.
+#[test]
+fn an_agent_on_a_restored_directory_loses_no_write() {
+    let home = tempfile::tempdir().unwrap();
+    let start = |name: &str, seed: Option<&Agent>| {
+        let data = home.path().join(name);
+        let mut flags = vec!["--data-dir", data.to_str().unwrap()];
+        flags.extend(seed.iter().flat_map(|seed| ["--join", &seed.gossip]));
+        let agent = Agent::start(name, &flags);
+        agent.wait_until_ready();
+        agent
+    };
+    let stop = |mut agent: Agent| {
+        agent.signal("TERM");
+        assert_eq!(agent.wait(), Some(0));
+    };
+    let add = |agent: &Agent, amount: u32| {
+        let change = format!(r#"{{"do": "add", "with": {amount}}}"#);
+        assert_eq!(agent.request("PATCH", "/v1/tidings/kv/kv/n", change.as_bytes()).status, 200);
+    };
+    let [data, backup] = ["a", "backup"].map(|name| home.path().join(name));
+    let b = start("b", None);
+    let (c, a) = (start("c", Some(&b)), start("a", Some(&b)));
+    add(&a, 1);
+    stop(a);
+    stop(c);
+    copy(&data, &backup);
+    let a = start("a", Some(&b));
+    add(&a, 10);
+    stop(a);
+    stop(b);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&backup, &data).unwrap();
+    let c = start("c", None);
+    let a = start("a", Some(&c));
+    add(&a, 100);
+    let b = start("b", Some(&c));
+    for agent in [&a, &b, &c] {
+        let count = || run(&["--http-addr", &agent.http, "kv", "get", "n"]).stdout;
+        eventually("all additions count", || (count().trim_ascii() == b"111").then_some(()));
+    }
+}
+
+#[test]
+fn a_watcher_gets_no_event_twice_when_its_agent_takes_a_new_identity() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
+    let mut watch = b.watch("?types=member,event");
+    assert_eq!(watch.event()["type"], "snapshot");
+    let mut next = || std::iter::repeat_with(|| watch.event()).find(|it| it["type"] == "event");
+    let id = || b.get("/v1/tidings/status").json()["id"].clone();
+    let old = id();
+    assert_eq!(a.put("/v1/event/fire/first", b"").status, 200);
+    assert_eq!(next().unwrap()["name"], "first");
+    b.signal("STOP");
+    eventually("b has failed", || a.sees("b", "failed").then_some(()));
+    assert!(run(&["--http-addr", &a.http, "force-leave", "b", "--prune"]).status.success());
+    b.signal("CONT");
+    eventually("b has a new identity", || (id() != old).then_some(()));
+    assert_eq!(a.put("/v1/event/fire/second", b"").status, 200);
+    assert_eq!(next().unwrap()["name"], "second");
 }

@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! DIR/lock          locked as long as a node lives on this directory
-//! DIR/tidings.redb  tables `meta` (format, id, replaces) and `pairs` (the core's own)
+//! DIR/tidings.redb  tables `meta` (format, id, replaces, file) and `pairs` (the core's own)
 //! DIR/numbers       the numbers that were reserved while the disk was full
 //! DIR/encrypted     the key that encrypts; the file exists once this node has encrypted a packet
 //! ```
@@ -23,7 +23,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use tidings_proto::NodeId;
@@ -323,10 +323,26 @@ impl Files {
         let (database, dir) = (Some(database), dir.to_owned());
         let mut files = Files { database, sector, dir, identity, _lock: lock };
         let mut recovered = files.read()?;
+        if files.is_copy()? {
+            // The identity may have written more since the copy was made, and the members that
+            // know of it may be away. Using its sequence numbers again would corrupt data.
+            let (old, dir) = (recovered.id, files.dir.display());
+            tracing::warn!(%old, new = %fresh_id, "{dir} was copied or restored: taking a new identity");
+            files.commit(&Batch { renewal: Some((fresh_id, old)), ..Batch::default() })?;
+            (recovered.id, recovered.replaces) = (fresh_id, Some(old));
+        }
         if let Some(sector) = &mut files.sector {
             recovered.pairs.extend(sector.pair()?);
         }
         Ok((files, recovered))
+    }
+
+    /// Whether the identity was first stored in another file. Version 0.1 did not record the file.
+    fn is_copy(&self) -> Result<bool, DataDirFault> {
+        let read = self.database()?.begin_read().map_err(engine)?;
+        let stored = read.open_table(META).map_err(engine)?.get("file").map_err(engine)?;
+        let found = file_mark(&self.dir.join(DATA_FILE))?;
+        Ok(stored.is_some_and(|stored| stored.value() != found))
     }
 
     fn read(&self) -> Result<Recovered, DataDirFault> {
@@ -379,7 +395,7 @@ impl Files {
         if self.database.is_none() {
             self.database = Some(open_database(&self.dir.join(DATA_FILE))?);
         }
-        let written = write(self.database()?, batch);
+        let written = write(self.database()?, &self.dir, batch);
         if written.is_err() {
             self.database = None; // after an I/O error the engine wants to be opened again
         }
@@ -422,7 +438,16 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
     Ok((found.dev(), found.ino()))
 }
 
-fn write(database: &Database, batch: &Batch) -> Result<(), DataDirFault> {
+/// What distinguishes a file from its copies: its inode and, if the file system records it, the time
+/// of its creation. The device is left out, because its number can change with a reboot.
+fn file_mark(path: &Path) -> io::Result<Vec<u8>> {
+    let found = fs::metadata(path)?;
+    let created = found.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let created = created.unwrap_or_default().as_nanos() as u64;
+    Ok([found.ino(), created].map(u64::to_le_bytes).concat())
+}
+
+fn write(database: &Database, dir: &Path, batch: &Batch) -> Result<(), DataDirFault> {
     let mut transaction = database.begin_write().map_err(engine)?;
     transaction.set_durability(Durability::Immediate).map_err(engine)?;
     {
@@ -438,6 +463,7 @@ fn write(database: &Database, batch: &Batch) -> Result<(), DataDirFault> {
         let mut meta = transaction.open_table(META).map_err(engine)?;
         meta.insert("id", &id.0[..]).map_err(engine)?;
         meta.insert("replaces", &replaces.0[..]).map_err(engine)?;
+        meta.insert("file", &file_mark(&dir.join(DATA_FILE))?[..]).map_err(engine)?;
     }
     transaction.commit().map_err(engine)
 }
@@ -468,6 +494,7 @@ fn write_fresh(draft: &Path, id: NodeId) -> Result<(), DataDirFault> {
         let mut meta = transaction.open_table(META).map_err(engine)?;
         meta.insert("format", &FORMAT.to_le_bytes()[..]).map_err(engine)?;
         meta.insert("id", &id.0[..]).map_err(engine)?;
+        meta.insert("file", &file_mark(draft)?[..]).map_err(engine)?;
         transaction.open_table(PAIRS).map_err(engine)?;
     }
     transaction.commit().map_err(engine)

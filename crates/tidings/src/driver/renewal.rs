@@ -69,6 +69,11 @@ impl Driver {
         self.identity.fresh = true;
         self.identity.boot = u64::from_le_bytes(boot);
         let view = self.core.view();
+        // The new core receives the recent events again. The old one has none if it never synced.
+        let events = view.events();
+        if !events.is_empty() {
+            self.delivered_before = events.iter().map(|event| (event.origin, event.seq)).collect();
+        }
         self.identity.tags = view.me().tags.into_iter().collect();
         let core = tidings_proto::Node::new(
             view.settings().clone(),
@@ -96,7 +101,7 @@ impl Driver {
     }
 }
 
-pub(super) fn identity_taken() -> CommandError {
+fn identity_taken() -> CommandError {
     CommandError::JoinFailed { addr: None, reason: JoinFailure::IdentityTaken }
 }
 
