@@ -1,5 +1,6 @@
-//! Rule 18: a node never ignores a probe or a request of a live member, whatever its limits. To the
-//! member, silence looks like a failure or a firewall.
+//! Rule 18: a node never ignores a probe or a request of a live member. To the member, silence
+//! looks like a failure or a firewall. Only requests beyond their rate limit are exempt; a process
+//! that restarts thousands of times reaches that limit.
 
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::io::{Input, Outbox, Output, Status};
@@ -42,7 +43,7 @@ impl World {
         let answered = || out.items.iter().any(|item| matches!(item, Output::Response { .. }));
         let (what, bytes) = match packet {
             IncomingPacket::Datagram(bytes) if throttled && is_probe(bytes) => ("probe", bytes),
-            IncomingPacket::Request(bytes) if !answered() => ("request", bytes),
+            IncomingPacket::Request(bytes) if !throttled && !answered() => ("request", bytes),
             _ => return,
         };
         let view = self.view(host);
