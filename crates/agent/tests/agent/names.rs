@@ -58,6 +58,27 @@ fn an_agent_on_a_copied_directory_ends_and_the_original_stays() {
     eventually("its writes arrive", || (other.get("/v1/kv/after").status == 200).then_some(()));
 }
 
+#[test]
+fn a_copy_under_another_name_does_not_retire_the_stopped_original() {
+    let home = tempfile::tempdir().unwrap();
+    let seed = Agent::start("seed", &[]);
+    let start = |name: &str| {
+        let data = home.path().join(name);
+        let agent =
+            Agent::start(name, &["--join", &seed.gossip, "--data-dir", data.to_str().unwrap()]);
+        agent.wait_until_ready();
+        let id = agent.get("/v1/tidings/status").json()["id"].clone();
+        (agent, id)
+    };
+    let (mut original, id) = start("original");
+    original.signal("TERM");
+    assert_eq!(original.wait(), Some(0));
+    copy(&home.path().join("original"), &home.path().join("copy"));
+    let (_copy, other_id) = start("copy");
+    assert_ne!(other_id, id);
+    assert_eq!(start("original").1, id);
+}
+
 /// The only member that knows of the writes after the backup is away when the agent returns.
 #[test]
 fn an_agent_on_a_restored_directory_loses_no_write() {

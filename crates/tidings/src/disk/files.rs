@@ -94,7 +94,7 @@ impl Disk for DataDir {
     }
 
     fn renew(&mut self, id: NodeId, replaces: NodeId) {
-        self.mailbox.put(|batch| batch.renewal = Some((id, replaces)));
+        self.mailbox.put(|batch| batch.renewal = Some((id, Some(replaces))));
     }
 
     fn remember_key(&mut self, key: Option<LastKey>) {
@@ -138,7 +138,7 @@ struct Batch {
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The first and last transaction number; `None` if empty.
     span: Option<(u64, u64)>,
-    renewal: Option<(NodeId, NodeId)>,
+    renewal: Option<(NodeId, Option<NodeId>)>,
     last_key: Option<Option<LastKey>>,
     closing: bool,
     /// A commit failed and the core does not know it yet, so its transactions are dropped.
@@ -197,7 +197,7 @@ struct Writer {
     inbox: Arc<Mailbox>,
     events_tx: mpsc::Sender<DiskEvent>,
     /// A change of identity that failed and is retried until it succeeds.
-    renewal: Option<(NodeId, NodeId)>,
+    renewal: Option<(NodeId, Option<NodeId>)>,
     quota: SectorQuota,
     /// The last transaction that was taken from the mailbox.
     last: u64,
@@ -231,7 +231,7 @@ impl Writer {
         }
         if let Some((id, replaces)) = done.renewal {
             let pairs = self.files.pairs()?;
-            let recovered = Recovered { id, replaces: Some(replaces), pairs, last_key: None };
+            let recovered = Recovered { id, replaces, pairs, last_key: None };
             self.send_event(DiskEvent::Renewed(recovered));
         }
         Ok(())
@@ -328,8 +328,9 @@ impl Files {
             // know of it may be away. Using its sequence numbers again would corrupt data.
             let (old, dir) = (recovered.id, files.dir.display());
             tracing::warn!(%old, new = %fresh_id, "{dir} was copied or restored: taking a new identity");
-            files.commit(&Batch { renewal: Some((fresh_id, old)), ..Batch::default() })?;
-            (recovered.id, recovered.replaces) = (fresh_id, Some(old));
+            // The original may still run, so the new identity does not replace the old one.
+            files.commit(&Batch { renewal: Some((fresh_id, None)), ..Batch::default() })?;
+            (recovered.id, recovered.replaces) = (fresh_id, None);
         }
         if let Some(sector) = &mut files.sector {
             recovered.pairs.extend(sector.pair()?);
@@ -462,7 +463,10 @@ fn write(database: &Database, dir: &Path, batch: &Batch) -> Result<(), DataDirFa
     if let Some((id, replaces)) = batch.renewal {
         let mut meta = transaction.open_table(META).map_err(engine)?;
         meta.insert("id", &id.0[..]).map_err(engine)?;
-        meta.insert("replaces", &replaces.0[..]).map_err(engine)?;
+        match replaces {
+            Some(old) => meta.insert("replaces", &old.0[..]).map_err(engine)?,
+            None => meta.remove("replaces").map_err(engine)?,
+        };
         meta.insert("file", &file_mark(&dir.join(DATA_FILE))?[..]).map_err(engine)?;
     }
     transaction.commit().map_err(engine)
