@@ -255,7 +255,7 @@ fn a_stranger_is_counted_and_not_answered() {
         let stranger = Agent::start("b", &[flags, &["--join", &agent.gossip]].concat());
         eventually("it says what is missing", || {
             let log = stranger.log();
-            (log.contains("no_seed") && log.contains("--keyring FILE")).then_some(())
+            (log.contains("no_seed") && log.contains("same --keyring")).then_some(())
         });
         let refused = stranger.put(&format!("/v1/agent/join/{}", agent.gossip), b"");
         assert!(refused.text().contains("no key in common"), "{}", refused.text());
@@ -280,7 +280,7 @@ fn a_reload_does_not_cut_off_a_live_member() {
     drop_oldest(&ours);
     let url = format!("http://{}", a.http);
     let line = one_line_failure(&run(&["reload", "--http-addr", &url]), 2);
-    assert!(line.contains("no key that \"b\" holds") && line.contains("--force"), "{line}");
+    assert!(line.contains("shares no key with \"b\"") && line.contains("--force"), "{line}");
     assert!(line.contains("a restart uses this file"), "{line}");
     let forced = run(&["reload", "--force", "--http-addr", &url]);
     let shown = String::from_utf8_lossy(&forced.stdout);
