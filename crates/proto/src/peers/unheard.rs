@@ -16,17 +16,16 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counters of rounds. Few addresses share one, and that only delays updates for a new member that
 /// has not sent anything yet.
-const COUNTERS: u16 = 4096;
+const COUNTERS: usize = 4096;
 
 /// The rounds of gossip in the present interval, by the hash of an address.
 #[derive(Debug, Default)]
 pub(super) struct UnheardPeers {
-    /// The counters that are not zero, in order. Most nodes need only a few.
-    rounds: Vec<(u16, u8)>,
+    rounds: Vec<u8>,
     until: Time,
 }
 
-fn counter_of(addr: IpAddr) -> u16 {
+fn counter_of(addr: IpAddr) -> usize {
     let bits = match addr {
         IpAddr::V4(ip) => u64::from(u32::from(ip)),
         IpAddr::V6(ip) => {
@@ -34,7 +33,7 @@ fn counter_of(addr: IpAddr) -> u16 {
             (bits >> 64) as u64 ^ bits as u64
         }
     };
-    (bits.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u16 % COUNTERS
+    (bits.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as usize % COUNTERS
 }
 
 impl UnheardPeers {
@@ -43,24 +42,17 @@ impl UnheardPeers {
         for &slot in peers.iter().filter(|&&slot| table.last_heard(slot).is_none()) {
             if now >= self.until {
                 self.rounds.clear();
+                self.rounds.resize(COUNTERS, 0);
                 self.until = now + INTERVAL;
             }
-            let counter = counter_of(table.addr(slot).ip());
-            match self.find(counter) {
-                Ok(at) => self.rounds[at].1 = self.rounds[at].1.saturating_add(1),
-                Err(at) => self.rounds.insert(at, (counter, 1)),
-            }
+            let rounds = &mut self.rounds[counter_of(table.addr(slot).ip())];
+            *rounds = rounds.saturating_add(1);
         }
     }
 
     pub(super) fn reached_limit(&self, table: &Table, slot: Slot, now: Time) -> bool {
-        let found = || self.find(counter_of(table.addr(slot).ip()));
-        let reached = || found().is_ok_and(|at| self.rounds[at].1 >= ROUNDS_MAX);
+        let reached = || self.rounds[counter_of(table.addr(slot).ip())] >= ROUNDS_MAX;
         now < self.until && table.last_heard(slot).is_none() && reached()
-    }
-
-    fn find(&self, counter: u16) -> Result<usize, usize> {
-        self.rounds.binary_search_by_key(&counter, |&(counter, _)| counter)
     }
 }
 
