@@ -113,6 +113,7 @@ impl Node {
 
     /// Handles the frames of a datagram. Most updates are duplicates: those end after one table
     /// lookup, without decoding how they travelled.
+    #[inline(never)] // inside `handle`, this loop takes more instructions
     fn on_frames(
         &mut self,
         body: &[u8],
