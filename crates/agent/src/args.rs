@@ -11,6 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 #[cfg(feature = "lab")]
 use crate::cmd::{advise, plan, sim::Sim};
+pub(crate) use crate::config::flags::Agent;
 use crate::http::WATCH_TYPES;
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
@@ -191,62 +192,6 @@ pub(crate) struct Demo {
     /// Exit after the last step, even on a terminal.
     #[arg(long)]
     pub(crate) exit: bool,
-}
-
-/// Settings of an agent. `config` checks their values, the same way for every source.
-#[derive(clap::Args, Debug, Default, Clone)]
-pub(crate) struct Agent {
-    /// TOML file with settings; flags and TIDINGS_* variables override it.
-    #[arg(long, env = "TIDINGS_CONFIG", value_name = "FILE", hide_env_values = true)]
-    pub(crate) config: Option<PathBuf>,
-    /// Name of the node, unique in the cluster [default: the host name].
-    #[arg(long, value_name = "NAME")]
-    pub(crate) name: Option<String>,
-    /// Address for gossip, UDP and TCP [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) bind: Option<String>,
-    /// Address at which other nodes reach this one [default: the address of --bind].
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) advertise: Option<String>,
-    /// Address for HTTP [default: 127.0.0.1:8500].
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) http: Option<String>,
-    /// File of tokens for HTTP, with lines `read TOKEN` and `write TOKEN`; required beyond loopback.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) http_tokens: Option<String>,
-    /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) dns: Option<String>,
-    /// A node to join through, retried forever; may be repeated.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) join: Vec<String>,
-    /// Set of defaults: local, lan or wan [default: lan].
-    #[arg(long, value_name = "PROFILE")]
-    pub(crate) profile: Option<String>,
-    /// Directory for the node's identity and data; without one nothing is written to disk.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data_dir: Option<String>,
-    /// A tag of this node; may be repeated.
-    #[arg(long, value_name = "KEY=VALUE")]
-    pub(crate) tag: Vec<String>,
-    /// Name of the cluster; nodes of other clusters are refused [default: tidings].
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: Option<String>,
-    /// off, error, warn, info, debug or trace [default: info].
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) log_level: Option<String>,
-    /// Encrypt with the keys of this file, the same for all nodes. `tidings keygen FILE` makes it.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) keyring: Option<String>,
-    /// File or directory that defines services and their checks.
-    #[arg(long, value_name = "PATH")]
-    pub(crate) services: Option<String>,
-    /// Let others reach this node without a keyring: they can read and write all data.
-    #[arg(long)]
-    pub(crate) plaintext: bool,
-    /// Exit when the process with this id, which must be the parent, exits.
-    #[arg(long, hide = true, value_name = "PID")]
-    pub(crate) die_with_parent: Option<u32>,
 }
 
 #[derive(clap::Args, Debug)]

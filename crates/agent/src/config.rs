@@ -1,6 +1,7 @@
 //! The settings of the agent, put together and checked in the order of their sources
 //! (defaults < file < environment < flags).
 
+pub(crate) mod flags;
 mod sources;
 mod table;
 
@@ -15,9 +16,9 @@ use tidings_proto::Config;
 use tidings_settings::duration;
 use tracing_subscriber::filter::LevelFilter;
 
+use self::flags::Agent;
 use self::sources::{from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
-use crate::args::Agent;
 use crate::{Failure, os};
 
 pub(crate) const GOSSIP_PORT_DEFAULT: u16 = 7946;

@@ -13,8 +13,8 @@ use tidings::{Config, Node, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::args::Agent;
 use crate::checks::{self, Defined, Registrar, Saved};
+use crate::config::flags::Agent;
 use crate::config::{self, Loaded, Settings};
 #[cfg(feature = "dns")]
 use crate::dns::Dns;
@@ -28,9 +28,6 @@ const LEAVE_WAIT: Duration = Duration::from_secs(5);
 const LAST_ANSWER_WAIT: Duration = Duration::from_millis(50);
 /// Between two samples of the counters, for rates.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(10);
-
-/// Starting and joining take less time than this.
-const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs an agent in the foreground until it has left.
 pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
@@ -127,7 +124,6 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
     }
     tokio::spawn(sample(Arc::clone(&app)));
-    tokio::spawn(release_startup_code());
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded.settings, &node);
@@ -355,11 +351,6 @@ fn note_reload(result: &Result<Reloaded, Failure>) {
         }
         Err(Failure::PipeClosed) => {}
     }
-}
-
-async fn release_startup_code() {
-    tokio::time::sleep(SETTLED_AFTER).await;
-    os::unmap_startup_code();
 }
 
 /// Samples the counters now and then, so that rates need no second question.

@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::mm::Advice;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 /// Makes the kernel kill this process when its parent exits. Returns false if the parent is gone
@@ -80,46 +79,6 @@ mod glibc {
     }
 }
 
-/// Unmaps the program's code and constants. Code that still runs is mapped again from the page
-/// cache when it is next used; what only the start needed no longer counts as memory of this
-/// process.
-#[allow(unsafe_code)] // no safe crate has this function
-pub(crate) fn unmap_startup_code() {
-    let Ok(mappings) = fs::read_to_string("/proc/self/smaps") else { return };
-    for (start, bytes) in pure_file_mappings(&mappings) {
-        let start = std::ptr::with_exposed_provenance_mut(start);
-        // SAFETY: no process can write to these pages and none differs from its file, so each comes
-        // back with the same bytes.
-        let done = unsafe { rustix::mm::madvise(start, bytes, Advice::LinuxDontNeed) };
-        if let Err(error) = done {
-            tracing::debug!(%error, "a part of the program stays mapped");
-        }
-    }
-}
-
-/// Start and length of each read-only mapping whose pages are all those of its file.
-fn pure_file_mappings(smaps: &str) -> impl Iterator<Item = (usize, usize)> {
-    let mut current = None;
-    smaps.lines().filter_map(move |line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words[..] {
-            [range, "r-xp" | "r--p", _, _, inode, ..] => {
-                let (start, end) = range.split_once('-')?;
-                let hex = |text| usize::from_str_radix(text, 16).ok();
-                let (start, end) = hex(start).zip(hex(end))?;
-                current = (inode != "0").then_some((start, end - start));
-                None
-            }
-            [_, perms, _, _, _, ..] if perms.len() == 4 => {
-                current = None;
-                None
-            }
-            ["Anonymous:", "0", _] => current.take(),
-            _ => None,
-        }
-    })
-}
-
 pub(crate) fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
 }
@@ -160,35 +119,4 @@ pub(crate) fn usage() -> Usage {
     }
     usage.open_files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     usage
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_mappings_without_private_pages_are_unmapped() {
-        let smaps = "\
-55a000-55b000 r--p 00000000 fe:00 12   /usr/bin/tidings
-Anonymous:             0 kB
-VmFlags: rd mr mw me
-55b000-55e000 r-xp 00001000 fe:00 12   /usr/bin/tidings
-Anonymous:             0 kB
-55e000-55f000 r--p 00004000 fe:00 12   /usr/bin/tidings
-Anonymous:             4 kB
-55f000-560000 rw-p 00005000 fe:00 12   /usr/bin/tidings
-Anonymous:             0 kB
-7ff000-7ff100 r-xp 00000000 00:00 0    [vdso]
-Anonymous:             0 kB
-";
-        let found: Vec<_> = pure_file_mappings(smaps).collect();
-        assert_eq!(found, [(0x55a000, 0x1000), (0x55b000, 0x3000)]);
-    }
-
-    #[test]
-    fn a_process_goes_on_after_its_code_was_unmapped() {
-        let before = usage().resident_bytes;
-        unmap_startup_code();
-        assert!(usage().resident_bytes < before);
-    }
 }

@@ -1,7 +1,8 @@
 //! `tidings agent`: runs the agent in the foreground.
 
-use crate::{Failure, args, daemon};
+use crate::config::flags::Agent;
+use crate::{Failure, daemon};
 
-pub(crate) fn run(flags: &args::Agent) -> Result<(), Failure> {
+pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     daemon::run(flags)
 }

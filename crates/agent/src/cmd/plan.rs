@@ -19,9 +19,9 @@ use tidings_sim::work::Work;
 
 use super::{block_on, print_line, read_json, table};
 use crate::Failure;
-use crate::args::Agent;
 use crate::client::Client;
 use crate::config;
+use crate::config::flags::Agent;
 
 const MARGIN_MAX: f64 = 10.0;
 const PROBABILITY_MAX: f64 = 0.999;
