@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes an OCI image archive with one static program: oci.py PROGRAM VERSION ARCHIVE.
+"""Writes an OCI image archive with one static program: oci.py PROGRAM NOTICES VERSION ARCHIVE.
 
 `podman load -i ARCHIVE` and `skopeo copy oci-archive:ARCHIVE ...` read it. It needs no daemon and no registry.
 """
@@ -23,17 +23,18 @@ def entry(name, size=0, mode=0o755, kind=tarfile.REGTYPE, owner=0):
     return info
 
 
-def layer(program):
+def layer(program, notices):
     raw = io.BytesIO()
     with tarfile.open(fileobj=raw, mode="w") as tar:
         tar.addfile(entry("data", mode=0o700, kind=tarfile.DIRTYPE, owner=USER))
         tar.addfile(entry("tidings", len(program)), io.BytesIO(program))
+        tar.addfile(entry("NOTICES", len(notices), 0o644), io.BytesIO(notices))
     return raw.getvalue()
 
 
-def main(program, version, archive):
-    with open(program, "rb") as file:
-        raw = layer(file.read())
+def main(program, notices, version, archive):
+    with open(program, "rb") as file, open(notices, "rb") as text:
+        raw = layer(file.read(), text.read())
     blobs = {}
 
     def add(data, media_type):
@@ -73,6 +74,6 @@ def main(program, version, archive):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 4:
+    if len(sys.argv) != 5:
         sys.exit(__doc__)
     main(*sys.argv[1:])

@@ -1,5 +1,8 @@
 //! Reports to systemd that the agent is ready, alive or stopping. Without systemd this does nothing.
 
+pub(crate) mod reload;
+
+use std::io;
 use std::time::Duration;
 
 use sd_notify::NotifyState;
@@ -29,7 +32,23 @@ pub(crate) fn stopping() {
 }
 
 fn notify(states: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(states) {
+    if let Err(error) = send(states) {
         tracing::warn!("systemd cannot be notified: {error}");
     }
+}
+
+fn send(states: &[NotifyState<'_>]) -> io::Result<()> {
+    // The library takes the name of an abstract socket for a path.
+    #[cfg(target_os = "linux")]
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
+        && let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@")
+    {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+        let message: String = states.iter().map(|state| format!("{state}\n")).collect();
+        let addr = SocketAddr::from_abstract_name(name)?;
+        return UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &addr).map(drop);
+    }
+    sd_notify::notify(states)
 }

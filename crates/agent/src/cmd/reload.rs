@@ -6,10 +6,14 @@ use super::{block_on, plain, print_json, print_line, read_json};
 use crate::Failure;
 use crate::args::Reload;
 use crate::client::Client;
+use crate::systemd::reload;
 
 pub(crate) fn run(agent: &Client, flags: &Reload) -> Result<(), Failure> {
     let path = if flags.force { "/v1/tidings/reload?force" } else { "/v1/tidings/reload" };
-    let json = block_on(agent.put(path, ""))?;
+    let json = match reload::socket() {
+        Some(socket) => block_on(reload::request(&socket, flags.force))?.into(),
+        None => block_on(agent.put(path, ""))?,
+    };
     if flags.json {
         return print_json(&json);
     }

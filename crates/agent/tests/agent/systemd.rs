@@ -1,9 +1,10 @@
 //! Tests what an agent reports to systemd, with a socket in its place.
 
-use std::os::unix::net::UnixDatagram;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
-use crate::support::{Agent, tidings};
+use crate::support::{Agent, random_seed, tidings};
 
 /// Reads messages until one contains `wanted`.
 fn expect(socket: &UnixDatagram, wanted: &str) {
@@ -23,13 +24,23 @@ fn expect(socket: &UnixDatagram, wanted: &str) {
 fn an_agent_reports_that_it_is_ready_alive_and_stopping() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
-    let socket = UnixDatagram::bind(&path).unwrap();
+    supervise(&UnixDatagram::bind(&path).unwrap(), path.to_str().unwrap());
+}
+
+#[test]
+fn an_agent_reports_to_an_abstract_socket() {
+    let name = format!("tidings-test-{}", random_seed());
+    let addr = SocketAddr::from_abstract_name(&name).unwrap();
+    supervise(&UnixDatagram::bind_addr(&addr).unwrap(), &format!("@{name}"));
+}
+
+fn supervise(socket: &UnixDatagram, name: &str) {
     socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let mut program = tidings();
-    program.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "600000");
+    program.env("NOTIFY_SOCKET", name).env("WATCHDOG_USEC", "600000");
     let agent = Agent::start_by(program, "supervised", &[]);
-    expect(&socket, "READY=1");
-    (0..3).for_each(|_| expect(&socket, "WATCHDOG=1"));
+    expect(socket, "READY=1");
+    (0..3).for_each(|_| expect(socket, "WATCHDOG=1"));
     agent.signal("TERM");
-    expect(&socket, "STOPPING=1");
+    expect(socket, "STOPPING=1");
 }
