@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Replaces the section "The latest run" of docs/results/serf.md with the records in these files.
+"""Updates the section "The latest run" of docs/results/serf.md with the records in these files.
 
   bench/page.py docs/results/serf.md bench/results/FILE.jsonl
 """
@@ -24,21 +24,23 @@ NAMES = {
 }
 
 
-def section(records, day):
-    text = LATEST + "\n`make bench-readme` measured these rows on %s.\n\n" % day
-    text += "| N | what | Serf | Tidings | ratio of medians |\n|---:|---|---|---|---:|\n"
+def section(records, day, old):
+    """Rows that were not measured again stay as they are in the old section."""
+    rows = {tuple(line.split(" | ")[:2]): line for line in old.splitlines() if line.startswith("|")}
     for name, nodes, theirs, ours, row in lines(records):
         if name in NAMES and theirs and ours:
             ratio, _, _ = judge(row._replace(ratio=None), theirs, ours)
-            text += "| %d | %s | %s | %s | %s |\n" % (nodes, NAMES[name], cell(theirs), cell(ours), ratio)
-    return text + "\n"
+            key = ("| %d" % nodes, NAMES[name])
+            rows[key] = " | ".join([*key, cell(theirs), cell(ours), ratio, day]) + " |"
+    return LATEST + "\n`make bench-readme` measures these rows.\n\n" + "\n".join(rows.values()) + "\n\n"
 
 
 def main(page, *files):
     records = [json.loads(line) for file in files for line in file.read_text().splitlines()]
-    day = datetime.date.fromtimestamp(files[-1].stat().st_mtime).strftime("%-d %B %Y")
+    day = datetime.date.fromtimestamp(files[-1].stat().st_mtime).isoformat()
     old = page.read_text()
-    page.write_text(old[:old.index(LATEST)] + section(records, day) + old[old.index(EARLIER):])
+    start, end = old.index(LATEST), old.index(EARLIER)
+    page.write_text(old[:start] + section(records, day, old[start:end]) + old[end:])
 
 
 if __name__ == "__main__":

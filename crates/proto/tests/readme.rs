@@ -9,9 +9,10 @@ const HEAD: &str = "| 100 agents, medians |";
 const JOIN_TIMEOUT: f64 = 20.0;
 
 /// What a row says, the measurement that it shows, its unit and its digits after the point.
-const ROWS: [(&str, &str, &str, usize); 8] = [
+const ROWS: [(&str, &str, &str, usize); 9] = [
     ("CPU per idle agent", "idle CPU per agent, ms/s", " ms/s", 2),
     ("memory per agent (RSS)", "RSS, MiB", " MiB", 1),
+    ("the same, with shared pages divided among the agents (PSS)", "PSS, MiB", " MiB", 1),
     ("network traffic per idle agent", "idle UDP with headers, B/s per node", " B/s", 0),
     ("all agents join at once", "all join one seed at once, all list all, s", " s", 2),
     ("an event reaches all agents", "event at all, ms", " ms", 0),

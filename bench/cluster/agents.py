@@ -1,0 +1,192 @@
+"""Starts an agent of Serf or of Tidings, gives it orders, and reads what it reports."""
+
+import asyncio
+import contextlib
+import json
+import re
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import msgpack
+from network import CONTROL_PORT, GOSSIP_PORT, Side
+
+# What happened (join, failed, leave, reap, update or event), and the name of the member or event.
+Report = tuple[str, str]
+LINE_BYTES_MAX = 1 << 22
+
+
+class Refused(OSError):
+    """An agent has answered with an error."""
+
+
+class Agent(ABC):
+    process: asyncio.subprocess.Process
+    log: int  # where its output goes
+
+    def __init__(self, binary: Path, number: int, side: Side) -> None:
+        self.binary, self.side = binary, side
+        self.name, self.host = f"n{number:04}", side.address(number)
+        self.gossip, self.control = f"{self.host}:{GOSSIP_PORT}", f"{self.host}:{CONTROL_PORT}"
+
+    async def start(self) -> None:
+        """Returns when the agent has listed its members for the first time."""
+        self.process = await asyncio.create_subprocess_exec(
+            self.binary, *self.arguments(), stdout=self.log, stderr=self.log, env={},
+            user=self.side.user, group=self.side.user, cwd=self.binary.parent,
+        )  # fmt: skip
+        async with asyncio.timeout(60):
+            while self.process.returncode is None:
+                with contextlib.suppress(ConnectionError):
+                    return await self.list_members()
+                await asyncio.sleep(0.001)
+        raise RuntimeError(f"{self.name} has ended with status {self.process.returncode}")
+
+    @contextlib.asynccontextmanager
+    async def send(self, request: bytes) -> AsyncIterator[asyncio.StreamReader]:
+        reader, writer = await asyncio.open_connection(
+            self.host, CONTROL_PORT, limit=LINE_BYTES_MAX
+        )
+        with contextlib.closing(writer):
+            writer.write(request)
+            yield reader
+
+    @abstractmethod
+    def arguments(self) -> list[str]: ...
+
+    @abstractmethod
+    def changes(self) -> AsyncIterator[Report]:
+        """The changes of its table of members, as early as they can be seen."""
+
+    @abstractmethod
+    def deliveries(self) -> AsyncIterator[Report]:
+        """What an application hears of."""
+
+    @abstractmethod
+    async def list_members(self) -> None: ...
+
+    @abstractmethod
+    async def join(self, seed: "Agent") -> None: ...
+
+    @abstractmethod
+    async def set_tag(self, key: str, value: str) -> None: ...
+
+    @abstractmethod
+    async def emit(self, name: str, payload: str) -> None: ...
+
+    @abstractmethod
+    async def leave(self) -> None: ...
+
+
+class Serf(Agent):
+    """Its RPC stream delays member events by a second or more, so changes come from its log."""
+
+    log = asyncio.subprocess.PIPE
+
+    def arguments(self) -> list[str]:
+        addresses = [f"-bind={self.gossip}", f"-rpc-addr={self.control}"]
+        return ["agent", f"-node={self.name}", "-profile=lan", "-log-level=info", *addresses]
+
+    async def answers(self, command: str, *body: dict[str, Any]) -> AsyncGenerator[Any, None]:
+        handshake = [{"Command": "handshake", "Seq": 0}, {"Version": 1}]
+        messages = [*handshake, {"Command": command, "Seq": 1}, *body]
+        request = b"".join(msgpack.packb(it, use_bin_type=False) for it in messages)
+        unpacker = msgpack.Unpacker(unicode_errors="replace")
+        async with self.send(request) as reader:
+            while data := await reader.read(1 << 16):
+                unpacker.feed(data)
+                for answer in unpacker:
+                    if answer.get("Error"):
+                        raise Refused(f"{self.name}: {command}: {answer['Error']}")
+                    if answer.get("Seq") != 0:
+                        yield answer
+        raise ConnectionResetError(f"{self.name} has closed the connection")
+
+    async def call(self, command: str, *body: dict[str, Any]) -> None:
+        async with contextlib.aclosing(self.answers(command, *body)) as answers:
+            await anext(answers)
+
+    async def changes(self) -> AsyncIterator[Report]:
+        assert self.process.stdout
+        async for line in self.process.stdout:
+            if found := re.search(rb"serf: EventMember(\w+)(?: \(forced\))?: (\S+)", line):
+                yield found[1].decode().lower(), found[2].decode()
+
+    async def deliveries(self) -> AsyncIterator[Report]:
+        async for answer in self.answers("stream", {"Type": "*"}):
+            if answer.get("Event") == "user":
+                yield "event", answer["Name"]
+            for member in answer.get("Members", []):
+                yield answer["Event"].removeprefix("member-"), member["Name"]
+
+    async def list_members(self) -> None:
+        await self.call("members")
+
+    async def join(self, seed: Agent) -> None:
+        await self.call("join", {"Existing": [seed.gossip], "Replay": False})
+
+    async def set_tag(self, key: str, value: str) -> None:
+        await self.call("tags", {"Tags": {key: value}, "DeleteTags": []})
+
+    async def emit(self, name: str, payload: str) -> None:
+        await self.call("event", {"Name": name, "Payload": payload, "Coalesce": False})
+
+    async def leave(self) -> None:
+        await self.call("leave")
+
+
+class Tidings(Agent):
+    """Requests use HTTP/1.0, so that a watch arrives as plain lines and not in chunks."""
+
+    log = asyncio.subprocess.DEVNULL
+
+    def arguments(self) -> list[str]:
+        addresses = ["--bind", self.gossip, "--http", self.control, "--dns", "off"]
+        return ["agent", "--name", self.name, "--profile", "lan", "--log-level", "warn", *addresses]
+
+    async def lines(self, request: str, body: str = "") -> AsyncIterator[bytes]:
+        head = f"{request} HTTP/1.0\r\nHost: {self.control}\r\nContent-Length: {len(body)}"
+        async with self.send(f"{head}\r\n\r\n{body}".encode()) as reader:
+            status = await reader.readline()
+            if b" 200 " not in status:
+                raise Refused(f"{self.name}: {request}: {status + await reader.read()!r}")
+            async for line in reader:
+                yield line
+
+    async def call(self, request: str, body: str = "") -> None:
+        async for _ in self.lines(request, body):
+            pass
+
+    async def changes(self) -> AsyncIterator[Report]:
+        async for line in self.lines("GET /v1/tidings/watch"):
+            match line.startswith(b"data:") and json.loads(line[5:]):
+                case {"type": "snapshot", "members": members}:
+                    gone = {"failed": "failed", "left": "leave"}
+                    for member in members:
+                        yield gone.get(member["status"], "join"), member["name"]
+                case {"type": "member", "change": change, "name": name}:
+                    yield change, name
+                case {"type": "event", "name": name}:
+                    yield "event", name
+
+    def deliveries(self) -> AsyncIterator[Report]:
+        return self.changes()
+
+    async def list_members(self) -> None:
+        await self.call("GET /v1/agent/members")
+
+    async def join(self, seed: Agent) -> None:
+        await self.call(f"PUT /v1/agent/join/{seed.gossip}")
+
+    async def set_tag(self, key: str, value: str) -> None:
+        await self.call("PUT /v1/tidings/tags", json.dumps({key: value}))
+
+    async def emit(self, name: str, payload: str) -> None:
+        await self.call(f"PUT /v1/event/fire/{name}", payload)
+
+    async def leave(self) -> None:
+        await self.call("PUT /v1/agent/leave")
+
+
+SYSTEMS: dict[str, type[Agent]] = {"serf": Serf, "tidings": Tidings}
