@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// The layers of `proto`, lowest first. A lower layer must not name a higher one.
-const LAYERS: [&str; 12] = [
+const LAYERS: [&str; 13] = [
     "base",
     "wire",
     "membership",
@@ -21,6 +21,7 @@ const LAYERS: [&str; 12] = [
     "convergence",
     "node",
     "tuner",
+    "deprecated",
 ];
 
 /// Modules beside `base`, with those that each may name. All layers from `wire` up may name these

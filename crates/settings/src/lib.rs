@@ -1,6 +1,8 @@
 //! Reads and writes the settings of the protocol by name, for configuration files and command
 //! lines.
 
+#[doc(hidden)]
+pub mod deprecated;
 pub mod duration;
 
 use std::time::Duration;
@@ -33,7 +35,10 @@ macro_rules! settings {
             name: stringify!($name),
             key: concat!("gossip.", stringify!($name)),
             expected: <$kind as Written>::EXPECTED,
-            read: |config, text| { config.$name = Written::read(text)?; Some(()) },
+            read: |config, text| {
+                config.$name = Written::read(deprecated::current_value(stringify!($name), text))?;
+                Some(())
+            },
             show: |config| Written::show(&config.$name),
         }),*]
     };
@@ -60,7 +65,7 @@ pub const SETTINGS: &[Setting] = settings! {
 };
 
 pub fn find(name: &str) -> Option<&'static Setting> {
-    SETTINGS.iter().find(|s| s.name == name)
+    SETTINGS.iter().find(|s| s.name == deprecated::current_name(name))
 }
 
 /// The named set of defaults.

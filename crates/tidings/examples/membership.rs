@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                     }
                 }
                 What::Lagged { missed } => println!("read too slowly: {missed} changes missed"),
-                _ => {}
+                What::Event(_) => {}
             }
         }
         Err("the node ended early".into())

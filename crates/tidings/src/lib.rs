@@ -58,8 +58,9 @@
 //!
 //! # Upgrades
 //!
-//! A node works with the nodes and the data directories of the previous release, in both
-//! directions. So you can upgrade or downgrade a cluster one node at a time.
+//! Programs and data directories of one release keep working with every later one. A node works
+//! with the nodes of the previous release, so you can upgrade a cluster one node at a time. You can
+//! go back until the last member is upgraded.
 //!
 //! The protocol itself is in [`tidings_proto`], without I/O; this crate runs it on tokio.
 
@@ -70,6 +71,8 @@ pub mod aggregate;
 pub mod errors;
 pub mod flags;
 pub mod kv;
+#[doc(hidden)] // the path that `merge::check` had in 0.1
+pub mod laws;
 pub mod members;
 pub mod merge;
 pub mod questions;
@@ -83,10 +86,11 @@ pub mod watch;
 mod alarms;
 mod builder;
 mod departure;
+#[doc(hidden)]
+mod deprecated;
 mod disk;
 mod driver;
 mod host;
-mod laws;
 mod mirror;
 mod net;
 mod node;
@@ -94,6 +98,8 @@ mod secure;
 mod seeds;
 mod timer;
 
+#[doc(hidden)]
+pub use deprecated::*;
 #[cfg(feature = "encryption")]
 #[doc(hidden)]
 pub use secure::trials;

@@ -41,6 +41,7 @@ pub use tidings_proto::state::crdt::Merged;
 use crate::driver::DriverRequest;
 use crate::errors::Error;
 use crate::kv::{Keyspace, Token};
+#[doc(inline)]
 pub use crate::laws::{Broken, Law, check};
 
 /// A program's merge function for two values.

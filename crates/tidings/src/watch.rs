@@ -27,7 +27,6 @@ pub struct Change {
 
 /// The content of a [`Change`].
 #[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum What {
     /// All members by name, this node included. The first change is always a snapshot.
     Snapshot(Members),

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use tidings_settings::deprecated::{RENAMED, current_name};
 use toml::de::{DeTable, DeValue};
 
+use super::flags::Agent;
 use super::table::{BOOLEAN_EXPECTED, settings};
 use super::{Origin, SourcedValue, refuse};
 use crate::Failure;
-use crate::args::Agent;
 
 pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let single = [
@@ -52,16 +53,20 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
 pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     let mut given = Vec::new();
     let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
-    let names: Vec<String> = settings().iter().map(|setting| variable(setting.key)).collect();
+    let mut variables: Vec<(String, String)> =
+        settings().iter().map(|setting| (variable(setting.key), setting.key.to_owned())).collect();
+    // Former names come first, so that the current one wins if both are set.
+    let former =
+        RENAMED.map(|(old, new)| (variable(&format!("gossip.{old}")), format!("gossip.{new}")));
+    variables.splice(..0, former);
+    let names: Vec<String> = variables.iter().map(|(name, _)| name.clone()).collect();
     let found = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     if let Some(refused) = found.filter_map(|name| misspelt(&name, &names)).min() {
         return Err(Failure::Misuse(refused));
     }
-    for setting in settings() {
-        let variable = variable(setting.key);
+    for (variable, key) in variables {
         if let Some(text) = variable_text(&variable)? {
-            let origin = Origin::Environment(variable);
-            given.push(SourcedValue { key: setting.key.to_owned(), text, origin });
+            given.push(SourcedValue { key, text, origin: Origin::Environment(variable) });
         }
     }
     if let Some(tags) = variable_text("TIDINGS_TAGS")? {
@@ -73,10 +78,9 @@ pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     Ok(given)
 }
 
-/// Refuses a name that is close to a known one. Others are not ours: Kubernetes sets `TIDINGS_PORT`
-/// and more for a service called tidings.
+/// Refuses a name that is close to a known one. Others are not ours.
 fn misspelt(name: &str, known: &[String]) -> Option<String> {
-    let letters = name.strip_prefix("TIDINGS_")?.len();
+    let letters = name.strip_prefix("TIDINGS_").filter(|_| !is_service_link(name))?.len();
     let others = VARIABLES_OF_COMMANDS.iter().copied();
     let known = known.iter().map(String::as_str).chain(others);
     let distance = |other| strsim::damerau_levenshtein(name, other);
@@ -86,9 +90,20 @@ fn misspelt(name: &str, known: &[String]) -> Option<String> {
         .then(|| format!("unknown environment variable {name}: expected {closest}"))
 }
 
+/// Whether Kubernetes sets such a variable for a Service, as `TIDINGS_HTTP_PORT` for `tidings-http`.
+fn is_service_link(name: &str) -> bool {
+    name.ends_with("_SERVICE_HOST") || name.split('_').any(|word| word == "PORT")
+}
+
 /// Variables that are not settings. Scripts of this repository find the program by the last one.
-const VARIABLES_OF_COMMANDS: [&str; 5] =
-    ["TIDINGS_CONFIG", "TIDINGS_TAGS", "TIDINGS_HTTP_ADDR", "TIDINGS_TOKEN", "TIDINGS_BIN"];
+const VARIABLES_OF_COMMANDS: [&str; 6] = [
+    "TIDINGS_CONFIG",
+    "TIDINGS_TAGS",
+    "TIDINGS_HTTP_ADDR",
+    "TIDINGS_TOKEN",
+    "TIDINGS_RELOAD_SOCKET",
+    "TIDINGS_BIN",
+];
 
 /// Refuses a variable that is not valid text, because ignoring it would surprise the user.
 fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
@@ -117,7 +132,14 @@ pub(super) fn from_file(path: &Path) -> Result<Vec<SourcedValue>, Failure> {
             ("gossip" | "tags", DeValue::Table(section)) => {
                 for (key, value) in section {
                     let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
-                    let full = format!("{name}.{inner}");
+                    let current = if name == "gossip" { current_name(inner) } else { inner };
+                    if current != inner && section.contains_key(current) {
+                        let both = format!("{inner} is the former name of {current}");
+                        return Err(Failure::Misuse(format!(
+                            "{origin}: {both}: expected only one"
+                        )));
+                    }
+                    let full = format!("{name}.{current}");
                     if name == "gossip" {
                         known(&full, &origin)?;
                     }
@@ -234,5 +256,19 @@ mod tests {
         ] {
             assert_eq!(misspelt(name, &known), None);
         }
+    }
+
+    #[test]
+    fn variables_of_kubernetes_are_ignored_whatever_the_service_is_called() {
+        let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
+        let known: Vec<String> = settings().iter().map(|setting| variable(setting.key)).collect();
+        let suffixes =
+            ["PORT", "PORT_53_UDP", "PORT_80_TCP_ADDR", "SERVICE_HOST", "SERVICE_PORT_A"];
+        for service in &known {
+            for suffix in suffixes {
+                assert_eq!(misspelt(&format!("{service}_{suffix}"), &known), None);
+            }
+        }
+        assert!(misspelt("TIDINGS_HTTP_HOST", &known).is_some());
     }
 }

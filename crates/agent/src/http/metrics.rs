@@ -28,9 +28,13 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     for (name, help, value) in gauges {
         page.gauge(name, help, value);
     }
-    for KeyStatus { key, in_use, missing, .. } in app.node.keys().await? {
+    // The samples of a family must stand together.
+    let keys = app.node.keys().await?;
+    for KeyStatus { key, in_use, .. } in &keys {
         let used = "1 for the key that this node encrypts with; plain: it does not encrypt.";
-        page.gauge(&format!("tidings_key_in_use{{key=\"{key}\"}}"), used, f64::from(in_use));
+        page.gauge(&format!("tidings_key_in_use{{key=\"{key}\"}}"), used, f64::from(*in_use));
+    }
+    for KeyStatus { key, missing, .. } in &keys {
         let lacking = "Live members that do not hold the key.";
         let name = format!("tidings_key_missing{{key=\"{key}\"}}");
         page.gauge(&name, lacking, missing.len() as f64);

@@ -142,7 +142,6 @@ impl Mode {
 /// let policy = Policy::default().consistency(Consistency::Linearizable);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub struct Policy {
     /// The values that keys may hold.
     pub values: Values,

@@ -22,6 +22,9 @@ pub(super) struct OutputFlags {
     /// Write the charts to this directory, which is created if necessary.
     #[arg(long, value_name = "DIR")]
     charts: Option<PathBuf>,
+    /// Deprecated: this is the default.
+    #[arg(long = "no-charts", hide = true, conflicts_with = "charts")]
+    _no_charts: bool,
     /// Print one JSON object per row, and a summary at the end.
     #[arg(long)]
     json: bool,
