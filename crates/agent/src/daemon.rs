@@ -109,6 +109,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     };
     let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
     let (reload_orders, mut reloads) = mpsc::channel(RELOADS_WAITING_MAX);
+    systemd::reload::serve(reload_orders.clone())?;
     let about = AgentInfo::new(&loaded.settings, http);
     let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
         .map_err(|error| Failure::Failed(format!("services: {error}")))?;

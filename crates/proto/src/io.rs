@@ -28,6 +28,9 @@ use crate::config::Config;
 pub use errors::{CommandError, JoinFailure};
 pub use stats::Stats;
 
+#[doc(hidden)] // their names in 0.1
+pub use self::{MissingReason as Lack, Ownership as Owning, Partition as Cut};
+
 /// Matches a command with its [`Output::Reply`]. The caller chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(pub u64);
