@@ -354,7 +354,8 @@ impl Builder {
         keyring: &Keyring,
         fresh_id: NodeId,
     ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
-        let (disk, recovered) = open_disk(host, self.data_dir.clone(), fresh_id).await?;
+        let cluster = self.cluster.as_ref().unwrap_or(&self.config.cluster);
+        let (disk, recovered) = open_disk(host, self.data_dir.clone(), cluster, fresh_id).await?;
         match (self.check_last_key(keyring, recovered.last_key), disk) {
             (Ok(()), disk) => Ok((disk, recovered)),
             (Err(refused), disk) => {
@@ -465,12 +466,14 @@ fn advertised(wanted: Option<Advertised>, bound: SocketAddr) -> SocketAddr {
 async fn open_disk(
     host: &Host,
     dir: Option<PathBuf>,
+    cluster: &str,
     fresh_id: NodeId,
 ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
     match dir {
-        Some(dir) => {
-            host.open_disk(dir, fresh_id).await.map(|(disk, recovered)| (Some(disk), recovered))
-        }
+        Some(dir) => host
+            .open_disk(dir, cluster, fresh_id)
+            .await
+            .map(|(disk, recovered)| (Some(disk), recovered)),
         None => {
             let (replaces, pairs, last_key) = (None, Vec::new(), None);
             Ok((None, Recovered { id: fresh_id, replaces, pairs, last_key }))

@@ -126,7 +126,10 @@ pub enum DataDirFault {
     #[error("unreadable: {0}")]
     Unreadable(io::Error),
     /// Its content is damaged.
-    #[error("corrupt: {0}")]
+    #[error(
+        "tidings.redb is corrupt: {0}: restore a backup of the directory, or move it away so that \
+         the node fetches the data from other members"
+    )]
     Corrupt(String),
     /// The disk or the quota is full.
     #[error("disk full: {0}")]
@@ -148,6 +151,17 @@ pub enum DataDirFault {
     /// Any other error of the operating system.
     #[error("{0}")]
     Io(io::Error),
+    /// It holds the data of another cluster.
+    #[error(
+        "belongs to {}, but `cluster` is {expected:?}: correct the name, or use an empty directory",
+        found.as_ref().map_or("another cluster".to_owned(), |name| format!("the cluster {name:?}"))
+    )]
+    Cluster {
+        /// The cluster of the directory. Releases up to 0.2 did not record its name.
+        found: Option<String>,
+        /// The cluster in the settings.
+        expected: String,
+    },
 }
 
 impl From<io::Error> for DataDirFault {

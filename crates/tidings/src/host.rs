@@ -123,12 +123,14 @@ impl Host {
     pub(crate) async fn open_disk(
         &self,
         dir: PathBuf,
+        cluster: &str,
         fresh_id: NodeId,
     ) -> Result<(Box<dyn Disk>, Recovered), StartError> {
         match self {
             #[cfg(feature = "disk")]
             Host::Real { .. } => {
-                let (disk, recovered) = crate::disk::files::DataDir::open(dir, fresh_id).await?;
+                let (disk, recovered) =
+                    crate::disk::files::DataDir::open(dir, cluster, fresh_id).await?;
                 Ok((disk, recovered))
             }
             #[cfg(not(feature = "disk"))]

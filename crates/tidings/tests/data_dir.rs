@@ -77,6 +77,23 @@ async fn a_directory_in_use_is_named_and_free_again_after_stop() {
 }
 
 #[tokio::test]
+async fn the_directory_of_another_cluster_is_refused_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let in_cluster = |name: &str| node("a").cluster(name).data_dir(dir.path());
+    let a = started(in_cluster("shop")).await;
+    a.keyspace("kv").set("k", "v").await.unwrap();
+    a.stop().await;
+    let file = || std::fs::read(dir.path().join("tidings.redb")).unwrap();
+    let before = file();
+    let refused = in_cluster("shpo").start().await.unwrap_err().to_string();
+    assert!(refused.contains("\"shop\"") && refused.contains("\"shpo\""), "{refused}");
+    assert!(file() == before);
+    let again = started(in_cluster("shop")).await;
+    assert_eq!(again.keyspace("kv").get("k").await.unwrap(), Some(b"v".to_vec()));
+    again.stop().await;
+}
+
+#[tokio::test]
 async fn a_file_in_place_of_the_directory_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");

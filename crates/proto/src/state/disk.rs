@@ -21,6 +21,10 @@ const ENTRY: u8 = b'E';
 const ORIGIN: u8 = b'V';
 const MEMBER: u8 = b'M';
 const EPOCHS: u8 = b'F';
+const FORMAT: u8 = b'P';
+
+/// This key exists while releases before version 3 of the protocol must not open the directory.
+pub const FORMAT_KEY: &[u8] = &[FORMAT];
 
 /// Numbers below these may have been used by an earlier process of this node. A new process starts
 /// above them.
@@ -47,6 +51,19 @@ pub fn entry_key(entry: &Entry) -> Vec<u8> {
     at.extend_from_slice(entry.keyspace.as_bytes());
     at.extend_from_slice(&entry.key);
     at
+}
+
+/// Whether this is the disk key of an entry.
+pub fn is_entry(place: &[u8]) -> bool {
+    place.first() == Some(&ENTRY)
+}
+
+/// Whether there are entries, and none of them has the checksum that this cluster gives it.
+pub fn is_of_another_cluster(pairs: &[(Vec<u8>, Vec<u8>)], cluster: &str) -> bool {
+    let key = HashKey::for_cluster(cluster);
+    let mut entries = pairs.iter().filter(|(at, _)| is_entry(at)).peekable();
+    let is_ours = |value| matches!(Entry::decode(value, &key, Now::default()), Ok(Some(_)));
+    entries.peek().is_some() && !entries.any(|(_, value)| is_ours(value))
 }
 
 /// The entry in memory that belongs to this disk key.

@@ -5,31 +5,29 @@
 //! wins. So the disk always contains the state after some prefix of all transactions, even after a
 //! `kill -9`. If a commit fails, all transactions that the core sent before it learns of the
 //! failure are dropped too, so that none is stored without its predecessors. Then the core sends
-//! its whole state again, and the file is reopened, as the storage engine requires.
+//! the keys of these transactions again.
 //!
 //! ```text
 //! DIR/lock          locked as long as a node lives on this directory
-//! DIR/tidings.redb  tables `meta` (format, id, replaces, file) and `pairs` (the core's own)
+//! DIR/tidings.redb  the data file (see `database`)
 //! DIR/numbers       the numbers that were reserved while the disk was full
 //! DIR/encrypted     the key that encrypts; the file exists once this node has encrypted a packet
 //! ```
 //!
 //! Only the owner can read any of this.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 use tokio::sync::{mpsc, oneshot};
 
+use super::database::{Changes, DataFile, NewIdentity, Stored};
 use super::quota::SectorQuota;
 use super::sector::Sector;
 use super::{Closing, Disk, DiskEvent, Recovered, last_key, private};
@@ -50,15 +48,16 @@ impl DataDir {
     /// when this returns.
     pub(crate) async fn open(
         dir: PathBuf,
+        cluster: &str,
         fresh_id: NodeId,
     ) -> Result<(Box<DataDir>, Recovered), StartError> {
         let mailbox = Arc::new(Mailbox::default());
         let (events_tx, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let (opened, opening) = oneshot::channel();
         let (end, ended) = oneshot::channel();
-        let (at, inbox) = (dir.clone(), mailbox.clone());
+        let (at, cluster, inbox) = (dir.clone(), cluster.to_owned(), mailbox.clone());
         let body = move || {
-            let writer = match Files::open(&at, fresh_id) {
+            let writer = match Files::open(&at, &cluster, fresh_id) {
                 Err(fault) => return drop(opened.send(Err(fault))),
                 Ok((files, recovered)) => {
                     let _ = opened.send(Ok(recovered));
@@ -94,7 +93,7 @@ impl Disk for DataDir {
     }
 
     fn renew(&mut self, id: NodeId, replaces: NodeId) {
-        self.mailbox.put(|batch| batch.renewal = Some((id, Some(replaces))));
+        self.mailbox.put(|batch| batch.renewal = Some((id, replaces)));
     }
 
     fn remember_key(&mut self, key: Option<LastKey>) {
@@ -135,10 +134,10 @@ struct Mailbox {
 /// Several transactions merged into one.
 #[derive(Debug, Default)]
 struct Batch {
-    changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    changes: Changes,
     /// The first and last transaction number; `None` if empty.
     span: Option<(u64, u64)>,
-    renewal: Option<(NodeId, Option<NodeId>)>,
+    renewal: Option<NewIdentity>,
     last_key: Option<Option<LastKey>>,
     closing: bool,
     /// A commit failed and the core does not know it yet, so its transactions are dropped.
@@ -197,7 +196,7 @@ struct Writer {
     inbox: Arc<Mailbox>,
     events_tx: mpsc::Sender<DiskEvent>,
     /// A change of identity that failed and is retried until it succeeds.
-    renewal: Option<(NodeId, Option<NodeId>)>,
+    renewal: Option<NewIdentity>,
     quota: SectorQuota,
     /// The last transaction that was taken from the mailbox.
     last: u64,
@@ -225,13 +224,13 @@ impl Writer {
         }
     }
 
-    fn report(&self, done: &Batch) -> Result<(), DataDirFault> {
+    fn report(&mut self, done: &Batch) -> Result<(), DataDirFault> {
         if let Some((_, upto)) = done.span {
             self.send_event(DiskEvent::Persisted { upto });
         }
         if let Some((id, replaces)) = done.renewal {
-            let pairs = self.files.pairs()?;
-            let recovered = Recovered { id, replaces, pairs, last_key: None };
+            let pairs = self.files.data.pairs()?;
+            let recovered = Recovered { id, replaces: Some(replaces), pairs, last_key: None };
             self.send_event(DiskEvent::Renewed(recovered));
         }
         Ok(())
@@ -276,8 +275,7 @@ impl Writer {
 
 /// The open directory. Fields are dropped in order, so the lock is released last.
 struct Files {
-    /// `None` after an error, until the file is open again.
-    database: Option<Database>,
+    data: DataFile,
     /// `None` if the disk was already full when it should have been created.
     sector: Option<Sector>,
     dir: PathBuf,
@@ -290,6 +288,16 @@ struct Files {
 /// starting shares the descriptor until it calls exec.
 struct DirectoryLock(File);
 
+impl DirectoryLock {
+    fn take(file: File) -> Result<DirectoryLock, DataDirFault> {
+        match file.try_lock() {
+            Ok(()) => Ok(DirectoryLock(file)),
+            Err(TryLockError::WouldBlock) => Err(DataDirFault::InUse),
+            Err(TryLockError::Error(e)) => Err(e.into()),
+        }
+    }
+}
+
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         let _ = self.0.unlock(); // if this fails, the last close releases it
@@ -297,75 +305,37 @@ impl Drop for DirectoryLock {
 }
 
 impl Files {
-    fn open(dir: &Path, fresh_id: NodeId) -> Result<(Files, Recovered), DataDirFault> {
+    /// A directory that is refused stays as it is.
+    fn open(
+        dir: &Path,
+        cluster: &str,
+        fresh_id: NodeId,
+    ) -> Result<(Files, Recovered), DataDirFault> {
         fs::create_dir_all(dir)?;
         if !dir.is_dir() {
             return Err(DataDirFault::NotADirectory);
         }
-        let lock = private::file().open(dir.join(LOCK_FILE))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(DataDirFault::InUse),
-            Err(TryLockError::Error(e)) => return Err(e.into()),
-        }
-        let lock = DirectoryLock(lock);
-        private::tighten(dir);
+        let lock = DirectoryLock::take(private::file().open(dir.join(LOCK_FILE))?)?;
         let path = dir.join(DATA_FILE);
         if !path.try_exists()? {
-            create(dir, &path, fresh_id)?;
+            DataFile::create(&dir.join(TEMP_FILE), &path, cluster, fresh_id)?;
+            sync_directory(dir)?;
         }
-        let database = open_database(&path)?;
-        let sector = match Sector::open(dir).map_err(DataDirFault::from) {
+        let stored = Stored::read(&path)?;
+        stored.check_cluster(cluster)?;
+        private::tighten(dir);
+        let data = DataFile::open(&path, cluster, &stored)?;
+        let mut sector = match Sector::open(dir).map_err(DataDirFault::from) {
             Err(DataDirFault::Full(_)) => None,
             opened => Some(opened?),
         };
+        let Stored { id, replaces, mut pairs, .. } = stored;
+        if let Some(sector) = &mut sector {
+            pairs.extend(sector.pair()?);
+        }
+        let recovered = Recovered { id, replaces, pairs, last_key: last_key::read(dir)? };
         let identity = identity(&path)?;
-        let (database, dir) = (Some(database), dir.to_owned());
-        let mut files = Files { database, sector, dir, identity, _lock: lock };
-        let mut recovered = files.read()?;
-        if files.is_copy()? {
-            // The identity may have written more since the copy was made, and the members that
-            // know of it may be away. Using its sequence numbers again would corrupt data.
-            let (old, dir) = (recovered.id, files.dir.display());
-            tracing::warn!(%old, new = %fresh_id, "{dir} was copied or restored: taking a new identity");
-            // The original may still run, so the new identity does not replace the old one.
-            files.commit(&Batch { renewal: Some((fresh_id, None)), ..Batch::default() })?;
-            (recovered.id, recovered.replaces) = (fresh_id, None);
-        }
-        if let Some(sector) = &mut files.sector {
-            recovered.pairs.extend(sector.pair()?);
-        }
-        Ok((files, recovered))
-    }
-
-    /// Whether the identity was first stored in another file. Version 0.1 did not record the file.
-    fn is_copy(&self) -> Result<bool, DataDirFault> {
-        let read = self.database()?.begin_read().map_err(engine)?;
-        let stored = read.open_table(META).map_err(engine)?.get("file").map_err(engine)?;
-        let found = file_mark(&self.dir.join(DATA_FILE))?;
-        Ok(stored.is_some_and(|stored| stored.value() != found))
-    }
-
-    fn read(&self) -> Result<Recovered, DataDirFault> {
-        let read = self.database()?.begin_read().map_err(engine)?;
-        let meta = read.open_table(META).map_err(engine)?;
-        let get = |name: &str| -> Result<Option<Vec<u8>>, DataDirFault> {
-            Ok(meta.get(name).map_err(engine)?.map(|v| v.value().to_vec()))
-        };
-        let short = |what: &str| DataDirFault::Corrupt(format!("{what} has the wrong length"));
-        let format = get("format")?.ok_or_else(|| short("format"))?;
-        let found = u32::from_le_bytes(format.try_into().map_err(|_| short("format"))?);
-        if found != FORMAT {
-            return Err(DataDirFault::Format { found, expected: FORMAT });
-        }
-        let id = get("id")?.ok_or_else(|| short("id"))?;
-        let id = NodeId(id.try_into().map_err(|_| short("id"))?);
-        let replaces = match get("replaces")? {
-            None => None,
-            Some(bytes) => Some(NodeId(bytes.try_into().map_err(|_| short("replaces"))?)),
-        };
-        let last_key = last_key::read(&self.dir)?;
-        Ok(Recovered { id, replaces, pairs: self.pairs()?, last_key })
+        Ok((Files { data, sector, dir: dir.to_owned(), identity, _lock: lock }, recovered))
     }
 
     fn remember_key(&self, key: Option<LastKey>) {
@@ -375,17 +345,6 @@ impl Files {
         }
     }
 
-    fn pairs(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, DataDirFault> {
-        let read = self.database()?.begin_read().map_err(engine)?;
-        let table = read.open_table(PAIRS).map_err(engine)?;
-        let mut pairs = Vec::new();
-        for pair in table.iter().map_err(engine)? {
-            let (key, value) = pair.map_err(engine)?;
-            pairs.push((key.value().to_vec(), value.value().to_vec()));
-        }
-        Ok(pairs)
-    }
-
     /// Stores the changes. What is written to a deleted file would be lost with the process, so this
     /// also checks before and afterwards that the file is still there.
     fn commit(&mut self, batch: &Batch) -> Result<(), DataDirFault> {
@@ -393,14 +352,8 @@ impl Files {
         if batch.changes.is_empty() && batch.renewal.is_none() {
             return Ok(());
         }
-        if self.database.is_none() {
-            self.database = Some(open_database(&self.dir.join(DATA_FILE))?);
-        }
-        let written = write(self.database()?, &self.dir, batch);
-        if written.is_err() {
-            self.database = None; // after an I/O error the engine wants to be opened again
-        }
-        written.and_then(|()| self.check_in_place())
+        self.data.commit(&batch.changes, batch.renewal)?;
+        self.check_in_place()
     }
 
     fn check_in_place(&self) -> Result<(), DataDirFault> {
@@ -427,91 +380,32 @@ impl Files {
             }
         })
     }
+}
 
-    fn database(&self) -> Result<&Database, DataDirFault> {
-        self.database.as_ref().ok_or_else(|| io::Error::other("the data file is closed").into())
-    }
+/// Reads the directory of a stopped node without changing it.
+#[allow(dead_code)]
+pub(crate) fn read_only(dir: &Path) -> Result<Stored, StartError> {
+    let read = || {
+        let _lock = match File::open(dir.join(LOCK_FILE)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+            file => Some(DirectoryLock::take(file?)?),
+        };
+        Stored::read(&dir.join(DATA_FILE))
+    };
+    read().map_err(|reason| StartError::DataDir { path: dir.to_owned(), reason })
 }
 
 /// The device and the inode of a file.
+#[cfg(unix)]
 fn identity(path: &Path) -> io::Result<(u64, u64)> {
-    let found = fs::metadata(path)?;
-    Ok((found.dev(), found.ino()))
+    use std::os::unix::fs::MetadataExt;
+    fs::metadata(path).map(|found| (found.dev(), found.ino()))
 }
 
-/// What distinguishes a file from its copies: its inode and, if the file system records it, the time
-/// of its creation. The device is left out, because its number can change with a reboot.
-fn file_mark(path: &Path) -> io::Result<Vec<u8>> {
-    let found = fs::metadata(path)?;
-    let created = found.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let created = created.unwrap_or_default().as_nanos() as u64;
-    Ok([found.ino(), created].map(u64::to_le_bytes).concat())
-}
-
-fn write(database: &Database, dir: &Path, batch: &Batch) -> Result<(), DataDirFault> {
-    let mut transaction = database.begin_write().map_err(engine)?;
-    transaction.set_durability(Durability::Immediate).map_err(engine)?;
-    {
-        let mut pairs = transaction.open_table(PAIRS).map_err(engine)?;
-        for (key, value) in &batch.changes {
-            match value {
-                Some(value) => pairs.insert(&key[..], &value[..]).map_err(engine)?,
-                None => pairs.remove(&key[..]).map_err(engine)?,
-            };
-        }
-    }
-    if let Some((id, replaces)) = batch.renewal {
-        let mut meta = transaction.open_table(META).map_err(engine)?;
-        meta.insert("id", &id.0[..]).map_err(engine)?;
-        match replaces {
-            Some(old) => meta.insert("replaces", &old.0[..]).map_err(engine)?,
-            None => meta.remove("replaces").map_err(engine)?,
-        };
-        meta.insert("file", &file_mark(&dir.join(DATA_FILE))?[..]).map_err(engine)?;
-    }
-    transaction.commit().map_err(engine)
-}
-
-/// Creates the file under another name first, so a crash leaves either no file or a complete one.
-fn create(dir: &Path, path: &Path, id: NodeId) -> Result<(), DataDirFault> {
-    let draft = dir.join(TEMP_FILE);
-    let made = write_fresh(&draft, id).and_then(|()| {
-        fs::rename(&draft, path)?;
-        sync_directory(dir)?;
-        Ok(())
-    });
-    if made.is_err() {
-        let _ = fs::remove_file(&draft);
-    }
-    made
-}
-
-fn write_fresh(draft: &Path, id: NodeId) -> Result<(), DataDirFault> {
-    match fs::remove_file(draft) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e.into()),
-        _ => {}
-    }
-    private::file().open(draft)?;
-    let database = builder().create(draft).map_err(engine)?;
-    let transaction = database.begin_write().map_err(engine)?;
-    {
-        let mut meta = transaction.open_table(META).map_err(engine)?;
-        meta.insert("format", &FORMAT.to_le_bytes()[..]).map_err(engine)?;
-        meta.insert("id", &id.0[..]).map_err(engine)?;
-        meta.insert("file", &file_mark(draft)?[..]).map_err(engine)?;
-        transaction.open_table(PAIRS).map_err(engine)?;
-    }
-    transaction.commit().map_err(engine)
-}
-
-fn open_database(path: &Path) -> Result<Database, DataDirFault> {
-    builder().open(path).map_err(engine)
-}
-
-fn builder() -> redb::Builder {
-    let mut builder = Database::builder();
-    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-    builder
+/// Elsewhere, only a file that is missing is noticed.
+#[cfg(not(unix))]
+fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    fs::metadata(path).map(|_| (0, 0))
 }
 
 /// A new file survives a power failure only if its directory is synced.
@@ -519,27 +413,9 @@ pub(super) fn sync_directory(dir: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(dir)?.sync_all() } else { Ok(()) }
 }
 
-/// Converts an error of the storage engine to one that operators understand.
-fn engine(error: impl Into<redb::Error>) -> DataDirFault {
-    match error.into() {
-        redb::Error::DatabaseAlreadyOpen => DataDirFault::InUse,
-        redb::Error::Io(e) => e.into(),
-        redb::Error::Corrupted(text) => DataDirFault::Corrupt(text),
-        other @ (redb::Error::PreviousIo | redb::Error::DatabaseClosed) => {
-            DataDirFault::Io(io::Error::other(other.to_string()))
-        }
-        other => DataDirFault::Corrupt(other.to_string()),
-    }
-}
-
-const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
-const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-const FORMAT: u32 = 1;
 pub(super) const LOCK_FILE: &str = "lock";
 pub(super) const DATA_FILE: &str = "tidings.redb";
 pub(super) const TEMP_FILE: &str = "tidings.redb.new";
-/// Small, because the core has all state in memory and reads the file only once.
-const CACHE_BYTES: usize = 1024 * 1024;
 const EVENTS_WAITING_MAX: usize = 16;
 /// How often the writer checks that its files still exist while there is nothing to write.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -557,11 +433,11 @@ mod tests {
     }
 
     async fn open(dir: &Path) -> (Box<DataDir>, Recovered) {
-        DataDir::open(dir.to_owned(), FIRST).await.expect("opens")
+        DataDir::open(dir.to_owned(), "c", FIRST).await.expect("opens")
     }
 
     async fn fault(dir: &Path) -> DataDirFault {
-        match DataDir::open(dir.to_owned(), FIRST).await {
+        match DataDir::open(dir.to_owned(), "c", FIRST).await {
             Err(StartError::DataDir { reason, .. }) => reason,
             other => panic!("refused with the directory named, not {other:?}"),
         }
@@ -596,7 +472,7 @@ mod tests {
         disk.persist(set(502, "last", b"committed by close"));
         disk.close().await;
 
-        let (disk, old) = DataDir::open(dir.path().into(), NodeId([9; 16])).await.unwrap();
+        let (disk, old) = DataDir::open(dir.path().into(), "c", NodeId([9; 16])).await.unwrap();
         assert_eq!(old.id, FIRST, "not the fresh one");
         assert_eq!(old.pairs.len(), 10);
         assert_eq!(old.pairs[0], (b"k1".to_vec(), 491u64.to_le_bytes().to_vec()));
@@ -668,7 +544,7 @@ mod tests {
         let gone = DiskEvent::Failed { seq: 2, fault: DataDirFault::Gone };
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         // Another node starts there. Its data must not be touched.
-        let (other, new) = DataDir::open(dir.clone(), NodeId([9; 16])).await.unwrap();
+        let (other, new) = DataDir::open(dir.clone(), "c", NodeId([9; 16])).await.unwrap();
         disk.persist(set(2, "k", b"w"));
         assert_eq!(format!("{:?}", event(&mut disk).await), format!("{gone:?}"));
         assert!(new.pairs.is_empty());
@@ -725,6 +601,44 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn damage_to_the_last_commit_before_a_crash_is_reported() {
+        let (dir, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (mut disk, _) = open(dir.path()).await;
+        for seq in 1..=2 {
+            disk.persist(set(seq, &format!("key {seq}"), &[seq as u8; 500]));
+            persisted(&mut disk, seq).await;
+        }
+        let whole = fs::read(dir.path().join(DATA_FILE)).unwrap();
+        disk.close().await;
+        let path = crashed.path().join(DATA_FILE);
+        let mut flipped = whole.clone();
+        flipped[whole.windows(64).position(|w| w == [2; 64]).unwrap()] ^= 1;
+        for bad in [&flipped, &whole[..8192]] {
+            fs::write(&path, bad).unwrap();
+            assert!(fault(crashed.path()).await.to_string().contains("tidings.redb is corrupt"));
+            assert!(fs::read(&path).unwrap() == bad);
+        }
+        fs::write(&path, &whole).unwrap();
+        assert_eq!(read_only(crashed.path()).unwrap().pairs.len(), 2);
+        assert!(fs::read(&path).unwrap() == whole);
+    }
+
+    #[tokio::test]
+    async fn a_start_frees_the_space_of_deleted_values() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut disk, _) = open(dir.path()).await;
+        (1..=60).for_each(|seq| disk.persist(set(seq, &seq.to_string(), &vec![1; 250_000])));
+        persisted(&mut disk, 60).await;
+        let changes = (1..60).map(|key| (key.to_string().into(), None)).collect();
+        disk.persist(Persist { seq: 61, changes });
+        disk.close().await;
+        let (disk, recovered) = open(dir.path()).await;
+        assert_eq!(recovered.pairs.len(), 1);
+        assert!(fs::metadata(dir.path().join(DATA_FILE)).unwrap().len() < 5_500_000);
+        disk.close().await;
+    }
+
+    #[tokio::test]
     async fn later_writes_fail_until_a_failed_write_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mount = |args: &[&str]| {
@@ -753,8 +667,14 @@ mod tests {
         disk.persist(set(3, "small", b"lost too"));
         assert!(matches!(event(&mut disk).await, DiskEvent::Failed { seq: 2, .. }));
         fs::remove_file(&ballast).unwrap();
-        disk.persist(set(4, "b", b"1"));
-        persisted(&mut disk, 4).await;
+        // The file may rest for a while before it is opened again.
+        for seq in 4..400 {
+            disk.persist(set(seq, "b", b"1"));
+            match event(&mut disk).await {
+                DiskEvent::Persisted { .. } => break,
+                _ => tokio::time::sleep(Duration::from_millis(100)).await,
+            }
+        }
         disk.close().await;
         let (disk, recovered) = open(&home).await;
         let keys: Vec<_> = recovered.pairs.iter().map(|(k, _)| &k[..]).collect();

@@ -1,9 +1,13 @@
 //! What a node needs from its data directory. `files` is the real one; tests have one in memory.
 
 #[cfg(feature = "disk")]
+pub(crate) mod database;
+#[cfg(feature = "disk")]
 pub(crate) mod files;
 #[cfg(feature = "disk")]
 mod last_key;
+#[cfg(feature = "disk")]
+mod overlay;
 #[cfg(feature = "disk")]
 mod private;
 #[cfg(any(feature = "disk", feature = "testing"))]

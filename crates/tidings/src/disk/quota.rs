@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidings_proto::state::disk::{Reserved, reserved_change};
 use tokio::time::Instant;
 
-/// After each success, the core tries to write its whole state again, so successes must be rare.
+/// After each success, the core tries to write its failed changes again, so successes must be rare.
 const USE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]

@@ -1,0 +1,265 @@
+//! The data file: a redb database with the tables `meta` (format, cluster, id, replaces) and `pairs`
+//! (the core's own).
+//!
+//! Format 2 differs from format 1 only in the entries that it may hold. The core says which one
+//! applies, so that releases which cannot read those entries refuse the file.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use tidings_proto::NodeId;
+use tidings_proto::state::disk::{self, FORMAT_KEY};
+
+use super::overlay::Overlay;
+use super::private;
+use crate::errors::DataDirFault;
+
+pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+/// A new identity, and the one that it replaces.
+pub(super) type NewIdentity = (NodeId, NodeId);
+
+/// The content of a data file.
+#[derive(Debug)]
+pub(crate) struct Stored {
+    /// Releases up to 0.2 did not record the cluster.
+    pub(crate) cluster: Option<String>,
+    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(super) id: NodeId,
+    pub(super) replaces: Option<NodeId>,
+}
+
+impl Stored {
+    /// Verifies and reads a data file without changing it.
+    pub(super) fn read(path: &Path) -> Result<Stored, DataDirFault> {
+        let file = File::open(path)?;
+        if file.metadata()?.len() == 0 {
+            return Err(DataDirFault::Corrupt("the file is empty".to_owned()));
+        }
+        let database = builder().create_with_backend(Overlay::new(file)?).map_err(engine)?;
+        let meta = database.begin_read().map_err(engine)?.open_table(META).map_err(engine)?;
+        let get = |name: &str| -> Result<Option<Vec<u8>>, DataDirFault> {
+            Ok(meta.get(name).map_err(engine)?.map(|v| v.value().to_vec()))
+        };
+        let found = u32::from_le_bytes(sized("format", get("format")?.unwrap_or_default())?);
+        if !(FIRST_FORMAT..=FORMAT).contains(&found) {
+            return Err(DataDirFault::Format { found, expected: FORMAT });
+        }
+        Ok(Stored {
+            cluster: get("cluster")?.map(|name| String::from_utf8_lossy(&name).into_owned()),
+            id: NodeId(sized("id", get("id")?.unwrap_or_default())?),
+            replaces: get("replaces")?.map(|id| sized("replaces", id)).transpose()?.map(NodeId),
+            pairs: pairs(&database)?,
+        })
+    }
+
+    /// Refuses the data of another cluster. If the name was not recorded, the checksums of the
+    /// entries decide, because they depend on it.
+    pub(crate) fn check_cluster(&self, cluster: &str) -> Result<(), DataDirFault> {
+        let foreign = match &self.cluster {
+            Some(recorded) => recorded != cluster,
+            None => disk::is_of_another_cluster(&self.pairs, cluster),
+        };
+        if foreign {
+            let (found, expected) = (self.cluster.clone(), cluster.to_owned());
+            return Err(DataDirFault::Cluster { found, expected });
+        }
+        Ok(())
+    }
+}
+
+/// A data file that is open for writing.
+pub(super) struct DataFile {
+    path: PathBuf,
+    /// After an error the engine has to open the file again.
+    database: Result<Database, Closed>,
+    /// How long it took to open the file, which includes reading all of it.
+    opening: Duration,
+    /// The name of the cluster, if the file does not record it yet.
+    unrecorded: Option<String>,
+    /// Without entries, nothing shows that the name is right, so it is not recorded before them.
+    has_entries: bool,
+}
+
+struct Closed {
+    since: Instant,
+    cause: io::ErrorKind,
+}
+
+impl DataFile {
+    /// Creates the file as `draft` first, so a crash leaves either no file or a complete one.
+    pub(super) fn create(
+        draft: &Path,
+        path: &Path,
+        cluster: &str,
+        id: NodeId,
+    ) -> Result<(), DataDirFault> {
+        let made = write_fresh(draft, cluster, id).and_then(|()| Ok(fs::rename(draft, path)?));
+        if made.is_err() {
+            let _ = fs::remove_file(draft); // otherwise the next start removes it
+        }
+        made
+    }
+
+    /// Opens the file from which `stored` was read, and gives unused space back to the system.
+    pub(super) fn open(path: &Path, cluster: &str, stored: &Stored) -> Result<Self, DataDirFault> {
+        let began = Instant::now();
+        let mut database = builder().open(path).map_err(engine)?;
+        let opening = began.elapsed();
+        let used: usize = stored.pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
+        if fs::metadata(path)?.len() > used as u64 * SPACE_FACTOR + SPACE_SPARE
+            && let Err(error) = database.compact()
+        {
+            tracing::warn!("{}: unused space was not freed: {error}", path.display());
+            drop(database);
+            database = builder().open(path).map_err(engine)?;
+        }
+        Ok(DataFile {
+            path: path.to_owned(),
+            database: Ok(database),
+            opening,
+            unrecorded: stored.cluster.is_none().then(|| cluster.to_owned()),
+            has_entries: stored.pairs.iter().any(|(key, _)| disk::is_entry(key)),
+        })
+    }
+
+    pub(super) fn pairs(&mut self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, DataDirFault> {
+        self.with_database(pairs)
+    }
+
+    /// Stores the changes in one durable transaction. After an error, they may be stored or not.
+    pub(super) fn commit(
+        &mut self,
+        changes: &Changes,
+        identity: Option<NewIdentity>,
+    ) -> Result<(), DataDirFault> {
+        let mut meta = Vec::new();
+        if let Some((id, replaces)) = identity {
+            meta.extend([("id", id.0.to_vec()), ("replaces", replaces.0.to_vec())]);
+        }
+        if let Some(marker) = changes.get(FORMAT_KEY) {
+            let format = if marker.is_some() { FORMAT } else { FIRST_FORMAT };
+            meta.push(("format", format.to_le_bytes().to_vec()));
+        }
+        self.has_entries = self.has_entries || changes.keys().any(|key| disk::is_entry(key));
+        if let Some(cluster) = self.unrecorded.as_ref().filter(|_| self.has_entries) {
+            meta.push(("cluster", cluster.clone().into_bytes()));
+        }
+        self.with_database(|database| write(database, &meta, changes))?;
+        self.unrecorded.take_if(|_| self.has_entries);
+        Ok(())
+    }
+
+    /// Opens the file again if necessary, and closes it if `work` fails.
+    fn with_database<T>(
+        &mut self,
+        work: impl FnOnce(&Database) -> Result<T, DataDirFault>,
+    ) -> Result<T, DataDirFault> {
+        let pause = (self.opening * REOPEN_FACTOR).min(REOPEN_PAUSE_MAX);
+        let result = match &self.database {
+            Ok(database) => work(database),
+            Err(closed) if closed.since.elapsed() < pause && pause >= REOPEN_PAUSE_MIN => {
+                return Err(io::Error::from(closed.cause).into());
+            }
+            Err(_) => {
+                let began = Instant::now();
+                let opened = builder().open(&self.path).map_err(engine);
+                self.opening = began.elapsed();
+                opened
+                    .and_then(|database| work(&database).inspect(|_| self.database = Ok(database)))
+            }
+        };
+        if let Err(fault) = &result {
+            let cause = match fault {
+                DataDirFault::Full(e) | DataDirFault::Unreadable(e) => e.kind(),
+                _ => io::ErrorKind::Other,
+            };
+            self.database = Err(Closed { since: Instant::now(), cause });
+        }
+        result
+    }
+}
+
+fn pairs(database: &Database) -> Result<Vec<(Vec<u8>, Vec<u8>)>, DataDirFault> {
+    let table = database.begin_read().map_err(engine)?.open_table(PAIRS).map_err(engine)?;
+    let mut pairs = Vec::new();
+    for pair in table.iter().map_err(engine)? {
+        let (key, value) = pair.map_err(engine)?;
+        pairs.push((key.value().to_vec(), value.value().to_vec()));
+    }
+    Ok(pairs)
+}
+
+fn write(
+    database: &Database,
+    meta: &[(&str, Vec<u8>)],
+    changes: &Changes,
+) -> Result<(), DataDirFault> {
+    let mut transaction = database.begin_write().map_err(engine)?;
+    // With one phase, the engine takes a damaged last commit for an unfinished one and undoes it.
+    transaction.set_two_phase_commit(true);
+    let mut pairs = transaction.open_table(PAIRS).map_err(engine)?;
+    for (key, value) in changes {
+        match value {
+            Some(value) => pairs.insert(&key[..], &value[..]).map_err(engine)?,
+            None => pairs.remove(&key[..]).map_err(engine)?,
+        };
+    }
+    drop(pairs);
+    for (name, value) in meta {
+        transaction.open_table(META).map_err(engine)?.insert(name, &value[..]).map_err(engine)?;
+    }
+    transaction.commit().map_err(engine)
+}
+
+fn write_fresh(draft: &Path, cluster: &str, id: NodeId) -> Result<(), DataDirFault> {
+    private::file().truncate(true).open(draft)?;
+    let meta = [
+        ("format", FIRST_FORMAT.to_le_bytes().to_vec()),
+        ("cluster", cluster.into()),
+        ("id", id.0.to_vec()),
+    ];
+    write(&builder().create(draft).map_err(engine)?, &meta, &Changes::new())
+}
+
+fn sized<const N: usize>(what: &str, bytes: Vec<u8>) -> Result<[u8; N], DataDirFault> {
+    bytes.try_into().map_err(|_| DataDirFault::Corrupt(format!("{what} has the wrong length")))
+}
+
+fn builder() -> redb::Builder {
+    let mut builder = Database::builder();
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    builder
+}
+
+/// Converts an error of the storage engine to one that operators understand.
+fn engine(error: impl Into<redb::Error>) -> DataDirFault {
+    match error.into() {
+        redb::Error::DatabaseAlreadyOpen => DataDirFault::InUse,
+        redb::Error::Io(e) => e.into(),
+        redb::Error::Corrupted(text) => DataDirFault::Corrupt(text),
+        other @ (redb::Error::PreviousIo | redb::Error::DatabaseClosed) => {
+            DataDirFault::Io(io::Error::other(other.to_string()))
+        }
+        other => DataDirFault::Corrupt(other.to_string()),
+    }
+}
+
+const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
+const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+const FIRST_FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// Small, because the core has all state in memory and reads the file only once.
+const CACHE_BYTES: usize = 1024 * 1024;
+/// A start compacts a file that is larger than this multiple of its data, plus the spare bytes.
+/// Half-empty pages and growth by doubling explain up to that much.
+const SPACE_FACTOR: u64 = 4;
+const SPACE_SPARE: u64 = 4 * 1024 * 1024;
+/// A large file that has failed rests for this multiple of the time that it takes to open.
+const REOPEN_FACTOR: u32 = 20;
+/// The core waits this long anyway.
+const REOPEN_PAUSE_MIN: Duration = tidings_proto::flow::DISK_RETRY;
+const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(30);
