@@ -52,6 +52,11 @@ pub type NotASession = tidings::session::InvalidSession;
 #[deprecated = "use `tidings_proto::node::PaceStatus`"]
 pub type Paced = tidings_proto::node::PaceStatus;
 
+/// Use [`crate::merge`].
+pub mod laws {
+    pub use crate::merge::{Broken, Law, check};
+}
+
 #[doc(hidden)]
 impl Version {
     #[deprecated = "use `Version::Timestamp`"]

@@ -75,7 +75,7 @@ pub enum StartError {
         /// The name of the keyspace.
         keyspace: String,
         /// The law, with values that break it.
-        broken: crate::laws::Broken,
+        broken: crate::merge::Broken,
     },
     /// The core refused the combination of name, address and tags.
     #[error("{0}")]

@@ -71,8 +71,6 @@ pub mod aggregate;
 pub mod errors;
 pub mod flags;
 pub mod kv;
-#[doc(hidden)] // the path that `merge::check` had in 0.1
-pub mod laws;
 pub mod members;
 pub mod merge;
 pub mod questions;

@@ -27,6 +27,8 @@
 //! read first: equal siblings give equal values. A write merges the new value with the known
 //! siblings and replaces only those; later siblings remain.
 
+mod laws;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -41,8 +43,7 @@ pub use tidings_proto::state::crdt::Merged;
 use crate::driver::DriverRequest;
 use crate::errors::Error;
 use crate::kv::{Keyspace, Token};
-#[doc(inline)]
-pub use crate::laws::{Broken, Law, check};
+pub use laws::{Broken, Law, check};
 
 /// A program's merge function for two values.
 pub(crate) type Hook = Arc<dyn Fn(&[u8], &[u8]) -> Vec<u8> + Send + Sync>;
