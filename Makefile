@@ -1,5 +1,5 @@
-# `make verify` only checks, and `make fix` changes files. CI runs `make test`.
-.PHONY: demo test test-real test-simulated test-clients verify fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+# `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
+.PHONY: demo test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -48,24 +48,46 @@ test-simulated:
 	nice -n 19 $(TEST) --no-run
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
-test-clients:               ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
+test-integrations:          ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/page
 	./clients/guides
+	./packaging/test-names
 	./release/upgrade
 
-verify:                     ## formatting, lints, documentation and the public API; changes no source
+test-clients: test-integrations
+
+verify: check-format check-python check-clippy check-docs check-api ## changes no source
+
+check-format:
 	$(CARGO) fmt --all --check
+
+check-python: target/python/installed
+	./.ci/python
+
+check-clippy:
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	for feature in "" disk encryption serde testing; do \
 		$(CARGO) clippy -p tidings --locked --no-default-features --features "$$feature" -- -D warnings || exit; \
 	done
 	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features tidings/serde,tidings/testing
+
+check-docs:
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features serde,testing
+
+check-api:                  ## the rules for the public API, and that it has all that releases have offered
 	./release/api
-	command -v cargo-semver-checks > /dev/null || $(CARGO) install --locked cargo-semver-checks@0.51.0
-	$(CARGO) semver-checks -p tidings -p tidings-proto --baseline-rev $$(cat release/previous)
+	./release/promised.py
+	./release/examples.py
+
+check-portable:             ## `cargo check` for macOS and Windows
+	./.ci/portable
+
+target/python/installed: .ci/requirements.txt
+	python3 -m venv target/python
+	target/python/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
 
 fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all
@@ -75,7 +97,7 @@ bench: build                ## compares real clusters of Serf and Tidings (needs
 	./bench/run
 
 bench-readme: build         ## measures most rows of the README's comparison again, in about eight minutes
-	./bench/run readme --page docs/results/serf.md; status=$$?; \
+	./bench/run readme --only "$(ONLY)" --page docs/results/serf.md; status=$$?; \
 		REWRITE=1 $(CARGO) test --workspace --locked --test proto readme:: && exit $$status
 
 bench-state:                ## compares the replicated state with chitchat and merkle-search-tree
