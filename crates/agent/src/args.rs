@@ -385,6 +385,9 @@ pub(crate) enum Kv {
         /// Print the keys that would be deleted, without deleting them.
         #[arg(long, requires = "recurse")]
         dry_run: bool,
+        /// Do not ask on a terminal before deleting all keys of the keyspace.
+        #[arg(long, short, requires = "recurse")]
+        yes: bool,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]

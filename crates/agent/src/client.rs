@@ -74,6 +74,11 @@ impl Client {
         Client { answer_wait, ..self.clone() }
     }
 
+    /// The same agent, for a request that writes many keys at the pace of gossip.
+    pub(crate) fn patient(&self) -> Client {
+        self.with_extra_timeout(Some(Duration::from_secs(24 * 3600)))
+    }
+
     /// The same agent, with a client session.
     pub(crate) fn in_session(&self, session: Option<String>) -> Client {
         Client { session: session.map(|text| Arc::new(Mutex::new(text))), ..self.clone() }

@@ -85,10 +85,13 @@ impl Activity {
         self.moved_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn last_moved(&self) -> Instant {
+        self.opened + Duration::from_millis(self.moved_ms.load(Ordering::Relaxed))
+    }
+
     /// The connection with the lowest rank is closed first.
     fn rank(&self) -> (bool, Instant) {
-        let moved = self.opened + Duration::from_millis(self.moved_ms.load(Ordering::Relaxed));
-        (self.answering.load(Ordering::Relaxed), moved)
+        (self.answering.load(Ordering::Relaxed), self.last_moved())
     }
 }
 

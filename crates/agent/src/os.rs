@@ -4,13 +4,28 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Makes the kernel kill this process when its parent exits. Returns false if the parent is gone
 /// already.
+#[cfg(target_os = "linux")]
 pub(crate) fn die_with_parent(parent: u32) -> bool {
-    let asked = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
+    let asked =
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     asked.is_ok() && std::os::unix::process::parent_id() == parent
+}
+
+/// Other systems have no such signal, so a thread watches the parent.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn die_with_parent(parent: u32) -> bool {
+    let is_there = move || std::os::unix::process::parent_id() == parent;
+    let watch = move || {
+        while is_there() {
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        std::process::exit(1);
+    };
+    is_there() && std::thread::Builder::new().spawn(watch).is_ok()
 }
 
 /// The name of this host, if it has one.

@@ -1,6 +1,7 @@
 //! The services that users have registered with this agent. Runs their checks and reports changes of
 //! their health to the cluster; the output of checks stays here.
 
+mod children;
 mod clock;
 mod definition;
 mod document;
@@ -195,6 +196,7 @@ impl Registrar {
         let runners = runtime.handle().clone();
         let thread = std::thread::Builder::new().name("checks".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+        children::reap_orphans(&runners)?;
         let saver = data_dir.map(|dir| Saver::start(dir.join(files::SAVED_FILE), &runners));
         let clock = Arc::new(Clock::new());
         runners.spawn({

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 
 use super::OUTPUT_BYTES_MAX;
+use super::children::Program;
 
 /// Bytes of output after which a program is killed.
 const FLOOD_BYTES: usize = 1024 * 1024;
@@ -22,13 +23,14 @@ pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
     let mut command = Command::new(&args[0]);
     command.args(&args[1..]).process_group(0).kill_on_drop(true);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let started = command.spawn();
-    let mut child = started.map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", args[0])))?;
+    let started = Program::start(&mut command);
+    let mut program = started.map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", args[0])))?;
+    let child = &mut program.child;
     let group = child.id().and_then(|id| Pid::from_raw(id as i32)).map(Group);
     let (mut stdout, mut stderr) = (child.stdout.take(), child.stderr.take());
     let mut output = (Vec::new(), Vec::new());
     let ended = tokio::select! {
-        status = child.wait() => Some(status?),
+        status = program.wait() => Some(status?),
         () = flood(&mut stdout, &mut output.0) => None,
         () = flood(&mut stderr, &mut output.1) => None,
     };

@@ -1,7 +1,7 @@
 //! `tidings kv`: reads and writes keys and values of any bytes.
 
 use std::ffi::OsStr;
-use std::io::{ErrorKind, IsTerminal};
+use std::io::{ErrorKind, IsTerminal, Write as _};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,9 +18,10 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::progress::Progress;
 use super::{
-    block_on, confirm, follow, print, print_json, print_line, read_json, read_some, read_stdin,
-    table,
+    block_on, confirm, counted, follow, print, print_json, print_line, read_json, read_some,
+    read_stdin, table,
 };
 use crate::Failure;
 use crate::args::Kv;
@@ -134,8 +135,12 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
         Kv::Delete { key, dry_run: true, keyspace, .. } => {
             block_on(list(agent, &keyspace, &key, false, false))
         }
-        Kv::Delete { key, recurse, keyspace, .. } => {
-            block_on(delete(agent, &keyspace, &key, recurse))
+        Kv::Delete { key, recurse: true, keyspace, yes, .. } => {
+            block_on(delete_all(agent, &keyspace, &key, yes))
+        }
+        Kv::Delete { key, keyspace, .. } => {
+            block_on(agent.delete(&path(&keyspace, &key)))?;
+            confirm(&format!("deleted {}", shown(key.as_bytes())))
         }
         Kv::List { prefix, keyspace, json, .. } => {
             block_on(list(agent, &keyspace, &prefix, json, false))
@@ -292,19 +297,39 @@ fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
     print_line(&table(&["KEYSPACE", "KEY", "LOST", "WRITE", "LOST TO"], rows))
 }
 
-async fn delete(agent: &Client, keyspace: &str, key: &OsStr, recurse: bool) -> Result<(), Failure> {
-    let (url, name) = (path(keyspace, key), shown(key.as_bytes()));
-    if !recurse {
-        agent.delete(&url).await?;
-        return confirm(&format!("deleted {name}"));
-    }
+async fn delete_all(
+    agent: &Client,
+    keyspace: &str,
+    prefix: &OsStr,
+    yes: bool,
+) -> Result<(), Failure> {
     // Some keyspaces refuse a read at times, which must not prevent the delete.
-    let keys = under(agent, keyspace, key, "keys")
-        .await
-        .and_then(|keys| read_json::<Vec<IgnoredAny>>(&keys));
-    agent.delete(&format!("{url}?recurse")).await?;
-    let count = keys.map_or(String::new(), |keys| format!(" ({})", keys.len()));
-    confirm(&format!("deleted all keys that start with {name}{count}"))
+    let keys = under(agent, keyspace, prefix, "keys").await;
+    let count = keys.and_then(|keys| read_json::<Vec<IgnoredAny>>(&keys)).ok().map(|it| it.len());
+    let keys = count.map_or("all keys".to_owned(), |count| counted(count, "key"));
+    if prefix.is_empty() && !yes && count != Some(0) {
+        ask_first(&format!("Delete everything in the keyspace {keyspace:?} ({keys})?"))?;
+    }
+    let url = format!("{}?recurse", path(keyspace, prefix));
+    Progress::new().during(&format!("deleting {keys}"), agent.patient().delete(&url)).await?;
+    let count = count.map_or(String::new(), |count| format!(" ({count})"));
+    confirm(&format!("deleted all keys that start with {}{count}", shown(prefix.as_bytes())))
+}
+
+/// Fails unless the user agrees. Without a terminal, there is nobody to ask.
+fn ask_first(question: &str) -> Result<(), Failure> {
+    let (input, mut output) = (std::io::stdin(), std::io::stderr());
+    if !input.is_terminal() || !output.is_terminal() {
+        return Ok(());
+    }
+    let mut answer = String::new();
+    write!(output, "{question} [y/N] ")
+        .and_then(|()| input.read_line(&mut answer))
+        .map_err(|error| Failure::Failed(format!("terminal: {error}")))?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::Failed("nothing was deleted".to_owned())),
+    }
 }
 
 /// The keys (`keys`) or the entries (`recurse`) with this prefix, as a list in JSON.

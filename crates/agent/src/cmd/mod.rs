@@ -22,6 +22,7 @@ pub(crate) mod members;
 pub(crate) mod monitor;
 #[cfg(feature = "lab")]
 pub(crate) mod plan;
+mod progress;
 pub(crate) mod receipt;
 pub(crate) mod reload;
 pub(crate) mod rtt;

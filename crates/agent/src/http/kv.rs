@@ -1,12 +1,11 @@
 //! Keys over HTTP, with the same rules for Consul's `/v1/kv` and for every keyspace under
 //! `/v1/tidings/kv`.
 
-use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri, header};
@@ -16,25 +15,25 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::json as value_of;
 use tidings::Error;
-use tidings::kv::{EntryView, Token};
+use tidings::kv::{EntryView, Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
 
 use tidings_settings::duration;
 
 use super::blocking::{self, IndexKind, ReadResult, Wait};
+use super::budget::Footprint;
+use super::listing::{Entries, InUse};
 use super::query::{Query, path_bytes};
 use super::receipt::ReceiptRequest;
-use super::{ApiError, App, body_within, json, session, value};
+use super::{ApiError, App, body_within, chunks, json, session, value};
 
 /// The keyspace that `/v1/kv` uses.
 const CONSUL_KEYSPACE: &str = "kv";
 const CONSUL_PREFIX: &str = "/v1/kv/";
 const NATIVE_PREFIX: &str = "/v1/tidings/kv/";
 
-/// After a listing that took the node longer than this, the next one waits.
-const LISTING_CHEAP: Duration = Duration::from_micros(500);
-/// Answers with more bytes are rendered on another thread.
-const RENDERED_AT_ONCE_BYTES_MAX: usize = 128 * 1024;
+/// How long each part of a recursive delete waits for room in the backlog.
+const DELETE_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Operations that need consensus, which gossip cannot provide.
 const NEEDS_CONSENSUS: [&str; 5] = ["cas", "acquire", "release", "lock", "transaction"];
@@ -311,83 +310,52 @@ async fn read(
         }
         return Ok((StatusCode::NOT_FOUND, headers).into_response());
     }
-    let body = Answer {
-        entries: reading.value,
-        key,
-        form: if query.has("keys") {
-            Form::Names { separator: query.bytes("separator").unwrap_or(b"").to_vec() }
-        } else if query.has("raw") {
-            Form::Raw
-        } else {
-            Form::Entries { native, index_base: app.index_base }
-        },
-        pretty: query.pretty(),
+    let form = match (query.has("keys"), query.has("raw")) {
+        (true, _) => Form::Names { prefix_bytes: key.len() },
+        (false, true) => return Ok((headers, raw(&reading.value)).into_response()),
+        (false, false) => Form::Entries { native, index_base: app.index_base },
     };
-    Ok((headers, body.render_off_thread(app).await?).into_response())
+    Ok((headers, render(reading, form, query)?).into_response())
 }
 
-/// Lists one prefix after another. After each listing it waits at least as long as the listing
-/// took, so the node keeps half of its time, however many readers wait for changes of a long list.
 async fn list(
     app: &App,
     keyspace: Arc<str>,
     prefix: Arc<[u8]>,
-) -> Result<ReadResult<Vec<EntryView>>, ApiError> {
-    let turn = Arc::clone(&app.listings).lock_owned().await;
+) -> Result<ReadResult<Entries>, ApiError> {
     let base = app.index_base;
-    let question = move |view: &tidings_proto::View<'_>, _: &_| {
-        let began = Instant::now();
-        (list_reading(view, &keyspace, &prefix, base), began.elapsed())
+    let list = move |view: &tidings_proto::View<'_>, in_use: &mut InUse| {
+        let (value, signature) = in_use.list(view, &keyspace, &prefix);
+        ReadResult { index: base + view.apply_index(), signature, value }
     };
-    let (reading, cost) = app.node.query(question).await?;
-    if cost > LISTING_CHEAP {
-        tokio::spawn(async move {
-            tokio::time::sleep(cost).await;
-            drop(turn);
-        });
-    }
-    Ok(reading)
+    Ok(app.listings.in_turn(&app.node, list).await?)
 }
 
-/// The entries that a read found, and the form of the answer.
-struct Answer {
-    entries: Vec<EntryView>,
-    key: Arc<[u8]>,
-    form: Form,
-    pretty: bool,
-}
-
+/// What a list in JSON contains.
 enum Form {
-    Names { separator: Vec<u8> },
-    Raw,
+    Names { prefix_bytes: usize },
     Entries { native: bool, index_base: u64 },
 }
 
-impl Answer {
-    /// Renders a large answer on another thread, so that the node's thread stays free.
-    async fn render_off_thread(self, app: &App) -> Result<Response, ApiError> {
-        let bytes = |e: &EntryView| e.key.len() + e.value.as_ref().map_or(0, |v| v.len());
-        if self.entries.iter().map(bytes).sum::<usize>() <= RENDERED_AT_ONCE_BYTES_MAX {
-            return self.render();
+fn render(reading: ReadResult<Entries>, form: Form, query: &Query) -> Result<Response, ApiError> {
+    let entries = reading.value;
+    let footprint = Footprint::of(entries.iter(), Some(reading.signature));
+    let places = 0..entries.len();
+    let body = match form {
+        Form::Names { prefix_bytes } => {
+            let separator = query.bytes("separator").unwrap_or(b"").to_vec();
+            let names = places.map(move |at| key_name(&entries[at].key, prefix_bytes, &separator));
+            let mut last = None;
+            let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);
+            chunks::json_list(names.filter(is_new), query.pretty())
         }
-        let _turn = app.renderings.acquire().await;
-        tokio::task::spawn_blocking(move || self.render()).await.unwrap_or_else(|error| {
-            Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
-        })
-    }
-
-    fn render(&self) -> Result<Response, ApiError> {
-        match &self.form {
-            Form::Names { separator } => {
-                json(&key_names(&self.entries, &self.key, separator), self.pretty)
-            }
-            Form::Raw => Ok(raw(&self.entries)),
-            Form::Entries { native, index_base } => {
-                let record = |e: &EntryView| entry_record(e, *native, *index_base);
-                json(&self.entries.iter().map(record).collect::<Vec<Entry>>(), self.pretty)
-            }
+        Form::Entries { native, index_base } => {
+            let records = places.map(move |at| entry_record(&entries[at], native, index_base));
+            chunks::json_list(records, query.pretty())
         }
-    }
+    };
+    let kind = [(header::CONTENT_TYPE, "application/json")];
+    Ok((kind, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
 }
 
 fn key_reading(
@@ -395,7 +363,7 @@ fn key_reading(
     keyspace: &str,
     key: &[u8],
     index_base: u64,
-) -> ReadResult<Vec<EntryView>> {
+) -> ReadResult<Entries> {
     let entry = view.entry(keyspace, key);
     let head = || index_base + view.apply_index();
     let index = entry.as_ref().map_or_else(head, |e| index_of(e.applied_index, index_base));
@@ -403,22 +371,8 @@ fn key_reading(
     ReadResult {
         index,
         signature,
-        value: entry.into_iter().filter(|e| e.value.is_some()).collect(),
+        value: Arc::new(entry.into_iter().filter(|e| e.value.is_some()).collect()),
     }
-}
-
-fn list_reading(
-    view: &tidings_proto::View<'_>,
-    keyspace: &str,
-    prefix: &[u8],
-    index_base: u64,
-) -> ReadResult<Vec<EntryView>> {
-    let value: Vec<EntryView> = view.entries(keyspace, prefix).collect();
-    let mut hasher = DefaultHasher::new();
-    for entry in &value {
-        entry.applied_index.hash(&mut hasher);
-    }
-    ReadResult { index: index_base + view.apply_index(), signature: hasher.finish(), value }
 }
 
 /// The index of an entry. The index of the node is one higher than that of its latest entry, so an
@@ -427,18 +381,15 @@ fn index_of(applied: u64, index_base: u64) -> u64 {
     index_base + applied + 1
 }
 
-/// The keys, each cut after the first separator beyond the prefix. Bytes that are not UTF-8 become
+/// A key, cut after the first separator beyond the prefix. Bytes that are not UTF-8 become
 /// replacement characters; the listing of entries has the original bytes.
-fn key_names(entries: &[EntryView], prefix: &[u8], separator: &[u8]) -> BTreeSet<String> {
-    let cut = |key: &[u8]| -> usize {
-        if separator.is_empty() {
-            return key.len();
-        }
-        let rest = key.get(prefix.len()..).unwrap_or(&[]);
-        let found = rest.windows(separator.len()).position(|window| window == separator);
-        found.map_or(key.len(), |at| prefix.len() + at + separator.len())
+fn key_name(key: &[u8], prefix_bytes: usize, separator: &[u8]) -> String {
+    let found = match separator.len() {
+        0 => None,
+        bytes => key[prefix_bytes..].windows(bytes).position(|window| window == separator),
     };
-    entries.iter().map(|e| String::from_utf8_lossy(&e.key[..cut(&e.key)]).into_owned()).collect()
+    let end = found.map_or(key.len(), |at| prefix_bytes + at + separator.len());
+    String::from_utf8_lossy(&key[..end]).into_owned()
 }
 
 fn raw(entries: &[EntryView]) -> Response {
@@ -526,23 +477,31 @@ async fn delete(
         return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
     }
     check_write(app, b"-", query)?;
-    let name = keyspace.to_owned();
-    let keys: Vec<(Vec<u8>, bool)> = app
-        .node
-        .query(move |view, _| {
-            view.entries(&name, &key).map(|e| (e.key.to_vec(), e.merged.is_some())).collect()
-        })
-        .await?;
+    let entries = list(app, keyspace.into(), key.into()).await?.value;
+    let keys = entries.iter().map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();
+    drop(entries);
+    let space = app.node.keyspace(keyspace).patient(DELETE_PATIENCE);
+    // In a task of its own, the delete finishes even if the client does not wait.
+    tokio::spawn(delete_all(space, keys)).await.map_err(ApiError::internal)?
+}
+
+/// Deletes keys, each given with whether its value merges.
+async fn delete_all(space: Keyspace, keys: Vec<(Arc<[u8]>, bool)>) -> Result<Vec<Token>, ApiError> {
+    let (total, mut deleted, mut tokens) = (keys.len(), 0, Vec::new());
     let (merging, plain): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(_, merges)| *merges);
-    let mut tokens = Vec::new();
     // A group cannot contain values that merge.
-    for (key, _) in merging {
-        tokens.push(app.node.keyspace(keyspace).delete(key).await?);
-    }
-    let plain: Vec<Vec<u8>> = plain.into_iter().map(|(key, _)| key).collect();
-    for group in plain.chunks(WRITES_PER_COMMAND_MAX) {
-        let writes = group.iter().map(|key| (key.clone(), None)).collect();
-        tokens.push(app.node.keyspace(keyspace).write(writes).await?);
+    for group in merging.chunks(1).chain(plain.chunks(WRITES_PER_COMMAND_MAX)) {
+        let writes = group.iter().map(|(key, _)| (key.to_vec(), None)).collect();
+        match space.write(writes).await.map_err(ApiError::from) {
+            Ok(token) => tokens.push(token),
+            Err(error) if deleted == 0 => return Err(error),
+            Err(error) => {
+                let text = format!("only {deleted} of {total} keys were deleted: {}", error.text);
+                tracing::warn!("{text}");
+                return Err(ApiError { text, ..error });
+            }
+        }
+        deleted += group.len();
     }
     Ok(tokens)
 }

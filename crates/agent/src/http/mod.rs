@@ -3,7 +3,9 @@
 mod aggregate;
 mod anomalies;
 mod blocking;
+mod budget;
 mod catalog;
+mod chunks;
 mod consul;
 mod coordinates;
 mod feed;
@@ -15,6 +17,7 @@ mod health;
 mod keys;
 mod keyspace;
 mod kv;
+mod listing;
 mod metrics;
 mod native;
 mod output;
@@ -36,7 +39,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
@@ -49,7 +52,7 @@ use tidings::flags::FlagRefused;
 use tidings::kv::Dot;
 use tidings::services::Catalog;
 use tidings::{Error, Node, Stopped};
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, mpsc};
 
 use crate::checks::Registrar;
 use crate::config::Settings;
@@ -89,10 +92,7 @@ pub(crate) struct App {
     watch_missed: AtomicU64,
     /// Added to the index of entries, so that it never falls, not even after a restart.
     index_base: u64,
-    /// Only one listing of keys at a time uses the node.
-    listings: Arc<tokio::sync::Mutex<()>>,
-    /// Only one large answer at a time is rendered.
-    renderings: Semaphore,
+    listings: listing::Listings,
 }
 
 /// The result of a reload.
@@ -148,8 +148,7 @@ impl App {
             feed: feed::Feed::default(),
             watch_missed: AtomicU64::new(0),
             index_base,
-            listings: Arc::default(),
-            renderings: Semaphore::new(1),
+            listings: listing::Listings::default(),
         }
     }
 
@@ -279,6 +278,7 @@ fn router(app: Arc<App>) -> Router {
         .route("/healthz", get(native::healthz))
         .route("/readyz", get(native::readyz))
         .fallback(consul::no_endpoint)
+        .layer(middleware::from_fn_with_state(budget::Budget::new(), budget::limit))
         .layer(middleware::from_fn(plain_refusals))
         .layer(middleware::from_fn_with_state(Arc::clone(&app), guard::guard))
         .with_state(app)
@@ -356,6 +356,15 @@ impl ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, text)
     }
 
+    fn internal(error: impl ToString) -> ApiError {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+    }
+
+    fn too_large(what: &str, bytes: u64, max: usize) -> ApiError {
+        let text = format!("{what} of {bytes} bytes: expected at most {max}");
+        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+    }
+
     fn needs_consensus(what: &str) -> ApiError {
         let text = format!(
             "{what} needs consensus: this agent replicates by gossip and has no consensus provider; \
@@ -372,6 +381,10 @@ impl IntoResponse for ApiError {
         }
         let kind = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
         let mut response = (self.status, kind, self.text).into_response();
+        if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+            // The rest of the body may never be read.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         if let Some(wait) = self.retry_after {
             // The header allows only whole seconds.
             let seconds = HeaderValue::from(wait.as_millis().div_ceil(1000) as u64);
@@ -453,13 +466,18 @@ fn status_of(refused: &CommandError) -> StatusCode {
 /// A JSON answer, indented on request.
 fn json<T: Serialize>(value: &T, pretty: bool) -> Result<Response, ApiError> {
     let text = if pretty { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
-    let text =
-        text.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    let text = text.map_err(ApiError::internal)?;
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
 
 /// Reads the body of a request, or answers 413 and discards the rest.
 async fn body_within(body: Body, max: usize, what: &str) -> Result<Bytes, ApiError> {
+    let announced = body.size_hint().lower();
+    if announced > max as u64 {
+        // The answer does not wait for the body, but many clients read it only after they sent all.
+        tokio::spawn(body_until(body, 0, "", tokio::time::Instant::now() + BODY_WAIT));
+        return Err(ApiError::too_large(what, announced, max));
+    }
     body_until(body, max, what, tokio::time::Instant::now() + BODY_TIME_MAX).await
 }
 
@@ -493,8 +511,7 @@ async fn body_until(
         }
     }
     if total > max {
-        let text = format!("{what} of {total} bytes: expected at most {max}");
-        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        return Err(ApiError::too_large(what, total as u64, max));
     }
     Ok(Bytes::from(bytes))
 }

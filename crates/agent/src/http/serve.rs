@@ -7,17 +7,17 @@ use std::future::Future as _;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::Response;
-use hyper::Request;
+use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
+use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -25,7 +25,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-use super::{App, output, router, watch};
+use super::budget::{self, Charge};
+use super::{ApiError, App, output, router, watch};
 use crate::connections::{Activity, Connections};
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
@@ -101,20 +102,47 @@ async fn serve(listener: TcpListener, router: Router, files_max: usize) {
 
 async fn answer(stream: HeadLimited<TcpStream>, router: Router, activity: Arc<Activity>) {
     let router = TowerToHyperService::new(router);
+    let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
+    let (activity, charges) = (&*activity, &charges);
     let service = service_fn(move |request: Request<Incoming>| {
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
-        let (answer, activity) = (router.call(request), Arc::clone(&activity));
+        let answer = check_head(&request).map(|()| router.call(request));
         async move {
-            let answer: Result<Response, Infallible> = answer.await;
+            let response = match answer {
+                Ok(answer) => answer.await?,
+                Err(refusal) => refusal.into_response(),
+            };
             activity.answering.store(false, Ordering::Relaxed);
-            answer
+            if let Some(charge) = response.extensions().get() {
+                charges.send_replace(Weak::clone(charge));
+            }
+            Ok::<_, Infallible>(response)
         }
     });
-    // A broken connection concerns only its client.
     let mut http = http1::Builder::new();
     http.max_buf_size(HEAD_BYTES_MAX);
-    let _ = http.serve_connection(TokioIo::new(stream), service).await;
+    tokio::select! {
+        biased;
+        // A broken connection concerns only its client.
+        _ = http.serve_connection(TokioIo::new(stream), service) => {}
+        () = budget::stalled(latest_charge, activity) => {
+            tracing::info!("http: closed a connection whose client stopped reading a large answer");
+        }
+    }
+}
+
+/// The parser applies the limit only to a head that is still incomplete after a read.
+fn check_head(request: &Request<Incoming>) -> Result<(), ApiError> {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let headers = request.headers().iter();
+    let lines = headers.map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
+    let bytes = target + lines.sum::<usize>();
+    if bytes <= HEAD_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("URL and headers of {bytes} bytes: expected at most {HEAD_BYTES_MAX}");
+    Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, text))
 }
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many

@@ -4,6 +4,8 @@ mod advise;
 mod aggregates;
 mod attacks;
 #[cfg(target_os = "linux")]
+mod bounds;
+#[cfg(target_os = "linux")]
 mod chaos;
 mod cli;
 mod cluster;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::support::{Agent, PATIENCE, eventually, one_line_failure, run, tidings};
+use crate::support::{Agent, PATIENCE, eventually, one_line_failure, read_answer, run, tidings};
 
 #[test]
 fn a_key_read_as_missing_gets_a_later_index_when_it_is_written() {
@@ -162,7 +162,7 @@ fn many_waiting_readers_of_a_long_list_leave_the_node_alone() {
     }
     let index = agent.get("/v1/kv/l/?keys").index();
     let path = format!("/v1/kv/l/?recurse&index={index}&wait=60s");
-    let mut waiting: Vec<TcpStream> = (0..200)
+    let waiting: Vec<TcpStream> = (0..200)
         .map(|_| {
             let mut stream = TcpStream::connect(&agent.http).unwrap();
             stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -176,11 +176,10 @@ fn many_waiting_readers_of_a_long_list_leave_the_node_alone() {
     }
     assert_eq!(agent.put("/v1/kv/l/7", b"new").status, 200);
     assert_eq!(agent.get("/healthz").status, 200);
-    for stream in &mut waiting {
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
-        assert!(answer.starts_with(b"HTTP/1.1 200"));
-        assert!(answer.ends_with(b"]"), "whole");
+    for stream in waiting {
+        let answer = read_answer(stream).unwrap();
+        assert_eq!(answer.status, 200);
+        assert!(answer.body.ends_with(b"]"), "whole");
     }
 }
 

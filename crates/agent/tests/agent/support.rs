@@ -311,6 +311,11 @@ pub(crate) fn try_request_with(
     );
     stream.write_all(head.as_bytes())?;
     stream.write_all(body)?;
+    read_answer(stream)
+}
+
+/// Reads until the connection is closed. An incomplete answer is an error.
+pub(crate) fn read_answer(mut stream: TcpStream) -> io::Result<Answer> {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
@@ -322,10 +327,27 @@ pub(crate) fn try_request_with(
         .filter_map(|line| line.split_once(": "))
         .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
         .collect();
-    let answer = Answer { status, headers, body: bytes[end + 4..].to_vec() };
+    let mut answer = Answer { status, headers, body: bytes[end + 4..].to_vec() };
     let promised = answer.header("content-length").and_then(|length| length.parse().ok());
     if promised.is_some_and(|promised: usize| promised != answer.body.len()) {
         return Err(cut());
     }
+    if answer.header("transfer-encoding") == Some("chunked") {
+        answer.body = join_chunks(&answer.body).ok_or_else(cut)?;
+    }
     Ok(answer)
+}
+
+fn join_chunks(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let mut size = String::new();
+        rest.read_line(&mut size).ok()?;
+        let size = usize::from_str_radix(size.trim(), 16).ok()?;
+        if size == 0 {
+            return Some(body);
+        }
+        body.extend_from_slice(rest.get(..size)?);
+        rest = rest.get(size + 2..)?;
+    }
 }
