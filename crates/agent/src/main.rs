@@ -7,11 +7,13 @@ mod cmd;
 mod config;
 mod connections;
 mod daemon;
+mod deprecated;
 #[cfg(feature = "dns")]
 mod dns;
 mod http;
 mod journal;
 mod log;
+mod name_service;
 mod os;
 mod systemd;
 
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
 
 /// Calls the function of each command.
 fn run(args: args::Args) -> Result<(), Failure> {
+    name_service::use_built_in().map_err(Failure::Failed)?;
     let agent = client::Client::new(&args.http_addr);
     match args.command {
         Command::Agent(flags) => cmd::agent::run(&flags),

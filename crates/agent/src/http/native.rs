@@ -215,6 +215,7 @@ pub(super) async fn status(
     status["log_lines_dropped"] = json!(log::lines_dropped());
     status["alarms"] = json!(app.journal.alarms());
     status["resident_bytes"] = json!(os::usage().resident_bytes);
+    crate::deprecated::extend_status(&mut status);
     json(&status, query.pretty())
 }
 
