@@ -29,7 +29,7 @@ impl World {
     }
 
     /// Ends the process. `kept` is the state with which the next one starts.
-    fn end(&mut self, host: usize, kept: Option<&[(Vec<u8>, Vec<u8>)]>) {
+    pub(crate) fn end(&mut self, host: usize, kept: Option<&[(Vec<u8>, Vec<u8>)]>) {
         let h = &mut self.hosts[host];
         let cluster = &h.config.cluster;
         let disk = kept.map(|pairs| stored(cluster, pairs));
@@ -58,14 +58,14 @@ impl World {
         assert!(self.hosts[host].node.is_none(), "{} runs", self.hosts[host].name);
         self.hosts[host].disk.erase();
         self.checker.destroyed(host);
-        self.new_identity(host, None);
+        self.new_identity(host);
     }
 
     /// Restarts a process. It uses the identity on its disk or, without one, a new one, and joins
     /// the same hosts as before.
     pub fn restart(&mut self, host: usize) {
         if !self.hosts[host].config.durable {
-            self.new_identity(host, None);
+            self.new_identity(host);
         }
         self.start(host);
     }
@@ -76,11 +76,11 @@ impl World {
             true => self.hosts[host].disk.pairs(),
             false => Vec::new(),
         };
-        self.start_from(host, pairs, self.hosts[host].join.clone());
+        self.boot(host, Snapshot { pairs, members: None });
+        self.rejoin(host, self.hosts[host].join.clone());
     }
 
-    fn start_from(&mut self, host: usize, pairs: Vec<(Vec<u8>, Vec<u8>)>, seeds: Vec<SocketAddr>) {
-        self.boot(host, Snapshot { pairs, members: None });
+    pub(crate) fn rejoin(&mut self, host: usize, seeds: Vec<SocketAddr>) {
         self.checker.started(
             host,
             self.now,
@@ -90,24 +90,6 @@ impl World {
             let command = tidings_proto::io::Command::Join { addrs: seeds, retry: true };
             self.command(host, command);
         }
-    }
-
-    /// Does what the driver does when an identity is taken: restarts the node with its state and its
-    /// seeds under a new identity that names the old one.
-    pub(crate) fn replace_identity(&mut self, host: usize) {
-        let h = &self.hosts[host];
-        let (old, mut seeds) = (h.id, h.join.clone());
-        seeds.extend(self.view(host).seeds().into_iter().filter(|seed| !h.join.contains(seed)));
-        let state = if h.config.durable {
-            self.crash(host);
-            self.hosts[host].disk.pairs()
-        } else {
-            let memory = self.node(host).encoded_state(h.clock.now(self.now));
-            self.end(host, Some(&memory));
-            memory
-        };
-        self.new_identity(host, Some(old));
-        self.start_from(host, state, seeds);
     }
 
     /// Adds a host with the same name and a copy of the data directory.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::io::{RequestError, Stats};
+use tidings_proto::node::renewal::Renewal;
 use tidings_proto::{Config, Node, NodeId, Time, Tuner};
 
 use crate::clock::Clock;
@@ -174,6 +175,7 @@ pub(crate) struct Host {
     pub(crate) join: Vec<SocketAddr>,
     pub(crate) node: Option<Node>,
     pub(crate) tuner: Tuner,
+    pub(crate) renewal: Renewal,
     /// The number of processes so far. Events that were scheduled for an earlier process are
     /// ignored.
     pub(crate) life: u64,

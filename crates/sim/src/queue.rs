@@ -52,11 +52,6 @@ pub(crate) enum Scheduled {
         host: usize,
         life: u64,
     },
-    /// A process learned that its identity is taken and restarts under a new one.
-    ReplaceIdentity {
-        host: usize,
-        life: u64,
-    },
 }
 
 /// A binary heap of small keys. The events themselves stay in a slab, so that sorting does not move

@@ -10,11 +10,12 @@ use std::time::Duration;
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::{
-    Alarm, CommandError, CommandId, Event, Input, MemberChange, Outbox, Output, Reply,
-    RequestError, RequestId,
+    CommandError, CommandId, Event, Input, MemberChange, Outbox, Output, Reply, RequestError,
+    RequestId,
 };
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
+use tidings_proto::node::renewal::{Renewal, Successor};
 use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
 use crate::check::{Checker, IncomingPacket, Joining, Reachability};
@@ -247,6 +248,7 @@ impl World {
             join: Vec::new(),
             node: None,
             tuner: Tuner::default(),
+            renewal: Renewal::default(),
             life: 0,
             clock,
             disk: Disk::new(self.config.disk_latency),
@@ -292,6 +294,31 @@ impl World {
         let (config, facts) = (h.config.clone(), self.facts.clone());
         let node = Node::new(config, identity, seed, snapshot, facts, h.clock.now(now))
             .expect("a world starts valid identities only");
+        h.renewal = Renewal::default();
+        self.launch(host, node);
+    }
+
+    /// Replaces the node by one with a new identity. Storing that identity takes no time here.
+    fn renew(&mut self, host: usize) {
+        let rng = &mut self.identity_rng;
+        let (id, boot, seed) = (NodeId(rng.bytes16()), rng.u64(), rng.bytes32());
+        let h = &mut self.hosts[host];
+        let (old, now) = (h.node.as_ref().expect("a running node renews"), h.clock.now(self.now));
+        let mut seeds = h.join.clone();
+        seeds.extend(old.view().seeds().into_iter().filter(|seed| !h.join.contains(seed)));
+        while h.disk.complete().is_some() {}
+        let stored = h.config.durable.then(|| h.disk.pairs());
+        let kept = stored.clone().unwrap_or_else(|| old.encoded_state(now));
+        let next = Successor { id, boot, seed, stored, facts: self.facts.clone() };
+        let node = h.renewal.finish(old, next, now).expect("the old identity was valid");
+        (h.id, h.replaces) = (id, Some(h.id));
+        self.end(host, Some(&kept));
+        self.launch(host, node);
+        self.rejoin(host, seeds);
+    }
+
+    fn launch(&mut self, host: usize, node: Node) {
+        let (h, now) = (&mut self.hosts[host], self.now);
         h.node = Some(node);
         h.tuner = Tuner::default();
         h.life += 1;
@@ -381,11 +408,6 @@ impl World {
             Scheduled::CallTimeout { call } => self.close_call(call, Err(RequestError::Timeout)),
             Scheduled::Disk { host, life } => self.disk_done(host, life),
             Scheduled::Serve { host, life } => self.serve(host, life),
-            Scheduled::ReplaceIdentity { host, life } => {
-                if self.hosts[host].life == life {
-                    self.replace_identity(host);
-                }
-            }
         }
         true
     }
@@ -461,7 +483,13 @@ impl World {
             Waiting::Disk(Outcome::Failed { seq }) => {
                 self.handle(host, Input::PersistFailed { seq });
             }
-            Waiting::Tick => self.handle(host, Input::Tick),
+            Waiting::Tick => {
+                let h = &mut self.hosts[host];
+                match h.renewal.begin(h.clock.mono(self.now)) {
+                    true => self.renew(host),
+                    false => self.handle(host, Input::Tick),
+                }
+            }
         }
         self.sender = None;
     }
@@ -496,7 +524,7 @@ impl World {
         if h.paused.is_some() {
             return;
         }
-        let at = h.clock.world(node.next_deadline()).max(self.now);
+        let at = h.clock.world(h.renewal.next_deadline(node)).max(self.now);
         if at < h.wake_at {
             h.wake_at = at;
             self.queue.push(at, Scheduled::Wake { host, life: h.life });
@@ -513,7 +541,7 @@ impl World {
         if h.paused.is_some() {
             return;
         }
-        if h.clock.world(node.next_deadline()) > self.now {
+        if h.clock.world(h.renewal.next_deadline(node)) > self.now {
             self.rearm(host);
             return;
         }
@@ -669,11 +697,9 @@ impl World {
             self.checker.event(host, h.life, self.now, mono, event, &view);
             self.check_reachability(host, event);
         }
-        if let Event::Alarm(Alarm::IdentityTaken { id } | Alarm::Alone { id }) = event
-            && *id == self.hosts[host].id
-        {
-            let life = self.hosts[host].life;
-            self.queue.push(self.now, Scheduled::ReplaceIdentity { host, life });
+        let h = &mut self.hosts[host];
+        if let (Event::Alarm(alarm), Some(node)) = (event, &h.node) {
+            h.renewal.on_alarm(alarm, node, h.clock.mono(self.now));
         }
     }
 
@@ -782,10 +808,10 @@ impl World {
         self.hosts[host].name = name.to_owned();
     }
 
-    pub(crate) fn new_identity(&mut self, host: usize, replaces: Option<NodeId>) {
+    pub(crate) fn new_identity(&mut self, host: usize) {
         let id = NodeId(self.identity_rng.bytes16());
         self.hosts[host].id = id;
-        self.hosts[host].replaces = replaces;
+        self.hosts[host].replaces = None;
         self.hosts[host].fresh = true;
     }
 }

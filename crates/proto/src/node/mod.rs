@@ -34,6 +34,7 @@ mod lifecycle;
 mod packets;
 mod probes;
 mod receipts;
+pub mod renewal;
 mod replica;
 mod requests;
 mod serving;

@@ -1,0 +1,128 @@
+//! Replaces a node whose identity is taken or retired by one with a new identity and the same
+//! state. It runs beside the node, in the library's driver and in the simulator.
+
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::{Now, Time};
+use crate::io::{Alarm, CommandError};
+use crate::membership::facts::FactStore;
+use crate::node::{Identity, Node, Snapshot};
+
+/// Decides when a node gets a new identity, and creates its successor.
+///
+/// The caller passes each alarm to [`Renewal::on_alarm`]. When [`Renewal::begin`] returns true, it
+/// stores a new id and then calls [`Renewal::finish`].
+#[derive(Debug)]
+pub struct Renewal(Step);
+
+/// What the caller has drawn and read for the next node.
+#[derive(Debug)]
+pub struct Successor {
+    pub id: NodeId,
+    pub boot: u64,
+    pub seed: [u8; 32],
+    /// The contents of the disk. Without one, the state is taken from the old node.
+    pub stored: Option<Vec<(Vec<u8>, Vec<u8>)>>,
+    pub facts: FactStore,
+}
+
+#[derive(Debug, PartialEq)]
+enum Step {
+    Idle { not_before: Time },
+    Due(Time),
+    Storing,
+}
+
+impl Default for Renewal {
+    fn default() -> Renewal {
+        Renewal(Step::Idle { not_before: Time::ZERO })
+    }
+}
+
+impl Renewal {
+    /// Schedules a renewal if this alarm of the node calls for one.
+    pub fn on_alarm(&mut self, alarm: &Alarm, node: &Node, now: Time) {
+        let needed = match alarm {
+            Alarm::IdentityTaken { id } => *id == node.env.id,
+            // The node would be paused until its disk works. It keeps searching instead.
+            Alarm::Alone { id } => *id == node.env.id && !node.view().writes_refused(),
+            _ => false,
+        };
+        if needed && let Step::Idle { not_before } = self.0 {
+            self.0 = Step::Due(now.max(not_before));
+        }
+    }
+
+    /// When the node or its renewal next needs attention.
+    pub fn next_deadline(&self, node: &Node) -> Time {
+        match self.0 {
+            Step::Idle { .. } => node.next_deadline(),
+            Step::Due(at) => node.next_deadline().min(at),
+            Step::Storing => Time::NEVER,
+        }
+    }
+
+    /// Begins the renewal if one is due, and returns whether it did.
+    pub fn begin(&mut self, now: Time) -> bool {
+        let due = matches!(self.0, Step::Due(at) if at <= now);
+        if due {
+            self.0 = Step::Storing;
+        }
+        due
+    }
+
+    /// Whether the new id is being stored. The old node must get no input meanwhile.
+    pub fn is_storing(&self) -> bool {
+        self.0 == Step::Storing
+    }
+
+    /// Creates the next node, with the current name, address, tags and settings of the old one.
+    pub fn finish(&mut self, old: &Node, next: Successor, now: Now) -> Result<Node, CommandError> {
+        self.0 = Step::Idle { not_before: now.mono + INTERVAL };
+        let me = old.view().me();
+        let identity = Identity {
+            id: next.id,
+            name: me.name,
+            addr: me.addr,
+            tags: me.tags.into_iter().collect(),
+            boot: next.boot,
+            replaces: Some(me.id),
+            fresh: true,
+        };
+        let pairs = next.stored.unwrap_or_else(|| old.encoded_state(now));
+        let (config, state) = (old.view().settings().clone(), Snapshot { pairs, members: None });
+        Node::new(config, identity, next.seed, state, next.facts, now)
+    }
+}
+
+/// The least time between two renewals, so that no peer can make a node renew in a tight loop.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::alone::identity;
+
+    #[test]
+    fn a_taken_identity_is_renewed_at_once_and_the_next_one_after_a_pause() {
+        let (now, facts) = (Now::default(), FactStore::default());
+        let first = Identity { tags: vec![("zone".into(), "a".into())], ..identity(1) };
+        let (taken, id) = (Alarm::IdentityTaken { id: first.id }, NodeId([9; 16]));
+        let old = Node::new(Config::lan(), first, [1; 32], Snapshot::default(), facts.clone(), now);
+        let (old, mut renewal) = (old.unwrap(), Renewal::default());
+        renewal.on_alarm(&taken, &old, now.mono);
+        assert!(renewal.begin(now.mono) && renewal.is_storing());
+        assert_eq!(renewal.next_deadline(&old), Time::NEVER);
+
+        let next = Successor { id, boot: 2, seed: [2; 32], stored: None, facts };
+        let new = renewal.finish(&old, next, now).unwrap();
+        assert_eq!((new.view().me().id, new.view().me().tags), (id, old.view().me().tags));
+        renewal.on_alarm(&taken, &new, now.mono);
+        assert!(!renewal.begin(now.mono + INTERVAL), "the alarm is about another identity");
+        renewal.on_alarm(&Alarm::IdentityTaken { id }, &new, now.mono);
+        assert!(!renewal.begin(now.mono + INTERVAL / 2));
+        assert!(renewal.begin(now.mono + INTERVAL));
+    }
+}
