@@ -9,7 +9,7 @@ use tidings_proto::base::clocks::{Dot, Hlc, WALL_MS_MAX};
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::id::NodeId;
 use tidings_proto::base::time::Time;
-use tidings_proto::io::Command;
+use tidings_proto::io::{Command, Reply};
 use tidings_proto::limits::{KEYSPACES_MAX, Limits};
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
@@ -452,4 +452,24 @@ fn a_starting_node_sends_no_malformed_response() {
     settle(&mut world, secs(30));
     assert!(world.all_see_alive(2));
     assert_eq!(world.node(1).stats().drop_malformed, 0);
+}
+
+/// Rule 2: an acknowledged write exists.
+#[test]
+fn a_write_in_one_keyspace_too_many_is_refused_not_lost() {
+    let mut world = joined(1, WorldConfig::default(), 3, &Config::lan());
+    for i in 0..1100 {
+        let ks = format!("ks{i}");
+        let c = world.command(
+            0,
+            Command::Write {
+                keyspace: ks.clone(),
+                writes: vec![(b"k".to_vec(), Some(b"v".to_vec()))],
+            },
+        );
+        world.run_for(Duration::from_millis(5));
+        let acked = matches!(world.reply_to(c), Some(Ok(Reply::Written { .. })));
+        let there = world.view(0).entry(&ks, b"k").is_some();
+        assert!(!acked || there, "{ks}: acknowledged, but not stored");
+    }
 }

@@ -33,7 +33,6 @@ mod reach;
 mod receipts;
 mod reconcile;
 mod recovery;
-mod review;
 mod schedules;
 mod scripts;
 mod sessions;

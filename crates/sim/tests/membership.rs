@@ -549,3 +549,41 @@ fn four_hundred_join_at_once() {
         settle(&mut world, secs(10));
     }
 }
+
+/// A partition that lasts longer than `member_retention` heals.
+#[test]
+fn a_split_longer_than_member_retention_heals() {
+    let config = Config { member_retention: secs(60), ..Config::lan() };
+    let n = 10;
+    let mut world = joined(3, WorldConfig::default(), n, &config);
+    world.run_for(secs(5));
+    world.split_off(0..4);
+    world.run_for(secs(400));
+    for h in [0, 9] {
+        println!("before heal {h}: {:?}", world.view(h).counts());
+    }
+    world.net.heal();
+    world.run_for(secs(120));
+    for h in world.up().collect::<Vec<_>>() {
+        println!("{h}: {:?} seeds {:?}", world.view(h).counts(), world.view(h).seeds());
+    }
+    assert!(world.all_see_alive(n));
+}
+
+/// Rule 3: the healing does not bring back dead members.
+#[test]
+fn removed_members_do_not_come_back() {
+    let config = Config { member_retention: secs(60), ..Config::lan() };
+    let mut world = joined(33, WorldConfig::default(), 10, &config);
+    world.run_for(secs(5));
+    let dead = world.id(8);
+    world.pause(9); // keeps 8 alive for long
+    world.crash(8);
+    world.run_for(secs(400));
+    world.resume(9);
+    world.run_for(secs(60));
+    for h in (0..8).chain([9]) {
+        assert_eq!(world.view(h).counts().0, 9, "host {h}: {:?}", world.view(h).counts());
+        assert!(world.view(h).member_by_id(dead).is_none_or(|m| m.status >= Status::Failed));
+    }
+}

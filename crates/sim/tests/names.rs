@@ -374,3 +374,22 @@ fn a_node_restored_from_an_old_copy_that_starts_first_loses_no_count() {
         }
     }
 }
+
+/// A container that restarts often without a data directory is still a member.
+#[test]
+fn the_65th_identity_of_a_name_becomes_a_member() {
+    let mut world = joined(4, WorldConfig::default(), 4, &Config::lan());
+    for life in 0..80 {
+        world.destroy(3);
+        world.run_for(secs(12));
+        world.restart(3);
+        world.run_for(secs(8));
+        let id = world.id(3);
+        let seen = world.view(1).member_by_id(id).is_some();
+        assert!(
+            seen,
+            "life {life} is not listed; record_limit {}",
+            world.node(1).stats().record_limit
+        );
+    }
+}

@@ -227,3 +227,26 @@ fn a_stopped_member_that_is_pruned_causes_no_failure_later() {
         assert_eq!(world.view(0).member(&name).map(|m| m.status), Some(Status::Alive));
     }
 }
+
+/// Sequence numbers of refused writes are not used again for acknowledged ones.
+#[test]
+fn numbers_refused_by_the_disk_do_not_cost_the_identity() {
+    let config = Config { durable: true, ..Config::lan() };
+    let mut world = joined(6, WorldConfig::default(), 3, &config);
+    world.run_for(secs(5));
+    let before = world.id(0);
+    world.disk_mut(0).failing = true;
+    world.set(0, "refused", "x");
+    world.run_for(secs(5));
+    println!("peer covers {:?}", world.view(1).vector());
+    world.crash(0);
+    world.disk_mut(0).failing = false;
+    world.restart(0);
+    world.run_for(secs(10));
+    let c = world.set(0, "after", "v");
+    world.run_for(secs(10));
+    println!("reply {:?} violations {:?}", world.reply_to(c), world.violations());
+    println!("at 1: {:?}", world.get(1, "after"));
+    assert_eq!(world.id(0), before, "a full disk cost the identity");
+    assert_eq!(world.get(1, "after").as_deref(), Some(&b"v"[..]));
+}

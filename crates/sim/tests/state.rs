@@ -453,3 +453,65 @@ fn kills_at_random_moments_lose_nothing_acknowledged() {
     settle(&mut world, secs(30));
     println!("{kills} kills, {} acknowledged writes, none lost", world.seen().written.len());
 }
+
+/// Rule 4: a node joins while groups of writes share a key.
+#[test]
+fn a_joiner_has_what_its_vector_covers() {
+    let config = Config::lan();
+    let mut world = joined(2, WorldConfig::default(), 3, &config);
+    for i in 0..700u32 {
+        let writes = vec![
+            (format!("a{i}").into_bytes(), Some(b"v".to_vec())),
+            (format!("b{i}").into_bytes(), Some(b"v".to_vec())),
+            (b"index".to_vec(), Some(i.to_le_bytes().to_vec())),
+        ];
+        world.command(0, Command::Write { keyspace: "kv".into(), writes });
+        world.run_for(Duration::from_millis(20));
+    }
+    world.run_for(secs(10));
+    let j = world.add_node("late", config);
+    world.join(j, &[0]);
+    let origin = world.id(0);
+    for _ in 0..3000 {
+        world.run_for(Duration::from_millis(10));
+        let upto = world.view(j).vector().iter().find(|(id, _)| *id == origin).map_or(0, |p| p.1);
+        if upto >= 2100 {
+            break;
+        }
+    }
+    let missing = (0..700).filter(|i| world.get(j, format!("a{i}")).is_none()).count();
+    let stats = world.node(j).stats().state_faults;
+    assert_eq!(
+        missing, 0,
+        "vector claims all, {missing} groups are missing; faults so far {stats}"
+    );
+}
+
+/// Exactly-once delivery: an event from before the sender's restart reaches a member that was cut
+/// off.
+#[test]
+fn an_event_before_a_restart_reaches_members_that_were_cut_off() {
+    let config = Config { durable: true, ..Config::lan() };
+    let mut lost = 0;
+    for seed in 0..10 {
+        let mut world = joined(seed, WorldConfig::default(), 6, &config);
+        world.run_for(secs(5));
+        world.split_off([5]);
+        world.emit(0, "first", b"1");
+        world.run_for(secs(1));
+        world.crash(0);
+        world.run_for(secs(2));
+        world.restart(0);
+        world.run_for(secs(5));
+        world.net.heal();
+        world.emit(0, "second", b"2");
+        world.run_for(Duration::from_millis(30));
+        world.emit(0, "third", b"2");
+        world.run_for(secs(20));
+        let names: Vec<String> = world.view(5).events().iter().map(|e| e.name.clone()).collect();
+        let others: Vec<String> = world.view(1).events().iter().map(|e| e.name.clone()).collect();
+        println!("seed {seed}: cut off {names:?}, others {others:?}");
+        lost += usize::from(!names.contains(&"first".to_string()));
+    }
+    assert_eq!(lost, 0, "runs of 10 in which the first event was never delivered");
+}
