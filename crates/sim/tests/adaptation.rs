@@ -8,7 +8,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::io::CommandError;
 use tidings_sim::setup::{settle, soak};
-use tidings_sim::swarm::{DEFAULT_GENERATION, Options};
+use tidings_sim::swarm::{Options, Workload};
 use tidings_sim::{Topic, World, WorldConfig};
 
 fn secs(s: u64) -> Duration {
@@ -265,7 +265,7 @@ fn nodes_with_different_settings_converge() {
     let seeds = if soak() { 200 } else { 12 };
     for seed in 0..seeds {
         let mut drawn = (seed * 1000..).filter_map(|seed| {
-            let config = Options::draw(DEFAULT_GENERATION, seed).config(0).ok()?;
+            let config = Options::draw(Workload::Network, seed).config(0).ok()?;
             let config = Config { durable: false, ..config };
             (config.anti_entropy && config.member_retention > secs(600)).then_some(config)
         });

@@ -1,5 +1,5 @@
-//! Regression tests for failures that `tidings sim fuzz` found. `found/` contains the scenarios as
-//! `--shrink` left them. The name of each file says what was wrong.
+//! Regression tests for failures that `tidings sim fuzz` found. `found/` lists the steps of each
+//! scenario, so it does not depend on how seeds are drawn. The name of a file says what was wrong.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use tidings_sim::WorldConfig;
 use tidings_sim::setup::joined;
 use tidings_sim::swarm::{NO_RULE, Scenario, run_scenario};
 use tidings_sim::trace::Text;
+use tidings_sim::work::Work;
 
 #[test]
 fn scenarios_that_once_failed_now_pass() {
@@ -20,13 +21,14 @@ fn scenarios_that_once_failed_now_pass() {
         .collect();
     files.sort();
     assert!(files.len() >= 4, "{files:?}");
-    for file in files {
-        let text = std::fs::read_to_string(&file).expect("a readable scenario");
+    let failures = Work::quiet(0).map("scenarios", &files, |file| {
+        let text = std::fs::read_to_string(file).expect("a readable scenario");
         let scenario = Scenario::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
-        if let Err(violation) = run_scenario(&scenario, Text::Off, NO_RULE) {
-            panic!("{}: {}", file.display(), violation.rule);
-        }
-    }
+        let violation = run_scenario(&scenario, Text::Off, NO_RULE).err()?;
+        Some(format!("{}: {}", file.display(), violation.rule))
+    });
+    let failures: Vec<String> = failures.into_iter().flatten().flatten().collect();
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 /// A group of writes was partly overwritten by another group before it was sent. It still becomes

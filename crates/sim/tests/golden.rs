@@ -9,28 +9,28 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use tidings_sim::setup::mixed_workload;
-use tidings_sim::swarm::run;
+use tidings_sim::swarm::{Workload, run};
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
 
 /// A line of the file: the kind of run, and its seed.
 #[derive(Clone, Copy)]
 enum Run {
-    Random { generation: u32, seed: u64 },
+    Random { workload: Workload, seed: u64 },
     Eventful { seed: u64 },
 }
 
 impl Run {
     fn name(self) -> String {
         match self {
-            Run::Random { generation, seed } => format!("generation {generation} seed {seed}"),
+            Run::Random { workload, seed } => format!("{workload} seed {seed}"),
             Run::Eventful { seed } => format!("eventful seed {seed}"),
         }
     }
 
     fn trace_hash(self) -> u128 {
         match self {
-            Run::Random { generation, seed } => match run(generation, seed, Text::Off) {
+            Run::Random { workload, seed } => match run(workload, seed, Text::Off) {
                 Ok(passed) => passed.trace,
                 Err(broken) => panic!("{broken}"),
             },
@@ -41,8 +41,10 @@ impl Run {
 
 #[test]
 fn every_trace_is_the_one_on_file() {
-    let random =
-        (1..=3).flat_map(|generation| (0..20).map(move |seed| Run::Random { generation, seed }));
+    let seeds = [(Workload::Network, 30), (Workload::Restarts, 20), (Workload::Overload, 2)];
+    let random = seeds
+        .into_iter()
+        .flat_map(|(workload, seeds)| (0..seeds).map(move |seed| Run::Random { workload, seed }));
     let runs: Vec<Run> = random.chain((1..=5).map(|seed| Run::Eventful { seed })).collect();
     let hashes = Work::quiet(0).map("traces", &runs, |run| run.trace_hash());
     let lines = runs.iter().zip(hashes).map(|(run, hash)| {

@@ -124,7 +124,7 @@ pub enum Action {
         ms: u64,
     },
 
-    // Since generation 4.
+    // Supervised processes and their data.
     /// Stops the process with SIGTERM: it leaves and ends. It may start again.
     Stop {
         host: usize,

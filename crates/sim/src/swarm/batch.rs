@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{NO_RULE, Passed, Scenario, Violation, run_scenario};
+use super::{NO_RULE, Passed, Scenario, Violation, Workload, run_scenario};
 use crate::check::same_trace;
 use crate::trace::Text;
 use crate::work::Work;
@@ -45,14 +45,14 @@ impl BatchResults {
 /// Runs all seeds until the work is stopped. Calls `found` for each failure at once.
 pub fn run_seeds(
     work: &Work<'_>,
-    generation: u32,
+    workload: Workload,
     seeds: Range<u64>,
     text: Text,
     found: &(dyn Fn(&Violation) + Sync),
 ) -> BatchResults {
     let seeds: Vec<u64> = seeds.collect();
     let outcomes = work.map("scenarios", &seeds, |&seed| {
-        let result = run_seed(generation, seed, text);
+        let result = run_seed(workload, seed, text);
         if let Err(violation) = &result {
             found(violation);
         }
@@ -79,8 +79,8 @@ pub fn run_seeds(
     results
 }
 
-fn run_seed(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
-    let scenario = Scenario::from_seed(generation, seed);
+fn run_seed(workload: Workload, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
+    let scenario = Scenario::from_seed(workload, seed);
     let passed = run_scenario(&scenario, text, NO_RULE)?;
     if seed.is_multiple_of(REPLAY_EVERY) {
         let again = run_scenario(&scenario, text, NO_RULE)?;

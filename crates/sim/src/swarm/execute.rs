@@ -82,7 +82,9 @@ impl Run<'_> {
             | Action::Keyspaces { .. }
             | Action::Ahead { .. }
             | Action::Feature { .. } => return self.lifecycle(action),
-            Action::Leave { .. } if self.options.generation >= 4 => return self.lifecycle(action),
+            Action::Leave { .. } if self.options.workload.is_supervised() => {
+                return self.lifecycle(action);
+            }
             _ => self.process(action),
         }
         Ok(())
@@ -251,7 +253,6 @@ impl Run<'_> {
                 let loss = f64::from(loss.min(100)) / 100.0;
                 self.world.net.set_link(host, other, Conditions { latency, loss, ..usual });
             }
-            _ if self.options.generation == 1 => self.world.net.heal(),
             _ => {
                 self.world.net.clear_faults();
                 self.world.net.conditions = self.options.network.conditions();

@@ -1,4 +1,4 @@
-//! Commands that are rare in practice, for generation 4: aggregates, receipts, flags, tags, user
+//! Commands that are rare in practice: aggregates, receipts, flags, tags, user
 //! events and so on. Each of them sends frames that nothing else sends.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The final checks of generation 4, after the faults have ended: all nodes are members and have
+//! The final checks of `restarts`, after the faults have ended: all nodes are members and have
 //! all writes, the cluster becomes idle, and deletes leave no tombstones. Some faults last through
 //! these checks.
 

@@ -6,11 +6,11 @@
 //! |---|---|
 //! | `options` | the options of a scenario, and its file format |
 //! | `settings` | draws node settings |
-//! | `gen1`, `gen2`, `gen4` | draw the scenarios of each generation |
+//! | `workload`, `network`, `restarts` | the workloads, and how their scenarios are drawn |
 //! | `action`, `execute` | the actions, and how they are executed |
 //! | `features` | commands that are rare in practice |
 //! | `clients` | clients with sessions, and their guarantees |
-//! | `processes`, `final_checks` | starts, stops, copies and name conflicts; the final checks of generation 4 |
+//! | `processes`, `final_checks` | starts, stops, copies and name conflicts; the final checks |
 //! | `run` | runs the phases of a scenario |
 //! | `shrink` | makes a failing scenario smaller |
 //! | `batch` | runs many seeds and summarizes the results |
@@ -22,15 +22,15 @@ mod clients;
 mod execute;
 mod features;
 mod final_checks;
-mod gen1;
-mod gen2;
-mod gen4;
+mod network;
 mod options;
 mod panics;
 mod processes;
+mod restarts;
 mod run;
 mod settings;
 mod shrink;
+mod workload;
 
 use std::fmt;
 
@@ -39,12 +39,10 @@ use crate::world::World;
 
 pub use action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 pub use batch::{BatchResults, run_seeds};
-pub use options::{
-    DEFAULT_GENERATION, Delay, Disks, GENERATIONS, HostOptions, NetworkOptions, Options, Profile,
-    Scenario, Step,
-};
+pub use options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Scenario, Step};
 pub use run::Passed;
 pub use shrink::{Shrunk, shrink};
+pub use workload::Workload;
 
 /// An additional rule that is checked after every step. Used by tests.
 pub type Rule<'a> = &'a (dyn Fn(&World) -> Result<(), String> + Sync);
@@ -73,11 +71,11 @@ impl Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, generation) = (self.scenario.options.seed, self.scenario.options.generation);
+        let (seed, workload) = (self.scenario.options.seed, self.scenario.options.workload);
         write!(
             f,
-            "tidings sim fuzz --seeds {seed}..{} --generation {generation} --text # {}\n  or: \
-             SEED={seed} GENERATION={generation} cargo test -p tidings-sim --test sim -- --exact \
+            "tidings sim fuzz --seeds {seed}..{} --workload {workload} --text # {}\n  or: \
+             SEED={seed} WORKLOAD={workload} cargo test -p tidings-sim --test sim -- --exact \
              swarm::replay --nocapture",
             seed + 1,
             self.rule
@@ -86,8 +84,8 @@ impl fmt::Display for Violation {
 }
 
 /// Runs the scenario of a seed. A failure contains the command that replays it.
-pub fn run(generation: u32, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
-    run_scenario(&Scenario::from_seed(generation, seed), text, NO_RULE)
+pub fn run(workload: Workload, seed: u64, text: Text) -> Result<Passed, Box<Violation>> {
+    run_scenario(&Scenario::from_seed(workload, seed), text, NO_RULE)
 }
 
 /// Runs a scenario with an additional rule.

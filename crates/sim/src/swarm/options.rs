@@ -6,28 +6,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidings_proto::Config;
+use tidings_proto::base::rng::Rng;
 use tidings_proto::limits::Limits;
 
 use super::action::Action;
-use super::settings;
+use super::{Workload, network, restarts, settings};
 use crate::network::{Conditions, Latency};
 use crate::region::Regions;
 use crate::world::WorldConfig;
-
-/// The generations of scenarios. Within a generation, a seed always produces the same scenario.
-///
-/// Generation 3 is generation 2 with clients whose sessions move from node to node. Generation 4 is
-/// about processes and identities: how nodes stop, start, are copied and named, and what remains of
-/// them. Generation 5 is generation 4 with so much gossip that nodes throttle each other.
-pub const GENERATIONS: [u32; 5] = [1, 2, 3, 4, 5];
-/// The default generation.
-pub const DEFAULT_GENERATION: u32 = 3;
 
 /// The options of a run, without its actions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Options {
-    pub generation: u32,
+    #[serde(alias = "generation")]
+    pub workload: Workload,
     pub seed: u64,
     pub nodes: usize,
     /// The number of nodes in a second cluster on the same network.
@@ -48,7 +41,7 @@ pub struct Options {
     pub calm_start: bool,
     pub keys: u64,
     pub safety_ms: u64,
-    /// The weight of each action, in the order of the generation's list.
+    /// The weight of each action, in the order of the workload's list.
     pub weights: Vec<u64>,
     /// The probability in percent that a client operation comes before a step.
     #[serde(default)]
@@ -153,18 +146,12 @@ pub struct Scenario {
 }
 
 impl Options {
-    /// The options of a seed. They never change.
-    pub fn draw(generation: u32, seed: u64) -> Options {
-        match generation {
-            1 => super::gen1::draw(seed),
-            2 => super::gen2::draw(seed),
-            3 => {
-                let clients = super::clients::draw_share(seed);
-                Options { generation: 3, clients, ..super::gen2::draw(seed) }
-            }
-            4 => super::gen4::draw(seed),
-            5 => super::gen4::draw_throttled(seed),
-            other => panic!("generation {other}: expected one of {GENERATIONS:?}"),
+    /// The options of a seed.
+    pub fn draw(workload: Workload, seed: u64) -> Options {
+        match workload {
+            Workload::Network => network::draw(seed),
+            Workload::Restarts => restarts::draw(seed),
+            Workload::Overload => restarts::draw_throttled(seed),
         }
     }
 
@@ -188,6 +175,19 @@ impl Options {
         Ok(config)
     }
 
+    /// Draws one of a workload's kinds of action by its weight. Without weights, it is the first.
+    pub(super) fn draw_kind<'a, K>(&self, kinds: &'a [K], rng: &mut Rng) -> &'a K {
+        let weighted = || kinds.iter().zip(self.weights.iter().copied());
+        let mut draw = rng.below(weighted().map(|(_, weight)| weight).sum::<u64>().max(1));
+        for (kind, weight) in weighted() {
+            if draw < weight {
+                return kind;
+            }
+            draw -= weight;
+        }
+        &kinds[0]
+    }
+
     pub fn safety(&self) -> Duration {
         Duration::from_millis(self.safety_ms)
     }
@@ -197,8 +197,8 @@ impl Options {
             unreachable: self.world.unreachable,
             disk_latency: Duration::from_millis(self.world.disk_latency_ms),
             socket_buffer_bytes: self.world.socket_buffer_bytes,
-            packets_kept: if matches!(self.generation, 2 | 3) { 256 } else { 0 },
-            strict: self.generation >= 4,
+            packets_kept: if self.workload == Workload::Network { 256 } else { 0 },
+            strict: self.workload.is_supervised(),
             ..WorldConfig::default()
         }
     }
@@ -233,8 +233,8 @@ impl NetworkOptions {
 }
 
 impl Scenario {
-    pub fn from_seed(generation: u32, seed: u64) -> Scenario {
-        Scenario { options: Options::draw(generation, seed), steps: None }
+    pub fn from_seed(workload: Workload, seed: u64) -> Scenario {
+        Scenario { options: Options::draw(workload, seed), steps: None }
     }
 
     /// Writes the file format: the options, then one step per line.
@@ -252,12 +252,6 @@ impl Scenario {
     pub fn parse(text: &str) -> Result<Scenario, String> {
         let scenario: Scenario = serde_json::from_str(text).map_err(|e| e.to_string())?;
         let options = &scenario.options;
-        if !GENERATIONS.contains(&options.generation) {
-            return Err(format!(
-                "generation = {}: expected one of {GENERATIONS:?}",
-                options.generation
-            ));
-        }
         let counts = [
             ("nodes", options.nodes, 2, 1000),
             ("strangers", options.strangers, 0, 1000),

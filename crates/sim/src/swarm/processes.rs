@@ -1,4 +1,4 @@
-//! Processes and identities in generation 4: graceful stops, simultaneous and repeated starts,
+//! Processes and identities: graceful stops, simultaneous and repeated starts,
 //! copied and restored data directories, and names that are used twice. It also contains user
 //! actions that take several writes.
 

@@ -16,7 +16,7 @@ use super::action::{FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::clients::{self, Clients};
 use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
-use super::{Rule, Violation, features, gen1, gen2, gen4};
+use super::{Rule, Violation, Workload, features, network, restarts};
 use crate::check::{ConvergenceTime, converges, packets_are_accepted, within_limits};
 use crate::network::Conditions;
 use crate::trace::Text;
@@ -115,10 +115,9 @@ impl<'a> Run<'a> {
             None => self.safety(done)?,
         }
         self.check()?;
-        let healed = match self.options.generation {
-            1 => self.recovery_phase_gen1()?,
-            4 | 5 => self.final_checks()?,
-            _ => self.recovery_phase()?,
+        let healed = match self.options.workload.is_supervised() {
+            true => self.final_checks()?,
+            false => self.recovery_phase()?,
         };
         let (trace, inputs) = (self.world.trace_hash(), self.world.inputs());
         let Clients { served, stale, .. } = self.clients;
@@ -154,9 +153,7 @@ impl<'a> Run<'a> {
             }
             self.world.set_join(host, &[nodes]);
         }
-        if self.options.generation == 1 {
-            self.world.run_for(Duration::from_secs(3));
-        } else if self.options.calm_start {
+        if self.options.calm_start {
             self.await_cluster()?;
         }
         let dead = self
@@ -169,10 +166,8 @@ impl<'a> Run<'a> {
             let others = first.iter().copied().filter(|&s| s != host);
             let seeds: Vec<usize> = dead.into_iter().chain(others).collect();
             self.world.set_join(host, &seeds);
-            if self.options.generation > 1 {
-                let addrs = seeds.iter().map(|&s| self.world.addr(s)).collect();
-                self.world.command(host, Command::SetSeeds { addrs });
-            }
+            let addrs = seeds.iter().map(|&s| self.world.addr(s)).collect();
+            self.world.command(host, Command::SetSeeds { addrs });
         }
         Ok(())
     }
@@ -244,8 +239,7 @@ impl<'a> Run<'a> {
 
     fn safety(&mut self, done: &mut Vec<Step>) -> Result<(), String> {
         let seed = Rng::from_u64(self.options.seed).bytes32();
-        let first = self.options.generation == 1;
-        let mut rng = Rng::fork(&seed, if first { "swarm actions" } else { "swarm actions 2" });
+        let mut rng = Rng::fork(&seed, "swarm actions");
         let mut own = Rng::fork(&seed, "swarm clients");
         let mut rare = Rng::fork(&seed, "swarm features");
         let end = self.world.now() + self.options.safety();
@@ -254,16 +248,14 @@ impl<'a> Run<'a> {
                 let step = clients::draw_step(self, &mut own);
                 self.step(step, done)?;
             }
-            if self.options.generation >= 4 && rare.below(100) < features::SHARE {
+            if self.options.workload.is_supervised() && rare.below(100) < features::SHARE {
                 let step = features::draw_step(self, &mut rare);
                 self.step(step, done)?;
             }
-            let draw_step = match self.options.generation {
-                1 => gen1::draw_step,
-                4 | 5 => gen4::draw_step,
-                _ => gen2::draw_step,
+            let step = match self.options.workload {
+                Workload::Network => network::draw_step(self, &mut rng),
+                Workload::Restarts | Workload::Overload => restarts::draw_step(self, &mut rng),
             };
-            let step = draw_step(self, &mut rng);
             self.step(step, done)?;
         }
         Ok(())
@@ -294,8 +286,7 @@ impl<'a> Run<'a> {
         // A process ends when it has left the cluster, either on request or because another one won
         // its name.
         for host in 0..self.left.len() {
-            let generation = self.options.generation;
-            let ends = generation > 1 && self.left[host] || generation >= 4;
+            let ends = self.left[host] || self.options.workload.is_supervised();
             let ended = ends && self.world.is_up(host);
             if ended && !self.world.is_paused(host) && self.world.view(host).left() {
                 self.world.crash(host);
@@ -322,7 +313,7 @@ impl<'a> Run<'a> {
         within_limits(&self.world, honest)?;
         packets_are_accepted(&self.world)?;
         self.world.no_member_was_ignored()?;
-        if self.options.generation >= 4 {
+        if self.options.workload.is_supervised() {
             self.world.no_reachable_member_failed()?;
             self.world.ready_nodes_are_synced()?;
             self.check_names()?;
@@ -401,10 +392,10 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Before generation 4, nobody restarts a process that has ended because it lost its name.
+    /// Without supervision, nobody restarts a process that has ended because it lost its name.
     fn will_run(&self, host: usize) -> bool {
         let ended = self.world.is_up(host) && self.world.view(host).left();
-        self.may_start(host) && (!ended || self.options.generation >= 4)
+        self.may_start(host) && (!ended || self.options.workload.is_supervised())
     }
 
     /// Sends the command again while the process still waits for its disk.
@@ -445,40 +436,6 @@ impl<'a> Run<'a> {
 
     pub(super) fn may_start(&self, host: usize) -> bool {
         !self.left[host] && !self.gone[host]
-    }
-
-    /// The second phase of generation 1, in which leaving nodes run for ten more seconds.
-    fn recovery_phase_gen1(&mut self) -> Result<Option<ConvergenceTime>, String> {
-        self.world.net.clear_faults();
-        let stay: Vec<usize> = (0..self.world.len()).filter(|&h| !self.left[h]).collect();
-        let seeds_left = self.left.iter().take(3).all(|&left| left);
-        for host in 0..self.world.len() {
-            if seeds_left {
-                // All seeds have left, so every node gets others.
-                let others: Vec<usize> = stay.iter().copied().filter(|&s| s != host).collect();
-                self.world.set_join(host, &others[..others.len().min(3)]);
-            }
-            if self.world.is_up(host) && self.world.is_paused(host) {
-                self.world.resume(host);
-            }
-            if !self.world.is_up(host) && !self.left[host] {
-                self.world.restart(host);
-            }
-        }
-        for &host in stay.iter().filter(|_| seeds_left) {
-            let others: Vec<usize> = stay.iter().copied().filter(|&s| s != host).collect();
-            self.world.join(host, &others[..others.len().min(3)]);
-        }
-        let down: Vec<usize> =
-            (0..self.world.len()).filter(|&h| self.left[h] && self.world.is_up(h)).collect();
-        self.world.run_for(Duration::from_secs(10));
-        for host in down {
-            // Data that only leaving nodes held is lost with them.
-            self.world.destroy(host);
-        }
-        let every = Duration::from_millis(500);
-        let bound = Duration::from_secs(60);
-        converges(&mut self.world, bound, every, Duration::ZERO).map(Some)
     }
 
     // What the random choice of actions may use.

@@ -24,37 +24,6 @@ pub(super) fn set(config: &mut Config, values: &BTreeMap<String, String>) -> Res
     Ok(())
 }
 
-/// Settings that were added after the first seeds were recorded. Each uses its own random stream,
-/// so that old seeds still produce the same scenarios. Add every new setting here.
-const ADDED_LATER: &[&str] = &[
-    "damping",
-    "damping_threshold",
-    "pull_interval",
-    "peer_choice",
-    "queue_max",
-    "cut_quiet",
-    "split_policy",
-    "split_quorum",
-    "hot_threshold",
-    "hot_window",
-    "hot_bias",
-    "hot_shed",
-    "broadcast",
-    "peer_allowance",
-    "peer_writes",
-    "state_bytes_max",
-    "keyspace_bytes_max",
-    "flap_half_life",
-    "zone_crossing",
-    "zones",
-    "spread_target",
-    "bytes_per_second",
-];
-
-pub(super) fn was_added_later(name: &str) -> bool {
-    ADDED_LATER.contains(&name)
-}
-
 /// Draws a value that fits the settings before it.
 pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
     let period = so_far.probe_period.as_millis() as u64;
@@ -154,14 +123,14 @@ fn scaled(rng: &mut Rng, min: u64, max: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::swarm::{DEFAULT_GENERATION, Options};
+    use crate::swarm::{Options, Workload};
 
     #[test]
     fn every_setting_varies_in_some_seeds_and_every_draw_is_valid() {
         let mut varied: BTreeMap<&str, u32> = BTreeMap::new();
         let mut durable = [0; 2];
         for seed in 0..2000 {
-            let options = Options::draw(DEFAULT_GENERATION, seed);
+            let options = Options::draw(Workload::Network, seed);
             let config = options.config(0).expect("a drawn configuration is valid");
             durable[usize::from(config.durable)] += 1;
             for setting in SETTINGS {

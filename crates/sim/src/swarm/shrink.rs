@@ -221,7 +221,7 @@ impl Search<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Action, DEFAULT_GENERATION, NO_RULE};
+    use super::super::{Action, NO_RULE, Workload};
     use super::*;
     use crate::world::World;
 
@@ -237,7 +237,7 @@ mod tests {
             if ahead && holds { Err("rule 12: planted".to_owned()) } else { Ok(()) }
         };
         let failure = (0..400).find_map(|seed| {
-            run_scenario(&Scenario::from_seed(DEFAULT_GENERATION, seed), Text::Off, &planted).err()
+            run_scenario(&Scenario::from_seed(Workload::Network, seed), Text::Off, &planted).err()
         });
         let violation = failure.expect("some seed steps a clock by years");
         let smaller = shrink(&violation, 400, &planted, &|| false);
@@ -265,7 +265,7 @@ mod tests {
             Ok(())
         };
         let failure = (0..50).find_map(|seed| {
-            run_scenario(&Scenario::from_seed(DEFAULT_GENERATION, seed), Text::Off, &planted).err()
+            run_scenario(&Scenario::from_seed(Workload::Network, seed), Text::Off, &planted).err()
         });
         let violation = failure.expect("some seed crashes a node");
         assert_eq!(violation.rule_name(), "rule 8");

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidings_sim::statistics::Summary;
 use tidings_sim::swarm::{
-    BatchResults, DEFAULT_GENERATION, GENERATIONS, NO_RULE, Passed, Scenario, Violation,
-    run_scenario, run_seeds, shrink,
+    BatchResults, NO_RULE, Passed, Scenario, Violation, Workload, run_scenario, run_seeds, shrink,
 };
 use tidings_sim::trace::Text;
 use tidings_sim::work::Work;
@@ -25,12 +24,15 @@ pub(crate) struct Flags {
     /// Seeds to run; B is excluded.
     #[arg(long, value_name = "A..B", value_parser = seeds, required_unless_present = "replay")]
     seeds: Option<Range<u64>>,
-    /// The kind of scenarios: 1 to 3 for network faults, 4 for restarts, 5 for overload.
-    #[arg(long, value_name = "N", default_value_t = DEFAULT_GENERATION)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=GENERATIONS.len() as i64))]
-    generation: u32,
+    /// The kind of scenarios: network, restarts or overload [default: network].
+    #[arg(long, value_name = "NAME")]
+    workload: Option<Workload>,
+    /// The workload by number: 1 to 3 for network, 4 for restarts, 5 for overload.
+    #[arg(long, value_name = "N", hide = true, conflicts_with = "workload")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=5))]
+    generation: Option<u64>,
     /// Run the scenario of a file that --shrink wrote.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "generation"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "workload", "generation"])]
     replay: Option<PathBuf>,
     /// Threads [default: all cores]; results do not depend on it.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -47,6 +49,17 @@ pub(crate) struct Flags {
     /// Print one JSON object per line: each failure, then the summary.
     #[arg(long)]
     json: bool,
+}
+
+impl Flags {
+    fn workload(&self) -> Workload {
+        self.workload.or(self.generation.and_then(Workload::from_generation)).unwrap_or_default()
+    }
+
+    /// The number that scripts expect in the output and in the names of files.
+    fn generation_of(&self, workload: Workload) -> u64 {
+        self.generation.unwrap_or(workload.generation())
+    }
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -77,7 +90,7 @@ fn run_batch(flags: &Flags, work: &Work<'_>) -> Result<(), Failure> {
     let started = Instant::now();
     let range = flags.seeds.clone().expect("clap asks for seeds or a file");
     let asked = range.end - range.start;
-    let results = run_seeds(work, flags.generation, range, text(flags), &|violation| {
+    let results = run_seeds(work, flags.workload(), range, text(flags), &|violation| {
         report(flags, violation);
     });
     summarize(flags, &results, asked, started.elapsed());
@@ -101,7 +114,8 @@ fn report(flags: &Flags, violation: &Violation) {
         let replay = command.split(" #").next().unwrap_or_default();
         print_or_ignore(
             &json!({"failure": {
-                "seed": options.seed, "generation": options.generation, "rule": violation.rule,
+                "seed": options.seed, "rule": violation.rule, "workload": options.workload,
+                "generation": flags.generation_of(options.workload),
                 "replay": replay, "lines": lines,
             }})
             .to_string(),
@@ -125,7 +139,8 @@ fn summarize(flags: &Flags, results: &BatchResults, asked: u64, took: Duration) 
             s.map(|s| json!({"p50": s.p50, "p99": s.p99, "p999": s.p999, "max": s.max}))
         };
         print_or_ignore(&json!({"summary": {
-            "seeds": results.run, "asked": asked, "generation": flags.generation,
+            "seeds": results.run, "asked": asked, "workload": flags.workload(),
+            "generation": flags.generation_of(flags.workload()),
             "failed": results.violations.len(), "rules": results.by_rule(),
             "seconds": seconds, "seeds_per_second": per_second, "inputs": results.inputs,
             "session_acts": results.served, "session_stale": results.stale,
@@ -162,7 +177,11 @@ fn shrink_and_report(flags: &Flags, work: &Work<'_>, violation: &Violation) -> R
     let options = &violation.scenario.options;
     let smaller = shrink(violation, flags.tries, NO_RULE, &|| work.stopped());
     let (before, after) = smaller.steps;
-    let path = format!("tidings-fuzz-{}-{}.json", options.generation, options.seed);
+    let kind = match flags.workload {
+        Some(workload) => workload.to_string(),
+        None => flags.generation_of(options.workload).to_string(),
+    };
+    let path = format!("tidings-fuzz-{kind}-{}.json", options.seed);
     if !smaller.repeats {
         print_or_ignore(&format!(
             "seed {}: replaying its steps does not reproduce the failure",

@@ -1,11 +1,12 @@
-//! Generation 4: a few nodes that leave, crash, start alone or together, are cut off, copied,
-//! rolled back and started twice, while all of them write. Such faults take several steps at the
-//! same node, so each seed has a favourite node that gets most of them.
+//! The workloads `restarts` and `overload`: a few nodes that leave, crash, start alone or together,
+//! are cut off, copied, rolled back and started twice, while all of them write. Such faults take
+//! several steps at the same node, so each seed has a favourite node that gets most of them.
 
 use std::collections::BTreeMap;
 
 use tidings_proto::base::rng::Rng;
 
+use super::Workload;
 use super::action::{Action, FIRST_ADDED_NODE};
 use super::options::{
     Delay, Disks, HostOptions, LoweredLimits, NetworkOptions, Options, PermanentFault, Profile,
@@ -43,7 +44,7 @@ const KINDS: [(&str, u64, u64); 25] = [
 ];
 
 pub(super) fn draw(seed: u64) -> Options {
-    let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "swarm options 4");
+    let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "restarts options");
     let large = rng.chance(0.01);
     let nodes = if large { 36 + rng.index(30) } else { 2 + rng.index(5) };
     let mut settings = BTreeMap::from([("gc_interval".to_owned(), "2s".to_owned())]);
@@ -64,7 +65,7 @@ pub(super) fn draw(seed: u64) -> Options {
         least + if rng.chance(0.5) { 0 } else { rng.below(more + 1) }
     };
     Options {
-        generation: 4,
+        workload: Workload::Restarts,
         seed,
         nodes,
         strangers: 0,
@@ -97,9 +98,9 @@ pub(super) fn draw(seed: u64) -> Options {
     }
 }
 
-/// The options of generation 5: the lowest rate limit for peers. Its bursts fill whole packets.
+/// The options of `overload`: the lowest rate limit for peers. Its bursts fill whole packets.
 pub(super) fn draw_throttled(seed: u64) -> Options {
-    let mut options = Options { generation: 5, ..draw(seed) };
+    let mut options = Options { workload: Workload::Overload, ..draw(seed) };
     options.settings.insert("peer_allowance".to_owned(), "1024".to_owned());
     options
 }
@@ -124,13 +125,8 @@ fn draw_network_options(rng: &mut Rng) -> NetworkOptions {
 }
 
 pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
-    let mut draw = rng.below(run.options.weights.iter().sum());
-    let mut at = 0;
-    while draw >= run.options.weights[at] {
-        draw -= run.options.weights[at];
-        at += 1;
-    }
-    let action = draw_action(KINDS[at].0, run, rng);
+    let kind = run.options.draw_kind(&KINDS, rng).0;
+    let action = draw_action(kind, run, rng);
     let period_ms = run.period().as_millis() as u64;
     let then_ms = match rng.below(100) {
         // Leave time for both processes to notice the conflict.
@@ -154,7 +150,9 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
     match kind {
         "set" => Action::Set { host: any(rng), key, times: 1 },
         "delete" => Action::Delete { host: any(rng), key },
-        "burst" if run.options.generation == 5 => Action::Burst { host, keys: 1500, bytes: 850 },
+        "burst" if run.options.workload == Workload::Overload => {
+            Action::Burst { host, keys: 1500, bytes: 850 }
+        }
         "burst" => {
             let (keys, bytes) = [(40, 20_000), (500, 100), (10, 100)][rng.index(3)];
             Action::Burst { host, keys, bytes }

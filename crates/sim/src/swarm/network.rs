@@ -1,6 +1,6 @@
-//! Generation 2: 2 to 200 nodes with any profile and any valid settings, sometimes with a second
-//! cluster or a malicious member, and all kinds of actions. Times are multiples of the probe
-//! period, so slow clusters take no longer to simulate.
+//! The workload `network`: 2 to 200 nodes with any profile and any valid settings, sometimes with
+//! a second cluster or a malicious member, and all kinds of actions. Times are multiples of the
+//! probe period, so slow clusters take no longer to simulate.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tidings_proto::base::rng::Rng;
 use super::action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Step};
 use super::run::Run;
-use super::settings;
+use super::{Workload, clients, settings};
 use crate::setting::SETTINGS;
 
 /// The actions of the first phase, each with its minimum weight.
@@ -45,7 +45,7 @@ const KINDS: [(&str, u64); 28] = [
 ];
 
 pub(super) fn draw(seed: u64) -> Options {
-    let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "swarm options 2");
+    let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "network options");
     let nodes = match rng.below(4000) {
         0 => 200,
         1..=40 => 20 + rng.index(41),
@@ -54,7 +54,7 @@ pub(super) fn draw(seed: u64) -> Options {
     };
     let profile = [Profile::Local, Profile::Lan, Profile::Wan][rng.index(3)];
     let mut options = Options {
-        generation: 2,
+        workload: Workload::Network,
         seed,
         nodes,
         strangers: if nodes < 20 && rng.chance(0.15) { 1 + rng.index(3) } else { 0 },
@@ -73,7 +73,7 @@ pub(super) fn draw(seed: u64) -> Options {
         keys: 1 + rng.below(12),
         safety_ms: 0,
         weights: Vec::new(),
-        clients: 0,
+        clients: clients::draw_share(seed),
         limits: None,
         lasting: Vec::new(),
     };
@@ -96,8 +96,8 @@ fn draw_settings(options: &mut Options, rng: &mut Rng) {
     }
     let seed = Rng::from_u64(options.seed).bytes32();
     for setting in SETTINGS {
-        let mut own = Rng::fork(&seed, setting.name);
-        let rng = if settings::was_added_later(setting.name) { &mut own } else { &mut *rng };
+        // With a stream for each setting, a new setting leaves most scenarios as they are.
+        let rng = &mut Rng::fork(&seed, setting.name);
         if !rng.chance(0.16) {
             continue;
         }
@@ -139,13 +139,8 @@ fn draw_network_options(timeout_us: u64, rng: &mut Rng) -> NetworkOptions {
 }
 
 pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
-    let mut draw = rng.below(run.options.weights.iter().sum());
-    let mut at = 0;
-    while draw >= run.options.weights[at] {
-        draw -= run.options.weights[at];
-        at += 1;
-    }
-    let action = draw_action(KINDS[at].0, run, rng);
+    let kind = run.options.draw_kind(&KINDS, rng).0;
+    let action = draw_action(kind, run, rng);
     let period_ms = run.period().as_millis() as u64;
     let then_ms = match rng.below(100) {
         0..50 => rng.below(period_ms / 25 + 1),
