@@ -17,6 +17,14 @@ use crate::disk::Disk;
 use crate::host::{BytesSent, Paused};
 use crate::world::World;
 
+/// A copy of a data directory, which includes the identity.
+#[derive(Clone, Debug)]
+pub struct Backup {
+    id: NodeId,
+    replaces: Option<NodeId>,
+    pairs: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
 impl World {
     /// Kills the process (`kill -9`). The disk keeps everything durable, and perhaps some later
     /// writes.
@@ -30,9 +38,9 @@ impl World {
 
     /// Ends the process. `kept` is the state with which the next one starts.
     pub(crate) fn end(&mut self, host: usize, kept: Option<&[(Vec<u8>, Vec<u8>)]>) {
+        let disk = kept.map(|pairs| stored(self.cluster(host), pairs));
+        self.before_loss(host, disk.as_ref());
         let h = &mut self.hosts[host];
-        let cluster = &h.config.cluster;
-        let disk = kept.map(|pairs| stored(cluster, pairs));
         self.checker.crashed(host, self.now, disk.as_ref(), &self.seen);
         if let Some(node) = h.node.take() {
             h.spent += BytesSent::of(node.stats());
@@ -56,6 +64,7 @@ impl World {
     /// Erases the disk of a host without a process.
     pub fn lose_disk(&mut self, host: usize) {
         assert!(self.hosts[host].node.is_none(), "{} runs", self.hosts[host].name);
+        self.before_loss(host, None);
         self.hosts[host].disk.erase();
         self.checker.destroyed(host);
         self.new_identity(host);
@@ -95,33 +104,34 @@ impl World {
     /// Adds a host with the same name and a copy of the data directory.
     pub fn clone_host(&mut self, of: usize) -> usize {
         let h = &self.hosts[of];
-        let (name, config, disk) = (h.name.clone(), h.config.clone(), h.disk.snapshot());
-        let (id, replaces) = (h.id, h.replaces);
+        let (name, config) = (h.name.clone(), h.config.clone());
         let copy = self.place(&name, config);
-        let h = &mut self.hosts[copy];
-        (h.id, h.replaces, h.fresh) = (id, replaces, false);
-        self.roll_back(copy, disk);
+        self.roll_back(copy, self.back_up(of));
         copy
     }
 
-    /// Replaces the data directory of a host without a process by an older copy.
-    pub(crate) fn roll_back(&mut self, host: usize, copy: BTreeMap<Vec<u8>, Vec<u8>>) {
-        assert!(!self.is_up(host), "a directory is restored only while the host is down");
-        let h = &mut self.hosts[host];
-        h.disk.roll_back(copy);
-        self.checker.rolled_back(host, h.id, &stored(&h.config.cluster, &h.disk.pairs()));
+    /// Copies the data directory of a host.
+    pub fn back_up(&self, host: usize) -> Backup {
+        let h = &self.hosts[host];
+        Backup { id: h.id, replaces: h.replaces, pairs: h.disk.snapshot() }
     }
 
-    /// The version vector of a host, in memory or on disk.
-    pub(crate) fn holds(&self, host: usize) -> BTreeMap<NodeId, u64> {
-        let h = &self.hosts[host];
-        match &h.node {
-            Some(node) => node.view().vector().into_iter().collect(),
-            None if h.config.durable => {
-                stored(&h.config.cluster, &h.disk.pairs()).vector().prefixes().collect()
-            }
-            None => BTreeMap::new(),
-        }
+    /// Replaces the data directory of a host without a process by an older copy.
+    pub fn roll_back(&mut self, host: usize, backup: Backup) {
+        assert!(!self.is_up(host), "a directory is restored only while the host is down");
+        let kept = stored(self.cluster(host), &Vec::from_iter(backup.pairs.clone()));
+        self.before_loss(host, Some(&kept));
+        let h = &mut self.hosts[host];
+        (h.id, h.replaces, h.fresh) = (backup.id, backup.replaces, false);
+        h.disk.roll_back(backup.pairs);
+        self.checker.rolled_back(host, h.id, &kept);
+        self.after_restore(host);
+    }
+
+    /// The state with which the next process of a host would start.
+    pub(crate) fn stored_at(&self, host: usize) -> Store {
+        let pairs = if self.is_durable(host) { self.disk(host).pairs() } else { Vec::new() };
+        stored(self.cluster(host), &pairs)
     }
 
     /// Sets the hosts that processes of this host join after a restart.

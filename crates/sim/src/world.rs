@@ -18,7 +18,7 @@ use tidings_proto::membership::known::Known;
 use tidings_proto::node::renewal::{Renewal, Successor};
 use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
-use crate::check::{Checker, IncomingPacket, Joining, Reachability};
+use crate::check::{Checker, Grants, IncomingPacket, Joining, Ledger, Reachability};
 use crate::clock::Clock;
 use crate::disk::{Disk, Outcome};
 use crate::host::{BytesSent, Host, Inbox, Traffic, Waiting};
@@ -43,9 +43,6 @@ pub struct WorldConfig {
     pub record: Record,
     /// Whether the rules of [`crate::check`] examine every event.
     pub checks: bool,
-    /// Whether a write still counts as lost if a node reported that it discarded the write for a
-    /// concurrent one.
-    pub strict: bool,
     pub text: Text,
     pub wall_start_ms: u64,
     /// How many of the last packets are kept for [`World::sent_last`].
@@ -63,7 +60,6 @@ impl Default for WorldConfig {
             socket_buffer_bytes: 212_992,
             record: Record::Counts,
             checks: true,
-            strict: false,
             text: Text::Off,
             wall_start_ms: 1_800_000_000_000,
             packets_kept: 0,
@@ -104,6 +100,10 @@ pub struct World {
     pub(crate) checker: Checker,
     pub(crate) reach: Reachability,
     pub(crate) joining: Joining,
+    pub(crate) ledger: Ledger,
+    pub(crate) grants: Grants,
+    /// The first write that a node should not have refused.
+    pub(crate) stuck: Option<String>,
     outbox: Outbox,
     /// The datagrams of the current call.
     sends: Vec<(SocketAddr, Arc<[u8]>)>,
@@ -155,6 +155,9 @@ impl World {
             checker: Checker::new(config.checks),
             reach: Reachability::new(config.conditions),
             joining: Joining::default(),
+            ledger: Ledger::default(),
+            grants: Grants::default(),
+            stuck: None,
             outbox: Outbox::default(),
             sends: Vec::new(),
             wire_versions: None,
@@ -503,7 +506,9 @@ impl World {
         out.clear();
         let now = h.clock.now(self.now);
         let (packet, dropped) = (IncomingPacket::of(&input), node.stats().drop_limited);
+        let collected = node.stats().tombstones_collected;
         node.handle(now, input, &mut out);
+        let has_collected = node.stats().tombstones_collected > collected;
         let throttled = node.stats().drop_limited > dropped;
         h.tuner.run(node, now.mono);
         self.trace.outputs(self.now, host, &h.name, &out);
@@ -512,6 +517,9 @@ impl World {
         }
         self.dispatch_outputs(host, &mut out);
         self.outbox = out;
+        if has_collected {
+            self.after_collection(host);
+        }
         if self.joining.waits_for(host) {
             self.check_ready(host);
         }
@@ -666,6 +674,9 @@ impl World {
     fn reply(&mut self, host: usize, command: CommandId, result: Result<Reply, CommandError>) {
         self.trace
             .note(self.now, format_args!("{}: {}", self.hosts[host].name, describe_reply(&result)));
+        if let Err(error) = &result {
+            self.check_refusal(command, error);
+        }
         self.seen.reply(command, self.now, result.clone());
         if let Ok(Reply::Written { dots, .. }) = &result {
             let durable = self.hosts[host].config.durable;

@@ -131,8 +131,7 @@ impl Holders {
 
     pub(super) fn hold(&self, world: &World) -> Result<(), String> {
         for (dot, written) in &world.seen().written {
-            let discarded = !world.config.strict && world.seen().discarded.contains(dot);
-            if discarded || self.held.get(dot).is_none_or(BTreeMap::is_empty) {
+            if self.held.get(dot).is_none_or(BTreeMap::is_empty) {
                 continue;
             }
             let cluster = world.cluster(written.host);

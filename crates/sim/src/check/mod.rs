@@ -21,6 +21,9 @@
 //! | 16 a process keeps its name and becomes a member | `swarm/processes.rs` | in random scenarios |
 //! | 17 nodes accept the packets of other nodes | `accepted` | at any moment |
 //! | 18 no node ignores a probe or a request of a live member | `silence` | at every packet |
+//! | 19 writes survive with any copy, and increments count once | `ledger` | at the end of a run |
+//! | 20 a delete wins against an earlier write of a failed member | `revoked` | at the end of a run |
+//! | 21 deletes are accepted, and restarts exhaust no value | `refusal` | at every reply |
 //!
 //! [`consistency`] checks the guarantees for clients.
 //!
@@ -48,10 +51,13 @@ mod faulty_events;
 mod foreign;
 mod garbage;
 mod idle;
+mod ledger;
 mod reach;
 mod ready;
+mod refusal;
 mod repeat;
 mod resurrection;
+mod revoked;
 mod sequence;
 mod silence;
 mod vector;
@@ -64,9 +70,11 @@ pub use equal::equal_states;
 pub use foreign::changes_nothing;
 pub use garbage::deletes_are_collected;
 pub use idle::becomes_idle;
+pub(crate) use ledger::Ledger;
 pub(crate) use reach::Reachability;
 pub(crate) use ready::Joining;
 pub use repeat::same_trace;
+pub(crate) use revoked::Grants;
 pub(crate) use silence::IncomingPacket;
 pub use vector::vectors_hold;
 

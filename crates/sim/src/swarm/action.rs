@@ -153,8 +153,7 @@ pub enum Action {
     Backup {
         host: usize,
     },
-    /// Replaces the data directory by its copy while the host is down, if other members have the
-    /// writes that this loses.
+    /// Replaces the data directory by its copy while the host is down.
     RollBack {
         host: usize,
     },
@@ -169,9 +168,34 @@ pub enum Action {
         key: u64,
         times: u64,
     },
+    /// Increments a counter.
     Count {
         host: usize,
-        by: i64,
+    },
+    /// Writes a new key that nothing replaces.
+    Record {
+        host: usize,
+    },
+    /// Writes a key for `Revoke` to delete.
+    Grant {
+        host: usize,
+        key: u64,
+    },
+    Revoke {
+        host: usize,
+        key: u64,
+    },
+    /// Increments a counter, deletes it, and writes a plain value under its key.
+    Reuse {
+        host: usize,
+        key: u64,
+    },
+    /// Restarts the process `times` times. Each process increments the same counter once it is
+    /// ready, and then runs for `every_ms`.
+    CountStarts {
+        host: usize,
+        times: usize,
+        every_ms: u64,
     },
     /// All nodes change one key at the same time, each in another way: as a counter, as a set and
     /// so on, by a plain write, or by a delete.
@@ -282,6 +306,7 @@ impl Action {
         use Action::*;
         matches!(self, Set { .. } | Delete { .. } | Group { .. } | Burst { .. })
             || matches!(self, Count { .. } | Clash { .. } | Feature { .. })
+            || matches!(self, Record { .. } | Grant { .. } | Revoke { .. } | Reuse { .. })
     }
 
     /// The numbers of the hosts in this action. Nodes are numbered from 0, nodes of the second
@@ -316,7 +341,12 @@ impl Action {
             | Backup { host }
             | RollBack { host }
             | Burst { host, .. }
-            | Count { host, .. }
+            | Count { host }
+            | Record { host }
+            | Grant { host, .. }
+            | Revoke { host, .. }
+            | Reuse { host, .. }
+            | CountStarts { host, .. }
             | Keyspaces { host, .. }
             | Ahead { host, .. } => vec![host],
             Newcomer { new, other, .. } => vec![new, other],

@@ -17,8 +17,9 @@ use crate::tap::Packet;
 use crate::world::World;
 
 impl Run<'_> {
-    pub(super) fn act(&mut self, mut action: Action) -> Result<(), String> {
-        // Skip actions about hosts that do not exist, or that would add a host that does exist.
+    /// Replaces the numbers of nodes by their hosts. Returns `None` for an action about a host that
+    /// does not exist, or that would add one that does.
+    fn resolve(&self, mut action: Action) -> Option<Action> {
         let added = match action {
             Action::Replace { new, .. }
             | Action::Newcomer { new, .. }
@@ -30,12 +31,17 @@ impl Run<'_> {
         }
         for node in action.hosts_mut() {
             match self.hosts.get(node) {
-                Some(_) if added == Some(*node) => return Ok(()),
+                Some(_) if added == Some(*node) => return None,
                 Some(&host) => *node = host,
                 None if added == Some(*node) => {}
-                None => return Ok(()),
+                None => return None,
             }
         }
+        Some(action)
+    }
+
+    pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
+        let Some(action) = self.resolve(action) else { return Ok(()) };
         if !action.is_user_operation() {
             self.record_disruption();
         }
@@ -44,6 +50,11 @@ impl Run<'_> {
             | Action::Delete { host, .. }
             | Action::Group { host, .. }
             | Action::Emit { host, .. }
+            | Action::Count { host }
+            | Action::Record { host }
+            | Action::Grant { host, .. }
+            | Action::Revoke { host, .. }
+            | Action::Reuse { host, .. }
             | Action::Tag { host, .. } => {
                 if self.is_running(host) {
                     self.user(action);
@@ -77,7 +88,7 @@ impl Run<'_> {
             | Action::RollBack { .. }
             | Action::Burst { .. }
             | Action::Contest { .. }
-            | Action::Count { .. }
+            | Action::CountStarts { .. }
             | Action::Clash { .. }
             | Action::Keyspaces { .. }
             | Action::Ahead { .. }
@@ -122,6 +133,17 @@ impl Run<'_> {
             Action::Tag { host, key, .. } => {
                 let unset = vec![name(key)];
                 self.world.command(host, Command::SetTags { set: Vec::new(), unset });
+            }
+            Action::Count { host } => self.world.count_once(host),
+            Action::Record { host } => self.world.write_once(host, format!("r{}", self.values)),
+            Action::Grant { host, key } => self.world.grant(host, format!("g{key}")),
+            Action::Revoke { host, key } => self.world.revoke(host, format!("g{key}")),
+            Action::Reuse { host, key } => {
+                let key = format!("m{key}");
+                self.world.add(host, &key, 1);
+                self.world.delete(host, &key);
+                self.world.run_for(Duration::from_millis(10));
+                self.world.set(host, key, value);
             }
             _ => unreachable!("not a user action"),
         }

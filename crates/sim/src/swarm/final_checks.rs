@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::clocks::Dot;
-use tidings_proto::io::{CommandError, Reply};
+use tidings_proto::io::{Command, CommandError, Reply, Status};
 
 use super::options::PermanentFault;
 use super::processes::DuplicateProcess;
 use super::run::Run;
 use crate::check::{ConvergenceTime, becomes_idle, converges, deletes_are_collected};
+use crate::world::World;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -27,8 +28,11 @@ impl Run<'_> {
         let healed = self.all_become_members()?;
         self.check_processes()?;
         self.end_aggregates();
+        self.next_writer_is_accepted()?;
         self.world.run_for(MINUTE + self.time_for_rejected_entries());
         becomes_idle(&mut self.world, 20)?;
+        // Collections in the meantime must not have changed any value.
+        self.check_processes()?;
         let deleted = self.delete_all()?;
         self.collect()?;
         self.stays_deleted(&deleted)?;
@@ -52,8 +56,31 @@ impl Run<'_> {
 
     fn check_processes(&mut self) -> Result<(), String> {
         self.check()?;
-        // A member at its limits may not be able to store the counter.
-        if self.is_full() { Ok(()) } else { self.check_counter() }
+        // A member at its limits may not be able to store the keys.
+        if self.is_full() {
+            return Ok(());
+        }
+        self.world.ledger_holds()?;
+        self.world.revoked_keys_are_gone()
+    }
+
+    /// Rule 21: however many processes have written, there is soon room for the next one.
+    fn next_writer_is_accepted(&mut self) -> Result<(), String> {
+        let Some(host) = self.world.members().next() else { return Ok(()) };
+        let start = self.world.now();
+        loop {
+            let write = self.world.count_start(host);
+            let reply = self.world.reply_to(write);
+            let Some(Err(error @ CommandError::Full { what: "writers", .. })) = reply else {
+                return Ok(());
+            };
+            if self.world.now().since(start) > HOUR {
+                let name = self.world.name(host);
+                return Err(format!("rule 21: {name} cannot write for {HOUR:?}: {error}"));
+            }
+            remove_failed_members(&mut self.world);
+            self.world.run_for(MINUTE);
+        }
     }
 
     /// Stops one of two processes with the same name. The other one must then become a member.
@@ -149,11 +176,7 @@ impl Run<'_> {
                 Some(Ok(Reply::Written { timestamp, .. }))
                     if Some((false, *timestamp)) < rejected => {}
                 Some(Ok(Reply::Written { dots, .. })) => deleted.push((key, dots[0])),
-                Some(Err(error @ CommandError::Full { .. })) => {
-                    let name = self.world.name(host);
-                    return Err(format!("rule 15: {name} cannot delete a key: {error}"));
-                }
-                _ => {} // a merging value is cleared instead of deleted
+                _ => self.world.no_key_is_stuck()?,
             }
         }
         Ok(deleted)
@@ -177,7 +200,12 @@ impl Run<'_> {
         let every = if contest { Duration::from_millis(100) } else { self.period() };
         let churn_host = dying.then(|| self.add_churn_host());
         let (mut values, mut died) = (self.values, self.world.now());
+        // Tombstones wait for a failed member until it is forgotten or an operator removes it.
+        let removes = self.config(0).member_retention > within / 4;
         deletes_are_collected(&mut self.world, within, every, &mut |world| {
+            if removes {
+                remove_failed_members(world);
+            }
             if contest {
                 let writers: Vec<usize> = world.members().collect();
                 for host in writers {
@@ -254,5 +282,15 @@ impl Run<'_> {
         let left = if stays { self.stop(host) } else { Ok(()) };
         self.destroy_host(host);
         left
+    }
+}
+
+/// Does what an operator does about members that will not come back.
+fn remove_failed_members(world: &mut World) {
+    for host in world.members().filter(|&host| world.view(host).failed() > 0).collect::<Vec<_>>() {
+        let failed = world.view(host).members().filter(|member| member.status == Status::Failed);
+        for name in failed.map(|member| member.name).collect::<Vec<_>>() {
+            world.command(host, Command::ForceLeave { name, prune: false });
+        }
     }
 }

@@ -8,6 +8,7 @@
 //! | `settings` | draws node settings |
 //! | `workload`, `network`, `restarts` | the workloads, and how their scenarios are drawn |
 //! | `action`, `execute` | the actions, and how they are executed |
+//! | `episodes` | faults that take many steps in a certain order |
 //! | `features` | commands that are rare in practice |
 //! | `clients` | clients with sessions, and their guarantees |
 //! | `processes`, `final_checks` | starts, stops, copies and name conflicts; the final checks |
@@ -19,6 +20,7 @@
 mod action;
 mod batch;
 mod clients;
+mod episodes;
 mod execute;
 mod features;
 mod final_checks;

@@ -9,11 +9,11 @@ use tidings_proto::base::rng::Rng;
 use super::action::{Action, FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::options::{Delay, Disks, HostOptions, NetworkOptions, Options, Profile, Step};
 use super::run::Run;
-use super::{Workload, clients, settings};
+use super::{Workload, clients, episodes, settings};
 use crate::setting::SETTINGS;
 
 /// The actions of the first phase, each with its minimum weight.
-const KINDS: [(&str, u64); 28] = [
+const KINDS: [(&str, u64); 29] = [
     ("set", 4), // make sure that there is data to lose
     ("hot", 0),
     ("delete", 0),
@@ -42,11 +42,15 @@ const KINDS: [(&str, u64); 28] = [
     ("leave", 0),
     ("force leave", 0),
     ("packet", 0),
+    ("outage", 0),
 ];
 
 pub(super) fn draw(seed: u64) -> Options {
     let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "network options");
+    // In a cluster of this size, only a sample of the members probes a suspect thoroughly.
+    let sampled = rng.chance(0.007);
     let nodes = match rng.below(4000) {
+        _ if sampled => 80 + rng.index(30),
         0 => 200,
         1..=40 => 20 + rng.index(41),
         41..=500 => 10 + rng.index(10),
@@ -77,14 +81,24 @@ pub(super) fn draw(seed: u64) -> Options {
         limits: None,
         lasting: Vec::new(),
     };
-    draw_settings(&mut options, &mut rng);
+    if !sampled {
+        draw_settings(&mut options, &mut rng);
+    }
     let config = options.config(0).expect("drawn settings are valid");
     options.network = draw_network_options(config.probe_timeout.as_micros() as u64, &mut rng);
     let periods = if nodes < 20 { 40 + rng.below(120) } else { 30 + rng.below(30) };
     options.safety_ms = periods * config.probe_period.as_millis() as u64;
-    let weight =
-        |(_, least): &(&str, u64)| least + if rng.chance(0.5) { 0 } else { 1 + rng.below(10) };
+    let weight = |&(kind, least): &(&str, u64)| match kind {
+        "outage" => u64::from(sampled),
+        _ if sampled => 0,
+        _ => least + if rng.chance(0.5) { 0 } else { 1 + rng.below(10) },
+    };
     options.weights = KINDS.iter().map(weight).collect();
+    if sampled {
+        // Rule 12 only applies on a reliable network.
+        (options.network.loss, options.network.corruption) = (0.0, 0.0);
+        options.safety_ms /= 2;
+    }
     options
 }
 
@@ -138,16 +152,18 @@ fn draw_network_options(timeout_us: u64, rng: &mut Rng) -> NetworkOptions {
     }
 }
 
-pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
-    let kind = run.options.draw_kind(&KINDS, rng).0;
-    let action = draw_action(kind, run, rng);
+pub(super) fn draw_steps(run: &Run<'_>, rng: &mut Rng) -> Vec<Step> {
+    let action = match run.options.draw_kind(&KINDS, rng).0 {
+        "outage" => return episodes::outage(run, rng),
+        kind => draw_action(kind, run, rng),
+    };
     let period_ms = run.period().as_millis() as u64;
     let then_ms = match rng.below(100) {
         0..50 => rng.below(period_ms / 25 + 1),
         50..98 => rng.below(period_ms * 3),
         _ => rng.below(period_ms * 20), // long enough for suspicions to end and records to expire
     };
-    Step { action, then_ms }
+    vec![Step { action, then_ms }]
 }
 
 fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {

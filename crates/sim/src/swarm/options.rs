@@ -198,7 +198,6 @@ impl Options {
             disk_latency: Duration::from_millis(self.world.disk_latency_ms),
             socket_buffer_bytes: self.world.socket_buffer_bytes,
             packets_kept: if self.workload == Workload::Network { 256 } else { 0 },
-            strict: self.workload.is_supervised(),
             ..WorldConfig::default()
         }
     }

@@ -9,21 +9,21 @@ use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::id::NodeId;
 use tidings_proto::base::operation::{Kind, Operation};
-use tidings_proto::io::{Command, CommandId, Status};
+use tidings_proto::io::{Command, Status};
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
 use tidings_proto::{Config, Time};
 
 use super::action::Action;
 use super::run::Run;
+use crate::fault::Backup;
 
 /// What a run must remember about its processes.
 #[derive(Default)]
 pub(super) struct Processes {
     /// Copies of data directories, by host.
-    backups: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<u8>>>,
+    backups: BTreeMap<usize, Backup>,
     pub(super) duplicates: Vec<DuplicateProcess>,
-    counts: Vec<(CommandId, i64)>,
     /// The time of the last action that was not a normal user operation.
     disturbed: Time,
 }
@@ -44,7 +44,6 @@ const LEAVING: Duration = Duration::from_secs(5);
 /// How often a node without a data directory is restarted at most. Each time it becomes a new
 /// member with the same name.
 const CRASH_LOOPS_MAX: usize = 60;
-const COUNTER: &[u8] = b"hits";
 
 impl Run<'_> {
     pub(super) fn lifecycle(&mut self, action: Action) -> Result<(), String> {
@@ -81,10 +80,12 @@ impl Run<'_> {
                 self.start_duplicate(host, other, new, directory);
             }
             Action::Backup { host } if self.world.is_durable(host) => {
-                self.processes.backups.insert(host, self.world.disk(host).snapshot());
+                self.processes.backups.insert(host, self.world.back_up(host));
             }
             Action::RollBack { host } if !self.world.is_up(host) && self.may_start(host) => {
-                self.roll_back(host);
+                if let Some(backup) = self.processes.backups.get(&host) {
+                    self.world.roll_back(host, backup.clone());
+                }
             }
             Action::Burst { host, keys, bytes } if self.is_running(host) => {
                 self.values += 1;
@@ -93,11 +94,8 @@ impl Run<'_> {
                 }
             }
             Action::Contest { key, times } => self.write_contended_key(key, times),
-            Action::Count { host, by } if self.is_running(host) => {
-                let (keyspace, key) = ("kv".to_owned(), COUNTER.to_vec());
-                let (kind, operation) = (Kind::Counter, Operation::Add(by));
-                let update = Command::Update { keyspace, key, kind, operation };
-                self.processes.counts.push((self.world.command(host, update), by));
+            Action::CountStarts { host, times, every_ms } if self.is_running(host) => {
+                self.count_starts(host, times, Duration::from_millis(every_ms));
             }
             Action::Clash { key, first } => self.write_mixed_kinds(key, first),
             Action::Keyspaces { host, count } if self.is_running(host) => {
@@ -175,15 +173,17 @@ impl Run<'_> {
         }
     }
 
-    fn roll_back(&mut self, host: usize) {
-        let Some(copy) = self.processes.backups.get(&host) else { return };
-        let lost = self.world.holds(host);
-        let has_all = |other: usize| {
-            let has = self.world.holds(other);
-            other != host && lost.iter().all(|(id, upto)| has.get(id).is_some_and(|h| h >= upto))
-        };
-        if (0..self.world.len()).any(has_all) {
-            self.world.roll_back(host, copy.clone());
+    fn count_starts(&mut self, host: usize, times: usize, lifetime: Duration) {
+        let most = if self.world.is_durable(host) { usize::MAX } else { CRASH_LOOPS_MAX };
+        let (within, every) = (self.period() * 10, Duration::from_millis(10));
+        for _ in 0..times.min(most) {
+            self.world.crash(host);
+            self.world.restart(host);
+            if self.world.run_while(within, every, |w| !w.view(host).synced()).is_none() {
+                return;
+            }
+            self.world.count_start(host);
+            self.world.run_for(lifetime);
         }
     }
 
@@ -302,32 +302,5 @@ impl Run<'_> {
         let up: Vec<usize> = self.world.up().collect();
         let prompt = up.iter().all(|&host| self.world.is_responsive(host));
         prompt && up.iter().all(|&a| up.iter().all(|&b| self.world.net.is_reliable(a, b)))
-    }
-
-    /// Checks rule 2 for the counter, if no data directory was lost: all acknowledged increments
-    /// are included.
-    pub(super) fn check_counter(&self) -> Result<(), String> {
-        let all = (0..self.world.len()).all(|host| self.world.is_durable(host) && !self.gone[host]);
-        if !all || self.processes.counts.is_empty() {
-            return Ok(());
-        }
-        let (mut least, mut most) = (0, 0);
-        for (command, by) in &self.processes.counts {
-            let reply = self.world.reply_to(*command);
-            least += if matches!(reply, Some(Ok(_))) { *by } else { 0 };
-            most += if matches!(reply, Some(Err(_))) { 0 } else { *by };
-        }
-        for host in self.world.members() {
-            let entry = self.world.entry(host, COUNTER);
-            let count =
-                entry.and_then(|e| e.merged).and_then(|merged| merged.number()).unwrap_or(0);
-            if !(least..=most).contains(&(count as i64)) {
-                return Err(format!(
-                    "rule 2: {} counts {count}: expected {least} to {most}",
-                    self.world.name(host)
-                ));
-            }
-        }
-        Ok(())
     }
 }

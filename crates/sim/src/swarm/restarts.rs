@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 
 use tidings_proto::base::rng::Rng;
 
-use super::Workload;
 use super::action::{Action, FIRST_ADDED_NODE};
 use super::options::{
     Delay, Disks, HostOptions, LoweredLimits, NetworkOptions, Options, PermanentFault, Profile,
     Step,
 };
 use super::run::Run;
+use super::{Workload, episodes};
 
 /// The actions, each with its minimum weight and a random addition.
-const KINDS: [(&str, u64, u64); 25] = [
+const KINDS: [(&str, u64, u64); 30] = [
     ("set", 3, 6),
     ("delete", 1, 4),
     ("burst", 0, 3),
@@ -41,6 +41,11 @@ const KINDS: [(&str, u64, u64); 25] = [
     ("backup", 0, 2),
     ("roll back", 0, 3),
     ("force leave", 0, 2),
+    ("record", 0, 3),
+    ("reuse", 0, 1),
+    ("count starts", 0, 2),
+    ("restore", 0, 3),
+    ("revoke", 0, 2),
 ];
 
 pub(super) fn draw(seed: u64) -> Options {
@@ -53,6 +58,10 @@ pub(super) fn draw(seed: u64) -> Options {
         // take this many periods.
         settings.insert("probe_period".to_owned(), "100ms".to_owned());
         settings.insert("tick".to_owned(), "6s".to_owned());
+    }
+    if !large && rng.chance(0.2) {
+        // Failed members are forgotten during the final checks.
+        settings.insert("member_retention".to_owned(), "4m".to_owned());
     }
     let lasting = [
         (PermanentFault::DeadSeed, 0.15),
@@ -124,9 +133,12 @@ fn draw_network_options(rng: &mut Rng) -> NetworkOptions {
     }
 }
 
-pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
-    let kind = run.options.draw_kind(&KINDS, rng).0;
-    let action = draw_action(kind, run, rng);
+pub(super) fn draw_steps(run: &Run<'_>, rng: &mut Rng) -> Vec<Step> {
+    let action = match run.options.draw_kind(&KINDS, rng).0 {
+        "restore" => return episodes::restore(run, rng),
+        "revoke" => return episodes::revoke(run, rng),
+        kind => draw_action(kind, run, rng),
+    };
     let period_ms = run.period().as_millis() as u64;
     let then_ms = match rng.below(100) {
         // Leave time for both processes to notice the conflict.
@@ -136,7 +148,7 @@ pub(super) fn draw_step(run: &Run<'_>, rng: &mut Rng) -> Step {
         // long enough to declare a member failed and to collect tombstones
         _ => rng.below(period_ms * 40),
     };
-    Step { action, then_ms }
+    vec![Step { action, then_ms }]
 }
 
 fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
@@ -159,7 +171,7 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
         }
         "contest" => Action::Contest { key: 0, times: 1 + rng.below(20) },
         "count" => match 1 + rng.below(100) {
-            by @ 1..=50 => Action::Count { host, by: by as i64 },
+            1..=50 => Action::Count { host },
             draw => Action::Clash { key: draw % 10, first: draw as usize / 10 },
         },
         "keyspaces" => Action::Keyspaces { host, count: 1 + rng.below(10) },
@@ -191,6 +203,13 @@ fn draw_action(kind: &str, run: &Run<'_>, rng: &mut Rng) -> Action {
         "name" | "directory" if run.can_add_node() && host < FIRST_ADDED_NODE => {
             let (new, directory) = (run.next_added_node(), kind == "directory");
             Action::Double { host, other, new, directory }
+        }
+        "record" => Action::Record { host },
+        "reuse" => Action::Reuse { host, key },
+        "count starts" => {
+            let small = run.options.nodes <= 3;
+            let times = if small && rng.chance(0.02) { 1100 } else { 1 << rng.below(7) };
+            Action::CountStarts { host, times, every_ms: 5 + rng.below(20_000 / times as u64) }
         }
         "backup" => Action::Backup { host },
         "roll back" => Action::RollBack { host },

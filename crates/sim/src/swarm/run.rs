@@ -252,11 +252,11 @@ impl<'a> Run<'a> {
                 let step = features::draw_step(self, &mut rare);
                 self.step(step, done)?;
             }
-            let step = match self.options.workload {
-                Workload::Network => network::draw_step(self, &mut rng),
-                Workload::Restarts | Workload::Overload => restarts::draw_step(self, &mut rng),
+            let steps = match self.options.workload {
+                Workload::Network => network::draw_steps(self, &mut rng),
+                Workload::Restarts | Workload::Overload => restarts::draw_steps(self, &mut rng),
             };
-            self.step(step, done)?;
+            steps.into_iter().try_for_each(|step| self.step(step, done))?;
         }
         Ok(())
     }
@@ -309,12 +309,16 @@ impl<'a> Run<'a> {
         let honest = self.options.liar.is_none();
         if honest {
             self.world.check_running()?;
+            self.world.no_key_is_stuck()?;
         }
         within_limits(&self.world, honest)?;
         packets_are_accepted(&self.world)?;
         self.world.no_member_was_ignored()?;
-        if self.options.workload.is_supervised() {
+        // Random settings may leave a suspect no time to answer.
+        if self.options.workload.is_supervised() || honest && self.options.settings.is_empty() {
             self.world.no_reachable_member_failed()?;
+        }
+        if self.options.workload.is_supervised() {
             self.world.ready_nodes_are_synced()?;
             self.check_names()?;
         }
@@ -336,7 +340,7 @@ impl<'a> Run<'a> {
         };
         let calm = self.period() * 6;
         let healed = converges(&mut self.world, bound, every, calm)?;
-        (self.rule)(&self.world)?;
+        self.check()?;
         Ok(Some(healed))
     }
 

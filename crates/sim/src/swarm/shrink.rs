@@ -132,9 +132,11 @@ impl Search<'_> {
             candidate.options.settings.remove(&name);
             self.fails(candidate);
         }
-        let changes: [fn(&mut Scenario); 12] = [
+        let changes: [fn(&mut Scenario); 14] = [
             |s| s.options.strangers = 0,
             |s| s.options.liar = None,
+            |s| s.options.limits = None,
+            |s| s.options.lasting.clear(),
             |s| s.options.network.loss = 0.0,
             |s| s.options.network.duplication = 0.0,
             |s| s.options.network.corruption = 0.0,
