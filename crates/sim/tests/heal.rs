@@ -77,3 +77,19 @@ fn a_large_cluster_split_in_half_heals_as_fast() {
     println!("{n} nodes split in half: healed after {healed:?}, busiest node {busiest} bytes");
     assert!(healed.is_some_and(|t| t <= Duration::from_secs(3)), "{:?}", counts(&world));
 }
+
+/// Suspicions from the partition are still open when it heals, and only the small side has them.
+#[test]
+fn no_member_is_declared_failed_after_a_short_partition_has_healed() {
+    let sizes = (10..20).map(|seed| (seed, 80, 9, 16)).chain([(1, 200, 12, 6), (2, 200, 3, 20)]);
+    for (seed, n, side, split) in sizes {
+        let mut world = World::converged(seed, WorldConfig::default(), n, &Config::lan());
+        world.run_for(Duration::from_secs(10));
+        world.split_off(0..side);
+        world.run_for(Duration::from_secs(split));
+        world.net.heal();
+        world.run_for(Duration::from_secs(50));
+        assert_eq!(world.no_reachable_member_failed(), Ok(()), "seed {seed}");
+        assert!(world.all_see_alive(n), "seed {seed}: {:?}", counts(&world));
+    }
+}

@@ -18,7 +18,7 @@ pub enum Purpose {
     Witness,
     /// Another node asked for help with its probe.
     Helper { asker: SocketAddr, asker_seq: u16 },
-    /// A lost member or a seed. Only an answer changes anything.
+    /// A lost member, a seed, or a suspect that others examine. Only an answer changes anything.
     Recontact,
     /// The member has answered over a stream only. More pings show whether datagrams reach it.
     Datagrams,

@@ -13,7 +13,7 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::flow;
 use crate::io::{Alarm, MemberChange};
-use crate::limits::EVIDENCE_MAX;
+use crate::limits::{EVIDENCE_MAX, PROBES_MAX};
 use crate::membership::record::{
     Accusers, Cause, Precedence, Record, SPARE_INCARNATIONS, Standing,
 };
@@ -42,9 +42,12 @@ const NOT_CONFIRMED: &str = "not confirmed";
 /// sent once per tick.
 const PROMPT_SUSPICIONS: usize = 4;
 
-/// In a cluster of any size, about this many members probe a suspect before they declare it failed.
-/// One refutation reaches all of them.
+/// In a cluster of any size, about this many members probe a suspect on all paths before they
+/// declare it failed.
 const LAST_WITNESSES: usize = 64;
+
+/// No suspect is asked while this many probes are in flight, which leaves room for regular ones.
+const ASKING_MAX: usize = PROBES_MAX * 3 / 4;
 
 /// The incarnation of a member may rise by this much at once, and by 100 per second since its last
 /// change. Honest members never exceed that, so records that do are rejected.
@@ -260,9 +263,10 @@ impl SwimCx<'_> {
         kept.map_or_else(Accusers::default, |c| c.accusers.clone())
     }
 
-    /// Probes the suspect if a hash of the suspicion selects this node as a witness.
-    fn probe_as_witness(&mut self, slot: Slot, witnesses: usize) {
-        let Some(suspicion) = self.swim.suspicions.get(slot) else { return };
+    /// Probes the suspect if a hash of the suspicion selects this node as a witness. Returns
+    /// whether it does.
+    fn probe_as_witness(&mut self, slot: Slot, witnesses: usize) -> bool {
+        let Some(suspicion) = self.swim.suspicions.get(slot) else { return false };
         let subject = self.swim.table.id(slot);
         let drawn = is_witness(
             &self.env.key,
@@ -281,6 +285,7 @@ impl SwimCx<'_> {
             let given = self.swim.health.stretch(self.env.config.probe_period);
             self.probe(slot, Purpose::Witness, given);
         }
+        drawn
     }
 
     /// The member answered a probe that was sent at `sent`, or its heartbeat counter rose then.
@@ -375,12 +380,20 @@ impl SwimCx<'_> {
         self.swim.suspicions.schedule(&terms, soonest);
     }
 
-    /// Probes the suspect before a verdict. In a large cluster only some members do.
+    /// Asks the suspect before a verdict. No node may leave that to others: after a partition it
+    /// can be the only one that still has the suspicion. Accusers and witnesses probe on all paths,
+    /// the rest of a large cluster sends one ping.
     fn ask_suspect(&mut self, slot: Slot, witnesses: usize) {
-        if let Some(suspicion) = self.swim.suspicions.get_mut(slot) {
-            suspicion.asked = Some(self.env.now.mono);
-            suspicion.attempt += 1;
-            self.probe_as_witness(slot, witnesses);
+        if self.swim.probes.len() >= ASKING_MAX {
+            return; // the question stays due, and the verdict waits for it
+        }
+        let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
+        suspicion.asked = Some(self.env.now.mono);
+        suspicion.attempt += 1;
+        let accuses = suspicion.accusers.contains(self.env.id);
+        let witnesses = if accuses { self.swim.table.size() } else { witnesses };
+        if !self.probe_as_witness(slot, witnesses) {
+            self.probe(slot, Purpose::Recontact, self.env.config.refused_wait);
         }
     }
 
@@ -442,7 +455,6 @@ impl SwimCx<'_> {
     /// contact where this node has not, or lie, so this node probes the member before it believes
     /// them. A verdict found during a sync may be old and only opens a normal suspicion.
     pub(crate) fn suspect_as_reported(&mut self, slot: Slot, record: &Record<'_>, fresh: bool) {
-        let now = self.env.now.mono;
         let opened = self.swim.suspicions.get(slot).is_none();
         self.env.stats.verdicts_reopened += u64::from(opened);
         self.suspect(slot, record.incarnation, &record.accusers);
@@ -452,12 +464,7 @@ impl SwimCx<'_> {
             return;
         }
         suspicion.failed_elsewhere = true;
-        let expected = terms.min.saturating_sub(terms.refused_wait).max(terms.refused_wait);
-        if now >= (suspicion.started + expected).max(suspicion.not_before) {
-            // This node has not heard the member for about as long as a verdict takes, so it need
-            // not wait for another probe.
-            suspicion.asked = Some(now - terms.refused_wait);
-        } else if opened {
+        if opened {
             let few = self.swim.suspicions.len() <= PROMPT_SUSPICIONS;
             let witnesses = if few { self.swim.table.size() } else { LAST_WITNESSES };
             self.ask_suspect(slot, witnesses);
