@@ -188,6 +188,8 @@ pub(crate) struct Host {
     pub(crate) service: Duration,
     /// When the process last started, continued after a stop, or changed its service time.
     pub(crate) steady_since: Time,
+    /// When the start of the process was complete. It answers nobody before its first commit.
+    pub(crate) started: Time,
     pub(crate) serving: bool,
     /// Whether a tick is in the inbox.
     pub(crate) tick_waiting: bool,

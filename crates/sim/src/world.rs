@@ -259,6 +259,7 @@ impl World {
             paused: None,
             service: Duration::ZERO,
             steady_since: Time::ZERO,
+            started: Time::NEVER,
             serving: false,
             tick_waiting: false,
             wake_at: Time::NEVER,
@@ -327,6 +328,7 @@ impl World {
         h.life += 1;
         h.wake_at = Time::NEVER;
         h.steady_since = now;
+        h.started = if h.config.durable { Time::NEVER } else { now };
         self.by_id.insert(h.id, host);
         self.checker.identity_started(h.id, &h.config.cluster);
         self.trace.note(now, format_args!("{} starts", self.hosts[host].name));
@@ -482,7 +484,10 @@ impl World {
                 let result = result.as_deref().map_err(|e| *e);
                 self.handle(host, Input::Response { id: RequestId(id), result });
             }
-            Waiting::Disk(Outcome::Done { upto }) => self.handle(host, Input::Persisted { upto }),
+            Waiting::Disk(Outcome::Done { upto }) => {
+                self.hosts[host].started = self.hosts[host].started.min(self.now);
+                self.handle(host, Input::Persisted { upto });
+            }
             Waiting::Disk(Outcome::Failed { seq }) => {
                 self.handle(host, Input::PersistFailed { seq });
             }

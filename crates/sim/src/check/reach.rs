@@ -75,7 +75,7 @@ impl World {
         let since = Time(self.now.0.checked_sub(span.as_nanos() as u64)?);
         let steady = [seen, sees].iter().all(|h| {
             let prompt = h.running() && !h.queues_input() && h.steady_since <= since;
-            prompt && h.node.as_ref().is_some_and(|node| !node.view().left())
+            prompt && h.started <= since && h.node.as_ref().is_some_and(|node| !node.view().left())
         });
         let same = seen.id == member.id && seen.addr == member.addr;
         (steady && same && self.reach.lasted(observer, subject, since)).then_some(span)

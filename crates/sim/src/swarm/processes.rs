@@ -174,9 +174,8 @@ impl Run<'_> {
     }
 
     fn count_starts(&mut self, host: usize, times: usize, lifetime: Duration) {
-        let most = if self.world.is_durable(host) { usize::MAX } else { CRASH_LOOPS_MAX };
         let (within, every) = (self.period() * 10, Duration::from_millis(10));
-        for _ in 0..times.min(most) {
+        for _ in 0..times {
             self.world.crash(host);
             self.world.restart(host);
             if self.world.run_while(within, every, |w| !w.view(host).synced()).is_none() {
