@@ -499,10 +499,21 @@ fn forgetting(choices: &mut Choices<'_>, out: &mut Vec<u8>) {
     let cut = WriteSet::from_iter((0..3).map(|_| run_of_writes(choices)));
     if choices.below(2) == 0 {
         let round = [0, 1, COMMIT_ROUND][choices.below(3)];
-        CollectRequest { pass, round, head, cut, upto: Hlc(0), gone }.put(out);
+        CollectRequest {
+            pass,
+            round,
+            head,
+            cut,
+            upto: Hlc(0),
+            gone,
+            forced: gone & 1 == 1,
+            settling: Vec::new(),
+        }
+        .put(out);
     } else {
         let (round, yes) = (choices.below(2) as u8, choices.below(4) > 0);
-        CollectResponse { pass, round, yes, head, clock: Hlc(0), gone, writes: cut }.put(out);
+        CollectResponse { pass, round, yes, head, clock: Hlc(0), gone, writes: cut, settled: gone }
+            .put(out);
     }
 }
 

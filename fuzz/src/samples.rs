@@ -385,9 +385,18 @@ pub fn forgettings() -> Samples {
     let cut: WriteSet =
         [run(1, 1, 4), run(2, 1, 1 << 40), run(2, 2 << 40, 3 << 40)].into_iter().collect();
     let (pass, head, gone, clock) = (1 << 50, 3, 2, Hlc(1 << 40));
-    let question =
-        CollectRequest { pass, round: COMMIT_ROUND, head, cut: cut.clone(), upto: clock, gone };
-    let consent = CollectResponse { pass, round: 1, yes: true, head, clock, gone, writes: cut };
+    let question = CollectRequest {
+        pass,
+        round: COMMIT_ROUND,
+        head,
+        cut: cut.clone(),
+        upto: clock,
+        gone,
+        forced: true,
+        settling: vec![tidings_proto::state::garbage::Settling { writer: 1, digest: 2 }],
+    };
+    let consent =
+        CollectResponse { pass, round: 1, yes: true, head, clock, gone, writes: cut, settled: 1 };
     let mut epochs = Epochs::default();
     (1..9).for_each(|pass| epochs.pass(pass << 40));
     vec![

@@ -439,9 +439,12 @@ pub struct Config {
     pub member_retention: Duration,
 
     /// Interval of garbage collection while there are deletes. A delete is dropped when all live
-    /// members have applied it; a failed member delays that by at most this long. A pass costs each
-    /// member a few hundred bytes. 0 turns it off.
+    /// members have applied it. A pass costs each member a few hundred bytes. 0 turns it off.
     pub gc_interval: Duration,
+    /// Memory for the tombstones that wait for failed members. Each counts as its key and 400 bytes.
+    /// Beyond it the oldest are dropped, and an older write of a failed member can bring their keys
+    /// back. 0 never waits.
+    pub tombstone_bytes_max: usize,
 
     /// Whether different fingerprints on probes start a sync. If off, only gossip spreads changes.
     pub anti_entropy: bool,
@@ -543,6 +546,7 @@ impl Config {
             peer_writes: 10_000,
             state_bytes_max: 1 << 30,
             keyspace_bytes_max: 1 << 30,
+            tombstone_bytes_max: 1 << 26,
             spread_target: Duration::ZERO,
             bytes_per_second: 0,
             aggregate_interval: Duration::from_millis(200),
@@ -672,6 +676,7 @@ impl Config {
         within("flap_half_life", self.flap_half_life, ms(0), secs(86_400))?;
         within("member_retention", self.member_retention, ms(100), secs(10 * 365 * 86_400))?;
         within("gc_interval", self.gc_interval, ms(0), secs(86_400))?;
+        count("tombstone_bytes_max", self.tombstone_bytes_max, 0, STATE_BYTES_MAX)?;
         count("syncs_max", self.syncs_max, 1, 64)?;
         within("scrub_cycle", self.scrub_cycle, ms(0), secs(365 * 86_400))?;
         within("event_window", self.event_window, ms(100), secs(86_400))?;
@@ -770,7 +775,7 @@ takes_effect! {
     bytes_per_second: Live, aggregate_interval: Live, seed_every: Live, recontacts: Live, cut_quiet: Live, flap_half_life: Live,
     split_policy: Live, split_quorum: Live, zone_crossing: Live, zones: Live, peer_allowance: Live, peer_writes: Live, state_bytes_max: Live, keyspace_bytes_max: Live, member_retention: Live, gc_interval: Live, anti_entropy: Live,
     gossip: Live, syncs_max: Live, reconciliation: Live, scrub_cycle: Live, event_window: Live,
-    events_per_origin: Live, clock_bound: Live, durable: Restart,
+    tombstone_bytes_max: Live, events_per_origin: Live, clock_bound: Live, durable: Restart,
 }
 
 const fn ms(ms: u64) -> Duration {

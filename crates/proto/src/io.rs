@@ -25,6 +25,7 @@ use crate::base::policy::Policy;
 use crate::base::session::Session;
 use crate::config::Config;
 
+pub(crate) use errors::DELETED_KIND;
 pub use errors::{CommandError, JoinFailure};
 pub use stats::Stats;
 
@@ -664,8 +665,7 @@ pub enum Alarm {
         /// The identity that this node gives up.
         id: NodeId,
     },
-    /// None of the members that this node remembers answered when it started, so it continues
-    /// alone. Its disk may be an older copy, so the driver draws a new identity in this case too.
+    /// No longer raised: a node that restarts alone keeps its identity.
     Alone {
         /// The identity that this node gives up.
         id: NodeId,
@@ -822,11 +822,21 @@ pub enum Alarm {
         /// Why it failed.
         reason: Arc<str>,
     },
+    /// A node was not admitted, because its release cannot read some entries of this cluster.
+    OlderRelease {
+        /// The address of the node.
+        from: SocketAddr,
+    },
+    /// Some records in the data directory could not be read at the start.
+    Unreadable {
+        /// Their number.
+        records: usize,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 26;
+    pub const KINDS: usize = 28;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -858,6 +868,8 @@ impl Alarm {
             Alarm::NoSeed { .. } => 23,
             Alarm::BrokenPacket { .. } => 24,
             Alarm::UnprovenConnection { .. } => 25,
+            Alarm::OlderRelease { .. } => 26,
+            Alarm::Unreadable { .. } => 27,
         }
     }
 }

@@ -96,8 +96,13 @@ pub const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Dots of overwritten entries that travel with the entry that replaced them. The oldest beyond it
 /// are left to syncs.
 pub const SUPERSEDED_MAX: usize = 16;
-/// Writers of one mergeable value. An operation of a further writer is refused.
+/// Writers of one mergeable value while some member runs an older release. An operation of a further
+/// writer is refused. Otherwise only the bytes of the value are limited.
 pub const WRITERS_MAX: usize = 1024;
+/// Departed writers that one fold removes from a value. Further ones are left to the next.
+pub const FOLDED_MAX: usize = 64;
+/// What a tombstone counts towards `tombstone_bytes_max` besides its key.
+pub const TOMBSTONE_OVERHEAD_BYTES: usize = 400;
 /// Earlier writes that a delta of a mergeable value can remove. Beyond it the whole value is sent.
 pub const DELTA_REMOVED_MAX: usize = 128;
 /// Bytes of a delta that combines several writes. Beyond it the oldest write is left out.

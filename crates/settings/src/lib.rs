@@ -57,7 +57,7 @@ pub const SETTINGS: &[Setting] = settings! {
     datagram_bytes: usize, changes_bytes: usize, burst_packets: usize, queue_max: usize, spread_target: Duration, bytes_per_second: usize, aggregate_interval: Duration, seed_every: u32,
     recontacts: usize, cut_quiet: Duration, split_policy: SplitPolicy, split_quorum: usize, member_retention: Duration, anti_entropy: bool, gossip: bool,
     flap_half_life: Duration, peer_allowance: u32, peer_writes: u32,
-    state_bytes_max: usize, keyspace_bytes_max: usize,
+    state_bytes_max: usize, keyspace_bytes_max: usize, tombstone_bytes_max: usize,
     syncs_max: usize, reconciliation: Reconciliation, scrub_cycle: Duration, event_window: Duration, events_per_origin: usize,
     clock_bound: Duration, gc_interval: Duration, peer_choice: PeerChoice, broadcast: Broadcast,
     hot_threshold: u32, hot_window: Duration, hot_bias: f64, hot_shed: usize,

@@ -74,7 +74,16 @@ fn a_stranger_gets_no_more_bytes_than_it_sent() {
     let run = Run { origin: member, from: 1, to: 1 };
     let dot = Dot { origin: member, seq: 99 };
     let cut: WriteSet = [run].into_iter().collect();
-    let collect = CollectRequest { pass: 1, round: 1, head: 0, cut, upto: Hlc(0), gone: 0 };
+    let collect = CollectRequest {
+        pass: 1,
+        round: 1,
+        head: 0,
+        cut,
+        upto: Hlc(0),
+        gone: 0,
+        forced: false,
+        settling: Vec::new(),
+    };
     let wait = secs(1);
     let ask = ReceiptRequest { now: true, number: 1, wait, runs: vec![run] };
     let advert = Advert { keyspace: "kv", key: b"k", dot };

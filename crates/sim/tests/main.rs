@@ -44,4 +44,5 @@ mod swarm;
 mod traces;
 mod tree;
 mod values;
+mod writers;
 mod zones;

@@ -386,6 +386,12 @@ const ROWS: &[Row] = &[
         measure: tombstones_collected,
     },
     Row {
+        setting: "tombstone_bytes_max",
+        low: |c| c.gc_interval = secs(1),
+        high: |c| (c.gc_interval, c.tombstone_bytes_max) = (secs(1), 0),
+        measure: tombstones_collected_without_a_member,
+    },
+    Row {
         setting: "anti_entropy",
         low: |c| c.anti_entropy = false,
         high: |_| {},
@@ -872,6 +878,14 @@ fn tombstones_collected(config: &Config) -> f64 {
     world.run_for(secs(1));
     world.delete(2, "k");
     world.run_for(secs(10));
+    total(&world, |w, h| w.node(h).stats().tombstones_collected)
+}
+
+fn tombstones_collected_without_a_member(config: &Config) -> f64 {
+    let mut world = converged(4, config);
+    world.crash(3);
+    world.delete(2, "k");
+    world.run_for(secs(30));
     total(&world, |w, h| w.node(h).stats().tombstones_collected)
 }
 

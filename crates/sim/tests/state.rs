@@ -411,7 +411,7 @@ fn a_failing_disk_refuses_writes_and_keeps_probing() {
     world.disk_mut(2).failing = true;
     let refused = world.set(2, "during", "v");
     world.run_for(secs(10));
-    assert_eq!(world.reply_to(refused), Some(&Err(CommandError::DiskFailed)));
+    assert_eq!(world.reply_to(refused), Some(&Err(CommandError::OutcomeUnknown)));
     let later = world.set(2, "during", "v");
     world.run_for(secs(60));
     assert_eq!(world.reply_to(later), Some(&Err(CommandError::DiskFailed)));

@@ -141,8 +141,12 @@ impl InSession<'_> {
     }
 
     async fn catch_up_to_write(&mut self) -> Result<(), Error> {
-        if !self.session.has_room(self.keyspace.node.id()) {
-            return Err(Error::Refused(CommandError::SessionFull));
+        if self.session.dots().count() >= tidings_proto::base::session::SESSION_WRITERS_MAX {
+            let mut session = self.session.clone();
+            let shortened = self.keyspace.node.query(move |view, _| {
+                view.make_room(&mut session, view.writer()).then_some(session)
+            });
+            self.session.clone_from(&shortened.await?.ok_or(CommandError::SessionFull)?);
         }
         self.catch_up_to_read().await
     }

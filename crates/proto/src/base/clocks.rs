@@ -121,12 +121,13 @@ impl HybridClock {
     }
 }
 
-/// Names one write: number `seq` of node `origin`.
+/// Names one write: number `seq` of the writer `origin`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// The node that made the write.
+    /// The writer: the id of the node in its first process, and another id after each restart.
+    /// [`Dot::is_from`] recognises all of them.
     pub origin: NodeId,
-    /// The number of the write on that node.
+    /// The number of the write among those of its writer.
     pub seq: u64,
 }
 
@@ -139,7 +140,7 @@ impl fmt::Debug for Dot {
 /// Consecutive writes of one node, such as an atomic group or a prefix of its history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Run {
-    /// The node that made the writes.
+    /// The writer, as in [`Dot::origin`].
     pub origin: NodeId,
     /// The number of the first write.
     pub from: u64,

@@ -2,12 +2,20 @@
 //!
 //! A writer's value includes all of its earlier writes, so one number for each writer is enough.
 
-/// Names one write like a [`Dot`](super::clocks::Dot), with the short identity of the node. A
+use super::clocks::Dot;
+
+/// Names one write like a [`Dot`], with the short identity of the node. A
 /// context of five writers then fits 60 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShortDot {
     pub writer: u64,
     pub seq: u64,
+}
+
+impl From<Dot> for ShortDot {
+    fn from(dot: Dot) -> ShortDot {
+        ShortDot { writer: dot.origin.short(), seq: dot.seq }
+    }
 }
 
 /// A version vector over the writers of one key, ascending by writer.
@@ -40,14 +48,21 @@ impl Context {
 
     #[doc(hidden)]
     pub fn join(&mut self, other: &Context) {
-        for &(writer, seq) in &other.0 {
-            self.add(ShortDot { writer, seq });
-        }
+        // Sorting merges the two ascending runs in linear time.
+        self.0.extend_from_slice(&other.0);
+        self.0.sort_by_key(|&(writer, seq)| (writer, std::cmp::Reverse(seq)));
+        self.0.dedup_by_key(|pair| pair.0);
+        self.0.shrink_to_fit();
     }
 
     #[doc(hidden)]
     pub fn dots(&self) -> impl Iterator<Item = ShortDot> + '_ {
         self.0.iter().map(|&(writer, seq)| ShortDot { writer, seq })
+    }
+
+    /// Removes the writers of which `other` covers all writes.
+    pub(crate) fn remove(&mut self, other: &Context) {
+        self.0.retain(|&(writer, seq)| other.upto(writer) < seq);
     }
 
     /// Builds a context from pairs; `None` unless writers ascend and all numbers are above 0.

@@ -12,3 +12,4 @@ pub mod session;
 pub mod slots;
 pub mod time;
 pub mod token;
+pub mod writer;

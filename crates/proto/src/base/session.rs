@@ -53,6 +53,10 @@ impl Session {
         self.pairs.len() < SESSION_WRITERS_MAX || self.pairs.contains_key(&origin)
     }
 
+    pub(crate) fn remove(&mut self, mut unneeded: impl FnMut(Dot) -> bool) {
+        self.pairs.retain(|&origin, &mut seq| !unneeded(Dot { origin, seq }));
+    }
+
     /// Records a use at this time.
     #[doc(hidden)]
     pub fn used(&mut self, wall_ms: u64) {

@@ -38,6 +38,8 @@ impl Alarm {
         "no_seed",
         "broken_packet",
         "unproven_connection",
+        "older_release",
+        "unreadable",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -91,6 +93,8 @@ impl fmt::Display for Alarm {
             Alarm::StateFault { peer } => {
                 write!(f, "same version vector as {peer} but different entries: comparing all")
             }
+            Alarm::OlderRelease { from } => write!(f, "{from} is too old to join: upgrade it"),
+            Alarm::Unreadable { records } => write!(f, "skipped {records} damaged records on disk"),
             Alarm::DiskFailed => {
                 f.write_str("the data directory refused a write: writes are refused")
             }

@@ -186,6 +186,9 @@ pub enum CommandError {
     },
     /// A setting that is out of bounds, or that cannot change while the node runs.
     Setting(ConfigError),
+    /// The disk failed while it stored the write. The write is undone when the disk recovers, but it
+    /// may take effect if the node restarts before that.
+    OutcomeUnknown,
 }
 
 /// Why a node could not join through an address.
@@ -230,6 +233,13 @@ impl fmt::Display for JoinFailure {
     }
 }
 
+/// What a key holds that cannot change its kind yet.
+pub(crate) const DELETED_KIND: &str = "deleted value";
+const NOT_COLLECTED: &str = "the deleted key had another kind: upgrade all members, or wait until \
+    the delete is garbage-collected";
+const OUTCOME_UNKNOWN: &str = "outcome unknown: the data directory does not accept writes, but this \
+    one may be stored and take effect after a restart";
+
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -260,10 +270,10 @@ impl fmt::Display for CommandError {
                 write!(f, "{name:?} is alive: run `tidings leave` on that node instead")
             }
             CommandError::JoinFailed { addr, reason } => put_join_failed(f, (*addr, *reason)),
-            CommandError::Kind { holds } => write!(
-                f,
-                "the key holds a {holds}: to change its kind, delete the key and wait a minute"
-            ),
+            CommandError::Kind { holds: DELETED_KIND } => f.write_str(NOT_COLLECTED),
+            CommandError::Kind { holds } => {
+                write!(f, "the key holds a {holds}: to change its kind, delete the key first")
+            }
             CommandError::Aggregate { name, expected } => {
                 write!(f, "aggregate {name:?}: expected {expected}")
             }
@@ -281,6 +291,7 @@ impl fmt::Display for CommandError {
             CommandError::Stale { missing } => put_missing(f, missing),
             CommandError::SessionExpired => f.write_str("session expired: start a new one"),
             CommandError::SessionFull => f.write_str("the session has 32 writers: start a new one"),
+            CommandError::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
             CommandError::DiskFailed => f.write_str("the data directory does not accept writes"),
             CommandError::NotSynced => f.write_str("not yet synchronised with the cluster"),
             CommandError::NoSeed { addr, reason } => put_no_seed(f, (*addr, *reason)),

@@ -39,7 +39,9 @@ pub struct Facts {
 
 /// The newest version of the protocol that this release understands. `docs/compatibility.md` says
 /// when to raise it.
-pub const PROTOCOL: u8 = 2;
+pub const PROTOCOL: u8 = 3;
+/// The first version that understands extended entries, and services under a writer id.
+pub const EXTENDED_SINCE: u8 = 3;
 
 /// The lowest bit of the flags. The other bits hold the version of the protocol minus 1, because
 /// the first release leaves them 0.

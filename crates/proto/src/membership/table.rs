@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::facts::Facts;
+use super::facts::{EXTENDED_SINCE, Facts};
 use super::known::KnownMember;
 use super::record::{Precedence, Standing};
 use crate::base::hash::{Fingerprint, HashKey, domain};
@@ -134,6 +134,8 @@ pub struct Table {
     /// Failed peers, confirmed or not, in the order in which they are contacted again.
     lost: Vec<Slot>,
     recontacted: usize,
+    /// Members with a version of the protocol before [`EXTENDED_SINCE`].
+    older: Vec<Slot>,
     fingerprint: Fingerprint,
     /// Increases with every visible change of the table.
     index: u64,
@@ -161,6 +163,7 @@ impl Table {
             probed: 0,
             lost: Vec::new(),
             recontacted: 0,
+            older: Vec::new(),
             fingerprint: Fingerprint::default(),
             index: 1,
             changes: [ME; CHANGES_KEPT],
@@ -252,6 +255,8 @@ impl Table {
     }
 
     fn replace_facts(&mut self, slot: Slot, facts: Arc<Facts>) {
+        self.older.retain(|&other| other != slot);
+        self.older.extend((facts.protocol < EXTENDED_SINCE).then_some(slot));
         let renamed = self.facts(slot).name != facts.name;
         if renamed {
             let hash = name_hash(&self.facts(slot).name);
@@ -287,6 +292,7 @@ impl Table {
         self.by_name.remove(name, slot);
         self.by_id.remove(self.id(slot).short(), slot);
         self.facts[slot as usize] = None;
+        self.older.retain(|&other| other != slot);
         self.free.push(slot);
         self.record_change(slot);
     }
@@ -353,6 +359,11 @@ impl Table {
 
     pub fn find_short(&self, short: u64) -> Option<Slot> {
         self.by_id.find(short, |slot| self.id(slot).short() == short)
+    }
+
+    /// The members that run an older release, whatever their standing.
+    pub fn older(&self) -> &[Slot] {
+        &self.older
     }
 
     /// The member with the same facts as this record, if its facts have not changed. The facts
@@ -567,6 +578,7 @@ impl Table {
         let (facts, by_id) = (&self.facts, &mut self.by_id);
         by_id.insert(in_use(facts, slot).id.short(), slot, |s| in_use(facts, s).id.short());
         self.index_name(slot);
+        self.older.extend((self.facts(slot).protocol < EXTENDED_SINCE).then_some(slot));
         slot
     }
 

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::io::{CommandId, Output};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::table::Slot;
-use crate::state::disk::{Recovered, Reserved};
+use crate::state::disk::Recovered;
 use crate::state::store::Store;
 
 /// The components and the outbox of one node, by default node 1.
@@ -59,7 +59,7 @@ impl Alone {
             gossip: Gossip::new(&config, &seed, now.mono),
             swim: Swim::new(&config, me.id, &seed, own, now.mono),
             replica: Replica::new(&config, me.id, &seed, store, &Recovered::default(), now),
-            env: Env::new(config, key, me, false, Reserved::default(), now),
+            env: Env::new(config, key, me, &Recovered::default(), now),
         }
     }
 

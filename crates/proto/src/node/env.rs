@@ -10,10 +10,12 @@ use crate::base::clocks::Dot;
 use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
+use crate::base::writer;
 use crate::config::Config;
 use crate::io::{Alarm, Event, Outbox, Output, Persist, RequestId, Stats};
 use crate::state::disk;
 use crate::state::disk::Reserved;
+use crate::state::unsaved::Unsaved;
 use crate::wire::packet;
 
 /// State that all components share.
@@ -21,8 +23,8 @@ pub(super) struct Env {
     pub config: Config,
     pub key: HashKey,
     pub id: NodeId,
-    /// No earlier process used this identity.
-    pub fresh: bool,
+    /// The id under which this process numbers its writes. No other process has it.
+    pub writer: NodeId,
     pub boot: u64,
     pub stats: Stats,
     pub phase: Phase,
@@ -32,9 +34,6 @@ pub(super) struct Env {
     pub next_request: u64,
     /// Live members that did not answer the last stream requests, and how many in a row.
     pub unanswered: BTreeMap<SocketAddr, u32>,
-    /// The disk no longer says which sequence numbers were used. The node must not run under this
-    /// identity.
-    pub numbers_lost: bool,
     /// When the input that is being handled arrived.
     pub now: Now,
     /// What handling it produces. This is the caller's outbox, lent for the duration of one call.
@@ -47,14 +46,16 @@ impl Env {
         config: Config,
         key: HashKey,
         identity: &Identity,
-        numbers_lost: bool,
-        reserved: Reserved,
+        recovered: &disk::Recovered,
         now: Now,
     ) -> Env {
         Env {
             key,
             id: identity.id,
-            fresh: identity.fresh,
+            writer: match identity.fresh {
+                true => identity.id,
+                false => writer::of_process(identity.id, identity.boot),
+            },
             boot: identity.boot,
             stats: Stats::default(),
             phase: if config.durable { Phase::Starting } else { Phase::Running },
@@ -62,10 +63,9 @@ impl Env {
             asked: BTreeMap::new(),
             next_request: 0,
             unanswered: BTreeMap::new(),
-            numbers_lost,
             now,
             out: Outbox::default(),
-            journal: Journal::new(reserved),
+            journal: Journal::new(recovered),
             config,
         }
     }
@@ -87,6 +87,7 @@ impl Env {
     pub(super) fn persist(&mut self, changes: Vec<disk::DiskChange>) -> u64 {
         self.journal.persist_seq += 1;
         let seq = self.journal.persist_seq;
+        self.journal.unsaved.sent(seq, &changes);
         self.out.items.push(Output::Persist(Persist { seq, changes }));
         seq
     }
@@ -149,10 +150,16 @@ pub(super) struct Journal {
     pub reservations: VecDeque<(u64, Reserved)>,
     /// Changes of member records for the next transaction.
     pub member_changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    pub unsaved: Unsaved,
+    /// Whether the disk is marked as one that older releases must not open.
+    pub is_extended: bool,
+    /// The pairs that could not be read at the start.
+    pub unreadable: usize,
 }
 
 impl Journal {
-    fn new(reserved: Reserved) -> Journal {
+    fn new(recovered: &disk::Recovered) -> Journal {
+        let reserved = recovered.reserved.unwrap_or_default();
         Journal {
             persist_seq: 0,
             durable_upto: 0,
@@ -160,6 +167,9 @@ impl Journal {
             asked: reserved,
             reservations: VecDeque::new(),
             member_changes: BTreeMap::new(),
+            unsaved: Unsaved::default(),
+            is_extended: recovered.is_extended,
+            unreadable: recovered.unreadable,
         }
     }
 }

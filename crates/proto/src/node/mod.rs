@@ -83,8 +83,8 @@ pub struct Identity {
     pub boot: u64,
     /// An older identity that this one replaces, because it was copied or retired.
     pub replaces: Option<NodeId>,
-    /// The identity was created by this process, so no earlier process can have used its sequence
-    /// numbers.
+    /// The identity was created by this process, so it can serve as the writer id. Otherwise the
+    /// writer id depends on `boot`.
     pub fresh: bool,
 }
 
@@ -160,25 +160,19 @@ impl Node {
         let mut store = Store::with_limits(key, config.durable, config.limits);
         let disk = disk::recover(&recovered.pairs, &mut store, &key, now);
         let (own, precedence) = own_record(&key, &config.zones, &identity, disk.reserved, now)?;
-        let remembers_others = disk.members.iter().any(|facts| facts.id != identity.id);
-        let numbers_lost =
-            are_numbers_lost(&recovered, disk.reserved, &store, &identity, remembers_others);
+        let env = Env::new(config, key, &identity, &disk, now);
+        let config = &env.config;
+        let mut swim = Swim::new(config, identity.id, &seed, (facts, own, precedence), now.mono);
+        swim.unmet = swim::roster::Unmet::new(&disk.members, now.mono);
         let node = Node {
-            gossip: Gossip::new(&config, &seed, now.mono),
-            swim: Swim::new(&config, identity.id, &seed, (facts, own, precedence), now.mono),
-            replica: Replica::new(&config, identity.id, &seed, store, &disk, now),
+            gossip: Gossip::new(config, &seed, now.mono),
+            swim,
+            replica: Replica::new(config, env.writer, &seed, store, &disk, now),
             aggregates: Aggregates::new(&seed),
             receipts: Receipts::new(&seed),
-            housekeeping: now.mono + housekeeping_interval(&config),
+            housekeeping: now.mono + housekeeping_interval(config),
             deadline: Time::NEVER,
-            env: Env::new(
-                config,
-                key,
-                &identity,
-                numbers_lost,
-                disk.reserved.unwrap_or_default(),
-                now,
-            ),
+            env,
         };
         Ok(node.restore_members(disk.members, recovered.members.as_deref(), now.mono))
     }
@@ -297,14 +291,6 @@ impl Node {
     fn run_timers(&mut self) {
         let now = self.env.now.mono;
         match self.env.phase {
-            Phase::Starting if self.env.numbers_lost => {
-                self.env.numbers_lost = false;
-                self.env.phase = Phase::Left;
-                let id = self.env.id;
-                let alone = !self.swim.joins.remembers_members();
-                let alarm = if alone { Alarm::Alone { id } } else { Alarm::IdentityTaken { id } };
-                return self.env.out.event(Event::Alarm(alarm));
-            }
             Phase::Starting => return self.replica().retry_disk(),
             Phase::Left => return self.replica().cancel_readers(),
             Phase::Leaving(leaving) if leaving.next_deadline() <= now => {
@@ -386,7 +372,7 @@ impl Node {
         let mut changes = Vec::new();
         let entries = self.replica.store.since(0).map(|kept| &kept.entry);
         changes.extend(entries.map(|entry| disk::entry_change(entry, &self.env.key, now)));
-        replica::durability::put_vectors(&self.env, &self.replica, &self.swim, &mut changes);
+        replica::durability::put_vectors(&self.replica, &self.swim, &mut changes);
         changes.into_iter().filter_map(|(at, value)| Some((at, value?))).collect()
     }
 
@@ -396,23 +382,6 @@ impl Node {
     pub fn flip_bit(&mut self, keyspace: &str, key: &[u8]) -> bool {
         self.replica.store.slot(keyspace, key).is_some_and(|slot| self.replica.store.flip_bit(slot))
     }
-}
-
-/// Whether it is unknown which sequence numbers this identity has used. Using one twice would
-/// corrupt the data of the cluster, so the node needs a new identity.
-///
-/// The disk may be an older copy, or have lost the numbers. Members that it remembers can tell: the
-/// node asks them first. If it remembers none, nobody can.
-fn are_numbers_lost(
-    recovered: &Snapshot,
-    reserved: Option<Reserved>,
-    store: &Store,
-    identity: &Identity,
-    remembers_others: bool,
-) -> bool {
-    let was_here = !identity.fresh && !recovered.pairs.is_empty();
-    let unknown = reserved.is_none() || store.has_unknown_writes_of(identity.id);
-    was_here && (unknown || !remembers_others)
 }
 
 fn own_record(

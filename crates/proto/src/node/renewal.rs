@@ -43,12 +43,7 @@ impl Default for Renewal {
 impl Renewal {
     /// Schedules a renewal if this alarm of the node calls for one.
     pub fn on_alarm(&mut self, alarm: &Alarm, node: &Node, now: Time) {
-        let needed = match alarm {
-            Alarm::IdentityTaken { id } => *id == node.env.id,
-            // The node would be paused until its disk works. It keeps searching instead.
-            Alarm::Alone { id } => *id == node.env.id && !node.view().writes_refused(),
-            _ => false,
-        };
+        let needed = *alarm == Alarm::IdentityTaken { id: node.env.id };
         if needed && let Step::Idle { not_before } = self.0 {
             self.0 = Step::Due(now.max(not_before));
         }

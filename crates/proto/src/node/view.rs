@@ -312,14 +312,34 @@ impl<'a> View<'a> {
         session: &mut Session,
     ) -> Result<(), CommandError> {
         let merged = entry.merged.iter().flat_map(|merged| merged.context().dots());
-        let mut fits = session.add(entry.dot);
-        for dot in merged {
-            let Some(origin) = self.node.replica.store.vector().origin_of(dot.writer) else {
-                return Err(CommandError::NotSynced);
-            };
-            fits &= session.add(Dot { origin, seq: dot.seq });
-        }
+        let vector = self.node.replica.store.vector();
+        // A writer that the vector lacks was removed from it, after all members had its writes.
+        let known =
+            merged.filter_map(|it| Some(Dot { origin: vector.origin_of(it.writer)?, seq: it.seq }));
+        let fits = known
+            .chain([entry.dot])
+            .all(|dot| self.make_room(session, dot.origin) && session.add(dot));
         if fits { Ok(()) } else { Err(CommandError::SessionFull) }
+    }
+
+    /// Whether a client session can hold a write of this writer. If it is full, it forgets the
+    /// writers whose writes every member has.
+    pub fn make_room(&self, session: &mut Session, writer: NodeId) -> bool {
+        if !session.has_room(writer) {
+            let is_long_gone = |origin| self.node.swim.is_long_gone(origin, self.node.env.now);
+            session.remove(|dot| self.covers(dot) && is_long_gone(dot.origin));
+        }
+        session.has_room(writer)
+    }
+
+    /// The id under which this process numbers its writes.
+    pub fn writer(&self) -> NodeId {
+        self.node.env.writer
+    }
+
+    /// Whether some member runs a release before version 3 of the protocol.
+    pub fn has_older_member(&self) -> bool {
+        self.node.swim.has_older_member(self.node.env.now.mono)
     }
 
     /// The writes that a client session has seen and this node lacks.

@@ -101,6 +101,8 @@ impl Entry {
 pub(super) struct Causal {
     /// For each writer the latest applied write that is not a cause of another applied write.
     nearest: BTreeMap<NodeId, u64>,
+    /// Writers whose writes every member has. A long list of causes leaves them out.
+    implied: BTreeSet<NodeId>,
     held: BTreeMap<Dot, Entry>,
     held_bytes: usize,
     /// Pairs of a missing write and the entry that waits for it.
@@ -118,6 +120,7 @@ impl Default for Causal {
     fn default() -> Causal {
         Causal {
             nearest: BTreeMap::new(),
+            implied: BTreeSet::new(),
             held: BTreeMap::new(),
             held_bytes: 0,
             awaited: BTreeSet::new(),
@@ -197,6 +200,27 @@ impl Store {
             causes.add(Dot { origin, seq });
         }
         causes
+    }
+
+    /// Finds the writers that long lists of causes leave out. Otherwise the writers of past
+    /// processes would fill these lists, and every write would have to wait for a sync.
+    pub fn find_implied_causes(&mut self, is_long_gone: impl Fn(NodeId) -> bool) {
+        if self.causal.nearest.is_empty() {
+            return;
+        }
+        self.causal.implied = self.vector.origins().filter(|&it| is_long_gone(it)).collect();
+        if self.causal.nearest.len() > CAUSES_MAX / 2 {
+            self.causal.nearest.retain(|&origin, _| !is_long_gone(origin));
+        }
+    }
+
+    /// Removes the implied causes of an entry that has many.
+    pub(super) fn shorten_causes(&self, entry: &mut Entry) {
+        if let Some(long) = entry.fields.causes().filter(|it| it.dots.len() > CAUSES_MAX / 2) {
+            let mut causes = long.clone();
+            causes.dots.retain(|dot| !self.causal.implied.contains(&dot.origin));
+            entry.fields.set_causes(Some(causes));
+        }
     }
 
     /// Sets whether entries wait for their causes. If they do not, causal keyspaces must not be

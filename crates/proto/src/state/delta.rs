@@ -146,7 +146,12 @@ impl Store {
         let slot = self.slot(&delta.keyspace, &delta.key)?;
         let standing = &self.kept(slot).entry;
         let mut value = (**standing.merged.as_ref()?).clone();
-        if delta.writes.ranges().any(|range| self.is_over(range, value.context())) {
+        // Only the first generation has deltas, and only whole values say what was folded.
+        let is_folded = |write| value.has_seen(write) && !value.context().covers(write);
+        if standing.fields.generation() > 0
+            || delta.change.upto().dots().any(is_folded)
+            || delta.writes.ranges().any(|range| self.is_over(range, value.context()))
+        {
             return None;
         }
         match value.apply_delta(&delta.change) {

@@ -16,7 +16,7 @@ use crate::state::epochs::Epochs;
 use crate::state::store::Store;
 use crate::wire::codec::{Decoded, Reader, below_max, put_id, put_u32, put_u64, put_varint};
 
-const RESERVED: u8 = b'I';
+pub(super) const RESERVED: u8 = b'I';
 const ENTRY: u8 = b'E';
 const ORIGIN: u8 = b'V';
 const MEMBER: u8 = b'M';
@@ -80,15 +80,38 @@ pub fn entry_change(entry: &Entry, key: &HashKey, now: Now) -> DiskChange {
 }
 
 pub fn origin_change(vector: &VersionVector, origin: NodeId) -> DiskChange {
-    own_origin_change(vector, origin, vector.upto(origin))
+    own_origin_change(vector, origin, None)
 }
 
-/// The version vector's part for this node's own writes, as of a write that becomes durable in the
-/// same transaction.
-pub fn own_origin_change(vector: &VersionVector, me: NodeId, upto: u64) -> DiskChange {
-    let mut at = vec![ORIGIN];
-    put_id(&mut at, me);
-    (at, (upto > 0 || vector.knows(me)).then(|| encode_applied(vector, me, upto)))
+/// The same for a writer of this node, with the first and the last of its numbers that the disk
+/// records before the version vector does.
+pub fn own_origin_change(
+    vector: &VersionVector,
+    origin: NodeId,
+    ahead: Option<(u64, u64)>,
+) -> DiskChange {
+    let mut value = Vec::new();
+    put_varint(&mut value, vector.upto(origin));
+    for &(from, to) in vector.beyond(origin).iter().chain(&ahead) {
+        put_varint(&mut value, from);
+        put_varint(&mut value, to);
+    }
+    (origin_key(origin), (ahead.is_some() || vector.knows(origin)).then(|| checked(value)))
+}
+
+/// The disk key of a writer's part of the version vector.
+pub fn origin_key(origin: NodeId) -> Vec<u8> {
+    [&[ORIGIN], &origin.0[..]].concat()
+}
+
+/// The writer that belongs to this disk key.
+pub fn origin_at(place: &[u8]) -> Option<NodeId> {
+    place.strip_prefix(&[ORIGIN])?.try_into().ok().map(NodeId)
+}
+
+/// Sets or removes [`FORMAT_KEY`].
+pub fn format_change(is_extended: bool) -> DiskChange {
+    (FORMAT_KEY.to_vec(), is_extended.then(|| checked(Vec::new())))
 }
 
 pub fn member_change(facts: &Facts, known: bool) -> DiskChange {
@@ -111,16 +134,6 @@ pub fn epochs_change(epochs: &Epochs) -> DiskChange {
     (vec![EPOCHS], Some(checked(value)))
 }
 
-fn encode_applied(vector: &VersionVector, origin: NodeId, upto: u64) -> Vec<u8> {
-    let mut value = Vec::new();
-    put_varint(&mut value, upto);
-    for &(from, to) in vector.beyond(origin) {
-        put_varint(&mut value, from);
-        put_varint(&mut value, to);
-    }
-    checked(value)
-}
-
 /// Appends a checksum to a value.
 fn checked(mut value: Vec<u8>) -> Vec<u8> {
     let sum = content_address(&value) as u32;
@@ -140,12 +153,14 @@ pub struct Recovered {
     pub reserved: Option<Reserved>,
     pub members: Vec<Facts>,
     pub epochs: Epochs,
+    /// Whether [`FORMAT_KEY`] exists.
+    pub is_extended: bool,
     /// Pairs that could not be read. They stay on disk and are reported.
     pub unreadable: usize,
 }
 
-/// Restores entries and version vector into `store`, and returns the rest. An unreadable entry is
-/// not covered by the version vector, so a sync brings it again.
+/// Restores entries and version vector into `store`, and returns the rest. A comparison with a
+/// peer brings an unreadable entry again.
 pub fn recover(
     pairs: &[(Vec<u8>, Vec<u8>)],
     store: &mut Store,
@@ -202,6 +217,7 @@ fn read_pair(
             store.restore_origin(origin, upto, &beyond);
         }
         EPOCHS => into.epochs = Epochs::restore(value).ok()?.with_plausible_floor(now.wall_ms),
+        FORMAT => into.is_extended = true,
         MEMBER => into.members.push(Facts::decode(value).ok()?),
         _ => return None,
     }

@@ -11,7 +11,7 @@ use crate::base::operation::Kind;
 use crate::base::time::{Now, Time};
 use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, MERGED_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX,
-    WRITES_PER_COMMAND_MAX,
+    WRITERS_MAX, WRITES_PER_COMMAND_MAX,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, below_max, put_bytes, put_dot, put_id, put_u32, put_u64,
@@ -41,12 +41,29 @@ const GROUP: u8 = 2;
 const MERGES: u8 = 4;
 
 impl Entry {
-    /// Whether this entry wins against another one of the same key. The higher (timestamp, origin,
-    /// sequence number) wins; this order is total, so replicas cannot diverge. A mergeable value
-    /// wins against a plain one, because replacing it would lose the writes of others.
+    /// Whether this entry wins against another one of the same key. The higher (rank, timestamp,
+    /// origin, sequence number) wins; this order is total, so replicas cannot diverge.
     pub fn beats(&self, other: &Entry) -> bool {
-        let rank = |e: &Entry| (e.merged.is_some(), e.timestamp, e.dot);
-        rank(self) > rank(other)
+        let order = |e: &Entry| (e.rank(), e.timestamp, e.dot);
+        order(self) > order(other)
+    }
+
+    /// The generation and the kind. In one generation, a mergeable value ranks above a plain one,
+    /// because replacing it would lose the writes of others.
+    pub fn rank(&self) -> (u64, Option<Kind>) {
+        (self.fields.generation(), self.kind())
+    }
+
+    /// Whether the two entries are joined. Otherwise one replaces the other.
+    pub fn merges_with(&self, other: &Entry) -> bool {
+        let both = self.merged.is_some() && other.merged.is_some();
+        both && self.fields.generation() == other.fields.generation()
+    }
+
+    /// Whether only nodes with version 3 of the protocol can handle this entry.
+    pub fn is_extended(&self) -> bool {
+        let is_new = |it: &Merged| it.last_fold().is_some() || it.context().writers() > WRITERS_MAX;
+        self.fields.generation() > 0 || self.merged.as_deref().is_some_and(is_new)
     }
 
     /// Merges another write to the same key. The result does not depend on the order of the writes.
@@ -279,9 +296,11 @@ impl Superseded {
         other.0.iter().filter_map(|&(origin, from, to)| self.add_range(origin, from, to)).collect()
     }
 
-    /// Removes ranges that all members are known to have applied.
-    pub fn remove_known(&mut self, mut known: impl FnMut(Range) -> bool) {
-        self.0.retain(|&range| !known(range));
+    /// Removes the ranges of these writers. Returns whether there were any.
+    pub fn remove_writers(&mut self, is_removed: impl Fn(NodeId) -> bool) -> bool {
+        let before = self.0.len();
+        self.0.retain(|&(origin, ..)| !is_removed(origin));
+        self.0.len() < before
     }
 
     pub fn covers(&self, dot: Dot) -> bool {

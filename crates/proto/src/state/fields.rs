@@ -1,4 +1,4 @@
-//! Optional fields of an entry: lifetime, causes and client flags.
+//! Optional fields of an entry: lifetime, causes, client flags and generation.
 //!
 //! A node keeps and forwards fields that it does not know byte for byte, so old and new versions
 //! can run together.
@@ -15,6 +15,7 @@ mod tag {
     pub(super) const LIFETIME: u8 = 1;
     pub(super) const CAUSES: u8 = 2;
     pub(super) const CLIENT_FLAGS: u8 = 3;
+    pub(super) const GENERATION: u8 = 4;
 }
 
 /// The fields of one entry. Without fields nothing is allocated.
@@ -26,6 +27,7 @@ struct Parts {
     lifetime: Option<Lifetime>,
     causes: Option<Causes>,
     client_flags: u64,
+    generation: u64,
     /// Encoded fields of later versions.
     unknown: Vec<u8>,
 }
@@ -71,6 +73,18 @@ impl Fields {
         self.0.take_if(|parts| **parts == Parts::default());
     }
 
+    /// How often the key has changed its kind after a delete.
+    pub fn generation(&self) -> u64 {
+        self.0.as_ref().map_or(0, |parts| parts.generation)
+    }
+
+    pub fn set_generation(&mut self, generation: u64) {
+        if generation != self.generation() {
+            self.0.get_or_insert_default().generation = generation;
+            self.0.take_if(|parts| **parts == Parts::default());
+        }
+    }
+
     /// `wall_ms` is the present wall time, added for an entry that is read from disk later.
     pub(super) fn put(&self, out: &mut Vec<u8>, now: Time, wall_ms: Option<u64>) {
         let Some(parts) = &self.0 else { return };
@@ -91,10 +105,12 @@ impl Fields {
             out.push(tag::CAUSES);
             put_bytes(out, &body);
         }
-        if parts.client_flags != 0 {
+        let numbers =
+            [(tag::CLIENT_FLAGS, parts.client_flags), (tag::GENERATION, parts.generation)];
+        for (tag, number) in numbers.into_iter().filter(|&(_, number)| number != 0) {
             let mut body = Vec::with_capacity(10);
-            put_varint(&mut body, parts.client_flags);
-            out.push(tag::CLIENT_FLAGS);
+            put_varint(&mut body, number);
+            out.push(tag);
             put_bytes(out, &body);
         }
         out.extend_from_slice(&parts.unknown);
@@ -119,7 +135,8 @@ impl Fields {
             match tag {
                 tag::LIFETIME => parts.lifetime = Some(Lifetime::read(body, now)?),
                 tag::CAUSES => parts.causes = Some(Causes::read(body)?),
-                tag::CLIENT_FLAGS => parts.client_flags = read_client_flags(body)?,
+                tag::CLIENT_FLAGS => parts.client_flags = read_number(body, "client flags")?,
+                tag::GENERATION => parts.generation = read_number(body, "generation")?,
                 _ => parts.unknown.extend_from_slice(&field[..field.len() - r.rest().len()]),
             }
         }
@@ -127,11 +144,10 @@ impl Fields {
     }
 }
 
-fn read_client_flags(body: &[u8]) -> Decoded<u64> {
+fn read_number(body: &[u8], what: &'static str) -> Decoded<u64> {
     let mut r = Reader::new(body);
-    let flags = r.varint("client flags")?;
-    let whole = flags != 0 && r.is_empty();
-    if whole { Ok(flags) } else { Err(DecodeError::Invalid("client flags")) }
+    let number = r.varint(what)?;
+    if number != 0 && r.is_empty() { Ok(number) } else { Err(DecodeError::Invalid(what)) }
 }
 
 impl Lifetime {

@@ -12,7 +12,8 @@ use super::write_set::WriteSet;
 use crate::base::clocks::{Dot, Hlc, INTERVALS_MAX, Run};
 use crate::base::context::ShortDot;
 use crate::base::id::NodeId;
-use crate::wire::codec::{Decoded, Reader, put_u64};
+use crate::limits::FOLDED_MAX;
+use crate::wire::codec::{Decoded, Reader, put_u32, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
 /// Runs of writes in one request, so that it fits a datagram.
@@ -34,6 +35,17 @@ pub struct CollectRequest {
     /// A bit for each departed writer, at the position of its last run in `cut`. The bit asks
     /// whether the writer can be removed. In the last round, it tells members to remove it.
     pub gone: u64,
+    /// The coordinator is short of room, so the pass does not wait for absent members.
+    pub forced: bool,
+    /// Departed writers that the coordinator wants to fold.
+    pub settling: Vec<Settling>,
+}
+
+/// The short id of a writer, and a hash of which of its writes were applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settling {
+    pub writer: u64,
+    pub digest: u32,
 }
 
 /// The last round: all members have agreed, so they can collect.
@@ -45,7 +57,7 @@ pub struct CollectResponse {
     pub round: u8,
     pub yes: bool,
     pub head: u64,
-    /// The present timestamp of this member's clock.
+    /// The latest timestamp of deletes that this member agrees to collect.
     pub clock: Hlc,
     /// The departed writers that this member agrees to remove.
     pub gone: u64,
@@ -53,6 +65,8 @@ pub struct CollectResponse {
     /// that, an old copy could return. Otherwise: the writes of the request that this member has
     /// not applied.
     pub writes: WriteSet,
+    /// A bit for each writer that this member agrees to fold.
+    pub settled: u64,
 }
 
 impl CollectRequest {
@@ -64,6 +78,12 @@ impl CollectRequest {
             put_u64(out, self.gone);
             put_u64(out, self.upto.0);
             self.cut.put(out);
+            out.push(u8::from(self.forced));
+            put_varint(out, self.settling.len() as u64);
+            for settling in &self.settling {
+                put_u64(out, settling.writer);
+                put_u32(out, settling.digest);
+            }
         });
     }
 
@@ -76,6 +96,11 @@ impl CollectRequest {
             gone: r.u64("gone")?,
             upto: r.hlc("deletes up to")?,
             cut: WriteSet::read(&mut r, CUT_MAX)?,
+            // The requests of older releases end here.
+            forced: !r.is_empty() && r.u8("forced")? != 0,
+            settling: (0..if r.is_empty() { 0 } else { r.count(FOLDED_MAX, 12, "writers")? })
+                .map(|_| Ok(Settling { writer: r.u64("writer")?, digest: r.u32("digest")? }))
+                .collect::<Decoded<_>>()?,
         })
     }
 }
@@ -90,6 +115,7 @@ impl CollectResponse {
             put_u64(out, self.gone);
             put_u64(out, self.clock.0);
             self.writes.put(out);
+            put_varint(out, self.settled);
         });
     }
 
@@ -103,6 +129,7 @@ impl CollectResponse {
             gone: r.u64("gone")?,
             clock: r.hlc("clock")?,
             writes: WriteSet::read(&mut r, CUT_MAX)?,
+            settled: if r.is_empty() { 0 } else { r.varint("settled")? },
         })
     }
 }
@@ -132,6 +159,17 @@ impl Store {
     pub fn deletes_after(&self, timestamp: Hlc) -> usize {
         let deletes = self.dead.iter().take(SCAN_MAX).map(|&slot| &self.kept(slot).entry);
         deletes.filter(|delete| delete.timestamp > timestamp).count()
+    }
+
+    /// The median timestamp of the deletes that a pass could collect.
+    pub fn median_delete(&self) -> Hlc {
+        let deletes = self.dead.iter().take(SCAN_MAX).map(|&slot| &self.kept(slot).entry);
+        let collectable = deletes.filter(|it| it.merged.is_none() || self.needs(it).is_some());
+        let mut timestamps: Vec<Hlc> = collectable.map(|delete| delete.timestamp).collect();
+        match timestamps.len() {
+            0 => Hlc(0),
+            count => *timestamps.select_nth_unstable((count - 1) / 2).1,
+        }
     }
 
     /// Number of departed writers that were removed and are still remembered.
@@ -319,14 +357,21 @@ impl Store {
         for slot in 0..self.entries.len() as EntrySlot {
             let Some(ours) = self.get(slot).map(|kept| &kept.entry) else { continue };
             let theirs = match held.remove(&slot) {
-                // A higher kind would have won here, unless this node had deleted it.
-                Some(Some(theirs)) if theirs.kind() <= ours.kind() => Some(theirs),
+                // A higher rank would have won here, unless this node had deleted it.
+                Some(Some(theirs)) if theirs.rank() <= ours.rank() => Some(theirs),
                 Some(_) => continue,
                 None => None,
             };
-            let same_kind = theirs.as_ref().is_some_and(|theirs| theirs.kind() == ours.kind());
+            let same_kind = theirs.as_ref().is_some_and(|theirs| theirs.rank() == ours.rank());
             let was_deleted = match &ours.merged {
-                Some(merged) => !same_kind && self.has_all(merged, &seen),
+                Some(merged) => {
+                    // A writer leaves the version vector only after all members had its writes.
+                    let is_removed = |writer| self.vector.origin_of(writer).is_none();
+                    let was_seen = |it: ShortDot| {
+                        self.has(it, &seen) || is_removed(it.writer) && seen(ours.dot)
+                    };
+                    !same_kind && merged.context().dots().all(was_seen)
+                }
                 None => seen(ours.dot),
             };
             let rest = self.without_deleted(ours, theirs.as_ref(), &seen);
@@ -347,19 +392,27 @@ impl Store {
         self.without_deleted(entry, ours.map(|kept| &kept.entry), &|dot| self.vector.covers(dot))
     }
 
-    /// The same for any node, given its entry of the key and the writes that it has applied. If its
-    /// entry knows nothing of an applied write, that write went with a tombstone.
+    /// A received entry without the parts that earlier folds of the value here have replaced.
+    pub(super) fn without_folded(&self, entry: Entry) -> Entry {
+        let ours = entry.kind().and_then(|_| self.find(&entry.keyspace, &entry.key));
+        let fold = ours.and_then(|kept| kept.entry.merged.as_ref()?.last_fold());
+        fold.and_then(|_| self.without_collected(&entry)).unwrap_or(entry)
+    }
+
+    /// An entry without the parts that some node has deleted, given its entry of the key and the
+    /// writes that it has applied. If its entry knows nothing of an applied write, that write went
+    /// with a tombstone or a fold.
     fn without_deleted(
         &self,
         entry: &Entry,
         held: Option<&Entry>,
         applied: HasApplied,
     ) -> Option<Entry> {
-        let (merged, held) = (entry.merged.as_ref()?, held.and_then(|held| held.merged.as_ref()));
+        let merged = entry.merged.as_ref()?;
         let rest = merged.without(|write| {
             let known = held.is_some_and(|held| {
-                held.kind() > merged.kind()
-                    || held.kind() == merged.kind() && held.context().covers(write)
+                let has_seen = || held.merged.as_ref().is_some_and(|value| value.has_seen(write));
+                held.rank() > entry.rank() || held.rank() == entry.rank() && has_seen()
             });
             // The last write of a writer includes its earlier ones.
             let last = ShortDot { seq: merged.context().upto(write.writer), ..write };

@@ -2,6 +2,7 @@
 //! this node has applied.
 
 pub mod causal;
+pub mod census;
 pub mod corruption;
 pub mod crdt;
 pub mod delta;
@@ -14,4 +15,6 @@ pub mod flag;
 pub mod garbage;
 pub mod groups;
 pub mod store;
+pub mod unsaved;
 pub mod write_set;
+mod writers;

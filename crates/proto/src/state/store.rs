@@ -7,6 +7,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::causal::Causal;
+use super::census::Census;
 use super::disk;
 use super::entry::{Entry, Range, Superseded};
 use super::garbage::Agreed;
@@ -105,6 +106,7 @@ pub struct Store {
     discarded: Vec<Conflict>,
     /// Deletes and cleared mergeable values.
     pub(super) dead: BTreeSet<EntrySlot>,
+    census: Census,
     /// Deletes that all members have agreed to drop.
     pub(super) agreed: VecDeque<Agreed>,
     /// Number of entries by the origin of their last write.
@@ -159,6 +161,7 @@ impl Store {
             discarded: Vec::new(),
             losers: BTreeMap::new(),
             dead: BTreeSet::new(),
+            census: Census::default(),
             agreed: VecDeque::new(),
             by_origin: BTreeMap::new(),
             pruned: BTreeMap::new(),
@@ -186,6 +189,7 @@ impl Store {
         force: bool,
         won: &mut dyn FnMut(EntrySlot),
     ) -> MergeResult {
+        let entry = if force { entry } else { self.without_folded(entry) };
         // An expiring entry may have expired here and not yet at the peer.
         let expiring =
             entry.expires_at().is_some() && self.slot(&entry.keyspace, &entry.key).is_none();
@@ -209,7 +213,9 @@ impl Store {
         let Some(merged) = &entry.merged else { return self.vector.covers(entry.dot) };
         match self.find(&entry.keyspace, &entry.key) {
             // The value can contain writes of others besides the one that names it.
-            Some(kept) if kept.entry.kind() >= entry.kind() => kept.entry.includes(entry),
+            Some(kept) if kept.entry.merges_with(entry) && kept.entry.kind() >= entry.kind() => {
+                kept.entry.includes(entry)
+            }
             Some(_) if merged.context().writers() == 0 => false,
             None if merged.is_empty() => false,
             // If all of its writes were applied, the value was cleared and garbage-collected.
@@ -269,7 +275,7 @@ impl Store {
             return MergeResult::Won(self.insert(entry));
         };
         let standing = &self.kept(slot).entry;
-        if entry.merged.is_some() && standing.merged.is_some() {
+        if entry.merges_with(standing) {
             return self.merge_values(slot, entry);
         }
         if standing.dot == entry.dot {
@@ -425,13 +431,6 @@ impl Store {
         (entries, origins)
     }
 
-    /// Whether there are entries of this origin that the version vector does not cover. Then the
-    /// vector was lost.
-    pub fn has_unknown_writes_of(&self, origin: NodeId) -> bool {
-        let unknown = |k: &Kept| k.entry.dot.origin == origin && !self.vector.covers(k.entry.dot);
-        self.entries.iter().flatten().any(unknown)
-    }
-
     pub fn is_dirty(&self) -> bool {
         let dirty = !self.dirty_entries.is_empty() || !self.dirty_origins.is_empty();
         dirty || !self.removed.is_empty()
@@ -492,6 +491,10 @@ impl Store {
     /// The highest position assigned so far in the apply order.
     pub fn head(&self) -> u64 {
         self.next_order - 1
+    }
+
+    pub fn census(&self) -> &Census {
+        &self.census
     }
 
     pub fn vector(&self) -> &VersionVector {
@@ -561,11 +564,13 @@ impl Store {
     }
 
     pub fn has_room(&self, entry: &Entry) -> bool {
-        let writers = self.writers_max(entry.is_live());
+        let kept = self.find(&entry.keyspace, &entry.key);
+        // An adoption frees writers, as a delete does.
+        let adopts = kept.is_some_and(|kept| entry.timestamp == kept.entry.timestamp.next());
+        let writers = self.writers_max(entry.is_live() && !adopts);
         if self.vector.len() >= writers && !self.vector.knows(entry.dot.origin) {
             return false;
         }
-        let kept = self.find(&entry.keyspace, &entry.key);
         let has_place = kept.is_some()
             || self.held() < 2 * self.limits.entries
                 && (self.has_keyspace(&entry.keyspace)
@@ -582,8 +587,9 @@ impl Store {
     /// to twice the quota in this way.
     fn is_urgent(&self, entry: &Entry, replaces: bool) -> bool {
         let held = self.live_in.get(SERVICES).map_or(0, |usage| usage.bytes);
+        let is_of_node = || (*entry.key).try_into().is_ok_and(|id| entry.dot.is_from(NodeId(id)));
         *entry.keyspace == *SERVICES
-            && (replaces || held > 0 && *entry.key == entry.dot.origin.0)
+            && (replaces || held > 0 && is_of_node())
             && (held + self.growth(entry)) / 2 <= self.quota.state.min(self.quota.keyspace)
     }
 
@@ -714,6 +720,7 @@ impl Store {
         let mut dropped = entry.superseded.join(&kept.entry.superseded);
         dropped.extend(entry.superseded.add(kept.entry.dot));
         entry.inherit(&kept.entry);
+        self.shorten_causes(&mut entry);
         // The maps and all versions of the entry share one allocation of the key.
         entry.key = kept.entry.key.clone();
         entry.keyspace = kept.entry.keyspace.clone();
@@ -740,6 +747,7 @@ impl Store {
         } else {
             self.dead.insert(slot);
         }
+        self.census.add(slot, entry, &self.limits);
         *self.by_origin.entry(entry.dot.origin).or_default() += 1;
         let not_in_vector =
             !entry.is_in_fingerprint() && self.vector.upto(entry.dot.origin) < entry.dot.seq;
@@ -770,6 +778,7 @@ impl Store {
             }
         }
         self.dead.remove(&slot);
+        self.census.remove(slot, entry);
         let held = self.by_origin.get_mut(&entry.dot.origin).expect("counted in");
         *held -= 1;
         if *held == 0 {

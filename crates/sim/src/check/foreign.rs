@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tidings_proto::NodeId;
 use tidings_proto::base::clocks::Dot;
+use tidings_proto::base::writer;
 use tidings_proto::io::Event;
 
 use crate::world::World;
@@ -34,7 +35,10 @@ impl Identities {
                 return None;
             }
         };
-        match self.clusters.get(&id) {
+        let short = writer::member_of(id);
+        let member = self.clusters.range(NodeId::first_with_short(short)..).next();
+        let of_writer = member.filter(|(id, _)| id.short() == short).map(|(_, cluster)| cluster);
+        match self.clusters.get(&id).or(of_writer) {
             Some(its) if its == cluster => None,
             Some(its) => Some(format!("rule 10: a {what} of {id:?}, which is of cluster {its}")),
             None => Some(format!("rule 10: a {what} of {id:?}, which never started")),

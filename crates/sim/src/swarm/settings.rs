@@ -69,7 +69,9 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "changes_bytes" => whole(rng, 1024, so_far.datagram_bytes as u64 - 100).to_string(),
         "burst_packets" => whole(rng, 1, 16).to_string(),
         "queue_max" => scaled(rng, 64, 100_000).to_string(),
-        "state_bytes_max" | "keyspace_bytes_max" => scaled(rng, 1 << 30, 1 << 40).to_string(),
+        "tombstone_bytes_max" | "state_bytes_max" | "keyspace_bytes_max" => {
+            scaled(rng, 1 << 30, 1 << 40).to_string()
+        }
         "peer_allowance" => scaled(rng, 1024, 1 << 20).to_string(),
         "flap_half_life" => ms(if rng.chance(0.2) { 0 } else { scaled(rng, period, 3_600_000) }),
         "spread_target" => ms(scaled(rng, 50, 10_000)),

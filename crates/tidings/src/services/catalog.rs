@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Event, Member, MemberChange, Status};
+use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
 
@@ -208,7 +209,8 @@ pub(crate) struct Follower {
     names: BTreeSet<String>,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
-    /// Rises when a node other than the owner has changed an entry of this node.
+    /// Rises when a node other than the owner has changed an entry of this node, or when a member
+    /// of an older release may be unable to read one.
     disturbed: watch::Sender<u64>,
 }
 
@@ -222,13 +224,16 @@ impl Follower {
         match event {
             Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
                 self.keys.insert(key.clone());
-                if key.starts_with(&me.0) && dot.origin != me {
+                if key.starts_with(&me.0) && !dot.is_from(me) {
                     self.disturbed.send_modify(|count| *count += 1);
                 }
             }
             Event::Member { member, change } => {
                 self.members_changed |=
                     !matches!(change, MemberChange::Suspect | MemberChange::Refute);
+                if member.protocol < EXTENDED_SINCE {
+                    self.disturbed.send_modify(|count| *count += 1);
+                }
                 self.members.insert(member.id);
                 self.names.insert(member.name.clone());
             }

@@ -157,14 +157,19 @@ impl Publisher {
     /// Writes and deletes entries until they match the offers.
     async fn write(&self, offers: &BTreeMap<String, Arc<Service>>) -> Result<(), Error> {
         let me = *self.id.borrow();
-        let known = self.link.query(move |view| view.entries(SERVICES, &me.0).collect::<Vec<_>>());
+        let known = self.link.query(move |view| {
+            (view.entries(SERVICES, &me.0).collect::<Vec<_>>(), view.has_older_member())
+        });
+        let (known, has_older_member) = known.await?;
         let mut known: BTreeMap<Vec<u8>, EntryView> =
-            known.await?.into_iter().map(|entry| (entry.key.to_vec(), entry)).collect();
+            known.into_iter().map(|entry| (entry.key.to_vec(), entry)).collect();
         let mut writes = Vec::new();
         for (id, service) in offers {
             let (key, value) = ([&me.0, id.as_bytes()].concat(), service.encode());
             let same = known.remove(&key).is_some_and(|entry| {
-                entry.dot.origin == me && entry.value.as_deref() == Some(&value[..])
+                // Older releases only accept a service under the id of its member.
+                let counts = entry.dot.origin == me || entry.dot.is_from(me) && !has_older_member;
+                counts && entry.value.as_deref() == Some(&value[..])
             });
             if !same {
                 writes.push((key, Some(value)));

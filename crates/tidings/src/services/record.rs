@@ -165,8 +165,15 @@ impl Service {
     /// The record in an entry, and the number by which corrections name it. Entries that a node
     /// other than the owner wrote do not count.
     pub(super) fn read(entry: &EntryView) -> Option<(u64, Service)> {
-        let id = std::str::from_utf8(entry.key.strip_prefix(&entry.dot.origin.0)?).ok()?;
-        let seq = if id.is_empty() { NODE } else { entry.dot.seq };
+        let (owner, id) = entry.key.split_first_chunk()?;
+        let (owner, id) = (tidings_proto::NodeId(*owner), std::str::from_utf8(id).ok()?);
+        let seq = match entry.dot {
+            dot if !dot.is_from(owner) => return None,
+            _ if id.is_empty() => NODE,
+            dot if dot.origin == owner => dot.seq,
+            // Each process counts from 1, so the writer has to be part of the number.
+            dot => dot.seq + (dot.origin.short() >> 36),
+        };
         Some((seq, Service::decode(id, entry.value.as_deref()?).ok()?))
     }
 

@@ -10,7 +10,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
 use crate::limits::SEEDS_MAX;
-use crate::membership::table::{ME, Table};
+use crate::membership::table::ME;
 use crate::node::lifecycle::arriving::Arrival;
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::packets::Source;
@@ -70,12 +70,6 @@ impl Joins {
     /// Stores the members that were known before a restart.
     pub(crate) fn remember(&mut self, others: impl Iterator<Item = NodeId>, now: Time) {
         self.remembered = (now, others.collect());
-    }
-
-    /// Whether there were such members and this process has met none of them.
-    pub(crate) fn has_met_nobody(&self, table: &Table) -> bool {
-        let (_, remembered) = &self.remembered;
-        !remembered.is_empty() && !remembered.iter().any(|&id| table.find(id).is_some())
     }
 
     pub(crate) fn remembers_members(&self) -> bool {
@@ -203,6 +197,7 @@ impl Node {
         }
         for id in std::mem::take(&mut self.swim.joins.remembered.1) {
             if self.swim.table.find(id).is_none() {
+                self.swim.unmet.remove(id);
                 let (at, gone) = disk::member_removed(id);
                 self.env.journal.member_changes.insert(at, gone);
             }

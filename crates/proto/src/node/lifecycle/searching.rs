@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::anti_entropy::digest::InSync;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::io::{Alarm, CommandError, Event, JoinFailure, Reply};
+use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::membership::table::Slot;
 use crate::node::Node;
 use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
@@ -351,20 +351,14 @@ impl Node {
 
     /// Starts a new cluster if every address was tried, no member is in sync or may still find one
     /// that is, and this node has the lowest id.
-    ///
-    /// If the disk is an old copy, members that this node remembers but has not met may know writes
-    /// of this identity that the disk lacks. The node then raises an alarm, and the driver restarts
-    /// it under a new identity.
     pub(crate) fn start_cluster_if_alone(&mut self) {
         let is_lowest = self.lowest_peer().is_none_or(|(id, _)| self.env.id < id);
         let may_find = |candidate: &Candidate| candidate.may_find_others();
         let search = self.swim.joins.search.as_ref();
         let over = search.is_some_and(|search| !search.candidates.iter().any(may_find));
         let begins = is_lowest && over && self.in_sync() == InSync::NoMemberIs && self.may_begin();
-        if begins && (self.env.fresh || !self.swim.joins.has_met_nobody(&self.swim.table)) {
+        if begins {
             self.start_cluster();
-        } else if begins {
-            self.env.out.event(Event::Alarm(Alarm::Alone { id: self.env.id }));
         } else if !self.swim.synced
             && let CommandError::NoSeed { addr, reason } = self.swim.joins.not_synced_error()
         {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::clocks::{Dot, Hlc};
+use crate::base::context::ShortDot;
 use crate::base::id::NodeId;
 use crate::base::policy::POLICIES;
 use crate::config::Damping;
@@ -23,18 +24,9 @@ const EXPIRATIONS_MAX: usize = 256;
 impl ReplicaCx<'_> {
     /// Applies an entry from another member. Returns false if it could not be stored.
     pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> bool {
-        let unknown_own = |(origin, _, to): (NodeId, u64, u64)| {
-            origin == self.env.id && to > self.replica.last_own_seq()
-        };
-        let own_dot = (entry.dot.origin, entry.dot.seq, entry.dot.seq);
-        let in_value = entry.merged.as_ref().map_or(0, |m| m.context().upto(self.env.id.short()));
-        if unknown_own(own_dot)
-            || entry.superseded.ranges().any(unknown_own)
-            || in_value > self.replica.last_own_seq()
-        {
-            // Peers know writes of ours that this node does not.
-            let alarm = Alarm::IdentityTaken { id: self.env.id };
-            self.env.out.event(Event::Alarm(alarm));
+        let replaced = entry.superseded.ranges().map(|(origin, _, seq)| Dot { origin, seq });
+        let merged = entry.merged.iter().flat_map(|value| value.context().dots());
+        if self.is_cloned(replaced.chain([entry.dot]).map(ShortDot::from).chain(merged)) {
             return false;
         }
         let by_gossip = matches!(via, Source::Gossip(_));
@@ -91,6 +83,17 @@ impl ReplicaCx<'_> {
         applied != MergeResult::Full
     }
 
+    /// Whether one of these writes has our writer id, but was not made here. Then the memory of this
+    /// process was copied or rolled back with its virtual machine, and it needs a new identity.
+    pub(super) fn is_cloned(&mut self, mut writes: impl Iterator<Item = ShortDot>) -> bool {
+        let (writer, next) = (self.env.writer.short(), self.replica.writes.next_seq());
+        let is_cloned = writes.any(|write| write.writer == writer && write.seq >= next);
+        if is_cloned {
+            self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
+        }
+        is_cloned
+    }
+
     /// Whether local writes that are not on disk yet need the last free keyspaces.
     fn is_keyspace_reserved(&self, entry: &Entry) -> bool {
         let pending = !self.replica.writes.pending.is_empty();
@@ -138,9 +141,9 @@ impl ReplicaCx<'_> {
     /// Whether this node does not know the writer, which may have been dropped by garbage
     /// collection.
     pub(crate) fn is_unknown_writer(&self, origin: NodeId) -> bool {
-        let known =
-            self.replica.store.vector().knows(origin) || self.swim.table.find(origin).is_some();
-        self.replica.gc.epochs.head() != 0 && !known && origin != self.env.id
+        let store = &self.replica.store;
+        let is_member = || self.swim.member_of(origin).is_some() && !store.was_pruned(origin);
+        self.replica.gc.epochs.head() != 0 && !store.vector().knows(origin) && !is_member()
     }
 
     /// Reports and broadcasts an entry that won. `delta` contains only the change, if it is known.

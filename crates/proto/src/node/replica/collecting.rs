@@ -15,13 +15,14 @@ use crate::base::clocks::{Hlc, Run};
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
+use crate::base::writer;
 use crate::config::Config;
-use crate::limits::{APPLIED_RUNS_MAX, EVENT_ORIGINS_MAX};
-use crate::membership::record::Standing;
+use crate::limits::APPLIED_RUNS_MAX;
 use crate::membership::table::{ME, Slot};
 use crate::node::Phase;
 use crate::node::env::Env;
 use crate::node::packets::BytesFor;
+use crate::node::replica::departed::{Departed, Rewrite};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
 use crate::state::disk;
@@ -29,7 +30,6 @@ use crate::state::epochs::{Epochs, subset};
 use crate::state::garbage::{COMMIT_ROUND, CUT_MAX, CollectRequest, CollectResponse};
 use crate::state::store::Store;
 use crate::state::write_set::WriteSet;
-use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{kind, put_frame};
 
 /// Tombstones removed in one step, which takes about a microsecond each, and the pause between two
@@ -49,10 +49,6 @@ const PASS_PERIODS: u32 = 60;
 const LACKING_MAX: usize = 4096;
 /// `status` names a member that has not confirmed for this many probe periods.
 pub(crate) const LATE_PERIODS: u32 = 3;
-/// A departed writer stays in the version vector for this many times `member_retention`, 30 days by
-/// default. A member that was away for as long can still find out which of its entries were
-/// deleted.
-const WRITER_KEPT: u32 = 10;
 
 #[derive(Debug)]
 pub(crate) struct GarbageCollection {
@@ -64,25 +60,22 @@ pub(crate) struct GarbageCollection {
     next_drop: Time,
     pass: Option<CollectionPass>,
     confirmed: VecDeque<ConfirmedPass>,
-    /// Since when a pass has been delayed because of failed members.
-    pub(crate) delayed_since: Option<Time>,
-    /// How far the slowest clock lagged in the last pass, in milliseconds beyond the tolerated
-    /// difference.
-    slowest: u64,
+    /// In the last pass, a member only agreed up to this timestamp: its clock lags, or it waits for
+    /// an absent member.
+    agreed_upto: Option<Hlc>,
+    /// The last pass was one for folds and adoptions, so it is the turn of the tombstones.
+    rewrote: bool,
     /// The earliest time of the next resync. It prevents endless resyncs when a limit rejects some
     /// entries.
     pub next_resync: Time,
-    /// Departed writers that no entry refers to, and since when.
-    departed: BTreeMap<NodeId, Time>,
-    /// Departed writers that the next pass will drop. Housekeeping updates this list.
-    gone: Vec<NodeId>,
+    pub(super) departed: Departed,
     /// Writes that some member had not applied when the last pass was aborted, perhaps because it
     /// is full. The next pass lists each delete separately and leaves these out.
     lacking: Option<WriteSet>,
 }
 
 /// A pass that this node coordinates.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct CollectionPass {
     pub(crate) id: u64,
     /// What each member confirms, in order: first the deletes, then writes that lost to later ones.
@@ -100,6 +93,11 @@ struct CollectionPass {
     pub(crate) agreed: bool,
     /// A bit mask of the runs in the first round whose writers have departed and can be dropped.
     pub(crate) gone: u64,
+    /// The pass does not wait for absent members.
+    forced: bool,
+    /// What this node writes after the pass, and a bit for each writer that may still be folded.
+    rewrite: Rewrite,
+    settled: u64,
     /// Writes that lost at some member and that others may not have applied yet.
     pub(crate) losers: WriteSet,
     pub(crate) members: BTreeMap<NodeId, Progress>,
@@ -130,7 +128,9 @@ impl CollectionPass {
             COMMIT_ROUND => WriteSet::default(),
             round => self.rounds[usize::from(round) - 1].clone(),
         };
-        CollectRequest { pass: self.id, round, head, cut, upto: self.upto, gone: self.gone }
+        let settling = if round == 1 { self.rewrite.writers.clone() } else { Vec::new() };
+        let CollectionPass { id: pass, upto, gone, forced, .. } = *self;
+        CollectRequest { pass, round, head, cut, upto, gone, forced, settling }
     }
 
     /// Lost writes that no round contains yet.
@@ -167,11 +167,10 @@ impl GarbageCollection {
             next_drop: Time::NEVER,
             pass: None,
             confirmed: VecDeque::new(),
-            delayed_since: None,
-            slowest: 0,
+            agreed_upto: None,
+            rewrote: false,
             next_resync: Time::ZERO,
-            departed: BTreeMap::new(),
-            gone: Vec::new(),
+            departed: Departed::default(),
             lacking: None,
         }
     }
@@ -188,7 +187,8 @@ impl GarbageCollection {
     }
 
     fn has_garbage(&self, config: &Config, store: &Store) -> bool {
-        let any = store.tombstones() > 0 || !self.gone.is_empty();
+        let Departed { to_drop, to_rewrite, .. } = &self.departed;
+        let any = store.tombstones() > 0 || !to_drop.is_empty() || !to_rewrite.is_empty();
         any && config.gc_interval > Duration::ZERO
     }
 
@@ -218,7 +218,7 @@ impl Replica {
         }
     }
 
-    /// The names of members that delay garbage collection: those that failed recently or are late
+    /// The names of members that delay garbage collection: those that are absent or are late
     /// to confirm. On a node that does not coordinate the pass, the name of the coordinator.
     pub(crate) fn blocking_members(&self, swim: &Swim, env: &Env) -> Vec<String> {
         if self.store.tombstones() == 0 {
@@ -235,13 +235,13 @@ impl Replica {
             };
             let late = pass.members.iter().filter(|(_, progress)| late(progress));
             slots.extend(late.filter_map(|(&id, _)| swim.table.find(id)));
-        } else if gc.delayed_since.is_some() {
-            slots.extend(swim.table.lost().iter().filter(|&&slot| slot != ME));
         } else if let Some(confirmed) = gc.confirmed.back() {
             slots.extend(swim.table.find(confirmed.by).filter(|&slot| slot != ME));
         }
         let mut names: Vec<String> = slots.into_iter().map(name).collect();
+        names.extend(swim.absent().map(|(facts, _)| facts.name.to_string()));
         names.sort();
+        names.dedup();
         names
     }
 }
@@ -260,8 +260,6 @@ impl ReplicaCx<'_> {
             self.replica.gc.ask_at = Time::NEVER;
             if self.replica.gc.has_garbage(&self.env.config, &self.replica.store) {
                 self.start_pass();
-            } else {
-                self.replica.gc.delayed_since = None;
             }
         }
         if self.replica.gc.pass.as_ref().is_some_and(|pass| pass.next <= now) {
@@ -280,18 +278,48 @@ impl ReplicaCx<'_> {
 
     fn start_pass(&mut self) {
         let now = self.env.now.mono;
-        let clock = self.replica.clock.last();
-        let upto = match std::mem::take(&mut self.replica.gc.slowest) {
-            0 => clock,
-            behind => Hlc::new(clock.wall_ms().saturating_sub(behind), 0),
+        let ready =
+            self.env.phase == Phase::Running && self.swim.synced && !self.replica.writes.refused();
+        let pass = match self.replica.gc.rewrote {
+            _ if !ready => None,
+            true => self.collecting_pass().or_else(|| self.rewriting_pass()),
+            false => self.rewriting_pass().or_else(|| self.collecting_pass()),
         };
+        let Some(pass) = pass else {
+            self.replica.gc.ask_at = now + self.backoff();
+            return;
+        };
+        self.env.stats.gc_passes += 1;
+        self.env.stats.gc_passes_forced += u64::from(pass.forced);
+        self.replica.gc.rewrote = !pass.rewrite.is_empty();
+        let id = self.replica.gc.rng.below(u64::MAX - 1) + 1; // 0 means no pass
+        self.replica.gc.pass = Some(CollectionPass { id, moved: now, next: now, ..pass });
+        self.continue_pass();
+    }
+
+    /// A pass that collects nothing, but allows this node to fold values and to adopt entries.
+    fn rewriting_pass(&mut self) -> Option<CollectionPass> {
+        let rewrite = std::mem::take(&mut self.replica.gc.departed.to_rewrite);
+        (!rewrite.is_empty()).then(|| CollectionPass {
+            rounds: vec![WriteSet::default()],
+            forced: rewrite.is_urgent,
+            settled: u64::MAX,
+            rewrite,
+            ..CollectionPass::default()
+        })
+    }
+
+    /// A pass that collects tombstones and drops departed writers, if there are any.
+    fn collecting_pass(&mut self) -> Option<CollectionPass> {
+        let agreed = self.replica.gc.agreed_upto.take();
+        let upto = self.collectable_upto().min(agreed.unwrap_or(Hlc(u64::MAX)));
         let avoided = self.replica.gc.lacking.take();
         let (mut cut, more) = match &avoided {
             None => self.replica.store.deletes_cut(upto),
             Some(lacking) => self.replica.store.single_deletes_cut(upto, lacking),
         };
         let mut places = Vec::new();
-        let gone = self.replica.gc.gone.iter();
+        let gone = self.replica.gc.departed.to_drop.iter();
         // Members may lack the writes of these, so no delete may depend on them.
         for &origin in gone.filter(|&&origin| !cut.names(origin)).collect::<Vec<_>>() {
             let nothing = Run { origin, from: 1, to: 0 };
@@ -302,51 +330,24 @@ impl ReplicaCx<'_> {
                 cut.join(&runs);
             }
         }
-        let ready =
-            self.env.phase == Phase::Running && self.swim.synced && !self.replica.writes.refused();
-        if cut.is_empty() || !ready {
-            self.replica.gc.delayed_since = None;
-            self.replica.gc.ask_at = now + self.backoff();
-            return;
-        }
-        if self.waits_for_failed() {
-            self.replica.gc.ask_at = now + self.env.config.probe_period;
-            return;
-        }
         let gone = last_runs(&cut)
             .filter(|(_, run)| places.contains(&run.origin))
             .fold(0, |mask, (at, _)| mask | 1 << at);
-        self.env.stats.gc_passes += 1;
-        let pass = CollectionPass {
-            // 0 means no pass.
-            id: self.replica.gc.rng.below(u64::MAX - 1) + 1,
+        let forced = self.is_over_budget();
+        (!cut.is_empty()).then(|| CollectionPass {
             rounds: vec![cut],
             upto,
-            more,
+            more: more || forced && self.horizon().is_some(),
             avoided,
-            lacking: WriteSet::default(),
-            agreed: false,
             gone,
-            losers: WriteSet::default(),
-            members: BTreeMap::new(),
-            moved: now,
-            next: now,
-        };
-        self.replica.gc.pass = Some(pass);
-        self.continue_pass();
+            forced,
+            ..CollectionPass::default()
+        })
     }
 
-    /// Whether to wait for members that failed recently. Most come back soon, and taking part saves
-    /// them a complete resync. The pass is delayed by `gc_interval` at most, however many members
-    /// fail.
-    fn waits_for_failed(&mut self) -> bool {
-        let now = self.env.now.mono;
-        if self.swim.table.lost().is_empty() {
-            self.replica.gc.delayed_since = None;
-            return false;
-        }
-        let since = *self.replica.gc.delayed_since.get_or_insert(now);
-        now.since(since) < self.env.config.gc_interval
+    /// The latest timestamp of deletes that this node agrees to collect.
+    fn agrees_upto(&self, forced: bool) -> Hlc {
+        self.horizon().filter(|_| !forced).unwrap_or(self.replica.clock.last())
     }
 
     /// Sends requests to members that have not confirmed, and starts the next round once all have.
@@ -356,6 +357,11 @@ impl ReplicaCx<'_> {
         if now.since(pass.moved) > self.env.config.probe_period * PASS_PERIODS {
             self.env.stats.gc_passes_abandoned += 1;
             self.replica.gc.lacking = Some(pass.lacking);
+            self.replica.gc.ask_at = now + self.backoff();
+            return;
+        }
+        if !pass.agreed && self.agrees_upto(pass.forced) < pass.upto {
+            // A member has failed during the pass.
             self.replica.gc.ask_at = now + self.backoff();
             return;
         }
@@ -383,9 +389,10 @@ impl ReplicaCx<'_> {
             self.round_confirmed(&mut pass);
         }
         if pass.agreed && !waiting && pass.members.values().all(|p| p.round == COMMIT_ROUND) {
-            self.replica.gc.delayed_since = None;
             self.replica.gc.ask_at = if pass.more { pass.next } else { Time::NEVER };
-            self.replica.gc.lacking = pass.avoided.filter(|_| pass.more);
+            if pass.rewrite.is_empty() {
+                self.replica.gc.lacking = pass.avoided.filter(|_| pass.more);
+            }
             return;
         }
         self.replica.gc.pass = Some(pass);
@@ -419,7 +426,13 @@ impl ReplicaCx<'_> {
         pass.gone &= mine.gone;
         pass.losers.join(&mine.writes);
         let open = pass.open_losers();
-        if open.is_empty() || singly {
+        if !pass.rewrite.is_empty() {
+            self.commit_pass(pass.id, 0);
+            pass.agreed = true;
+            let writer = writer::of_process(self.env.id, pass.id ^ self.env.boot);
+            pass.more = self.rewrite(&pass.rewrite, pass.settled & mine.settled, writer);
+            self.plan_folds();
+        } else if open.is_empty() || singly {
             self.commit_pass(pass.id, pass.gone);
             pass.agreed = true;
         } else if round + 1 < COMMIT_ROUND {
@@ -437,8 +450,7 @@ impl ReplicaCx<'_> {
         if self.env.phase != Phase::Running {
             return;
         }
-        if self.replica.gc.ask_at != Time::NEVER {
-            self.replica.gc.delayed_since = None;
+        if self.replica.gc.ask_at != Time::NEVER && (request.forced || !self.is_over_budget()) {
             self.replica.gc.ask_at = now.mono + self.backoff();
         }
         if request.round == COMMIT_ROUND {
@@ -458,6 +470,7 @@ impl ReplicaCx<'_> {
                 clock,
                 gone,
                 writes: WriteSet::default(),
+                settled: 0,
             }
         } else {
             self.replica.clock.observe(now.wall_ms, request.upto);
@@ -478,7 +491,8 @@ impl ReplicaCx<'_> {
             round: request.round,
             yes: false,
             head,
-            clock: self.replica.clock.last(),
+            clock: self.agrees_upto(request.forced),
+            settled: self.settled(&request.settling, request.forced),
             gone: 0,
             writes: WriteSet::default(),
         };
@@ -549,19 +563,6 @@ impl ReplicaCx<'_> {
         agreed.fold(0, |mask, (at, _)| mask | 1 << at)
     }
 
-    /// Whether a writer has departed and nothing that this node holds refers to it.
-    fn is_over(&self, origin: NodeId, last: u64) -> bool {
-        self.is_gone(origin)
-            && self.replica.store.is_idle(origin, last)
-            && self.replica.events.is_quiet(origin)
-    }
-
-    /// Whether the writer is no longer a member and so cannot write again.
-    fn is_gone(&self, origin: NodeId) -> bool {
-        let over = |s| matches!(self.swim.table.standing(s), Standing::Left | Standing::Retired);
-        origin != self.env.id && self.swim.table.find(origin).is_none_or(over)
-    }
-
     pub(crate) fn on_collect_response(
         &mut self,
         answer: CollectResponse,
@@ -580,14 +581,15 @@ impl ReplicaCx<'_> {
             pass.losers.join(&answer.writes);
             if answer.round != COMMIT_ROUND {
                 pass.gone &= answer.gone;
+                pass.settled &= answer.settled;
             }
         } else if !answer.yes && pass.lacking.len() < LACKING_MAX {
             pass.lacking.join(&answer.writes);
         }
         if !pass.agreed && answer.clock < pass.upto {
-            // Start again with the deletes that this member's clock has already passed.
-            let behind = pass.upto.wall_ms() - answer.clock.wall_ms() + 1000;
-            self.replica.gc.slowest = behind;
+            // Start again with the deletes that this member agrees to.
+            let upto = Hlc::new(answer.clock.wall_ms().saturating_sub(1000), 0);
+            self.replica.gc.agreed_upto = Some(upto);
             self.replica.gc.pass = None;
             self.replica.gc.ask_at = now + self.env.config.tick;
         } else if !pass.agreed && !self.is_in_sync(answer.head) {
@@ -615,7 +617,9 @@ impl ReplicaCx<'_> {
         }
         self.replica.store.mark_collectable(confirmed.cut, confirmed.upto);
         self.drop_tombstones();
-        self.replica.gc.gone.clear();
+        if confirmed.gone != 0 {
+            self.replica.gc.departed.to_drop.clear();
+        }
         self.replica.gc.epochs.pass(pass);
         self.epochs_changed();
     }
@@ -641,56 +645,6 @@ impl ReplicaCx<'_> {
         *floor = newest.max(*floor);
         let more = self.replica.store.has_collectable();
         self.replica.gc.next_drop = if more { self.env.now.mono + STEP_PAUSE } else { Time::NEVER };
-    }
-
-    /// Looks for departed writers that no entry refers to. Writers of entries are only dropped
-    /// after a long time, or when the version vector is nearly full, because members that come back
-    /// need them to find out which of their entries were deleted.
-    pub(crate) fn find_departed_writers(&mut self) {
-        let now = self.env.now.mono;
-        let vector = self.replica.store.vector();
-        let known = vector.origins().chain(self.replica.events.heads().map(|(origin, _)| origin));
-        let over = known.filter(|&origin| self.is_over(origin, vector.last(origin)));
-        let since = |origin| self.replica.gc.departed.get(&origin).copied().unwrap_or(now);
-        let departed: BTreeMap<NodeId, Time> = over.map(|id| (id, since(id))).collect();
-        let crowded = vector.len() > self.env.config.limits.writers / 2
-            || self.replica.events.heads().count() > EVENT_ORIGINS_MAX / 2;
-        let kept = self.env.config.member_retention * WRITER_KEPT;
-        let mut due: Vec<(Time, NodeId)> = departed
-            .iter()
-            .filter(|&(&origin, &since)| {
-                crowded || !vector.knows(origin) || now.since(since) >= kept
-            })
-            .map(|(&origin, &since)| (since, origin))
-            .collect();
-        due.sort_unstable();
-        self.replica.gc.gone = due.into_iter().take(CUT_MAX).map(|(_, origin)| origin).collect();
-        self.replica.gc.departed = departed;
-    }
-
-    /// Drops departed writers that the peer has dropped too, after taking over which of their
-    /// writes it had applied.
-    pub(crate) fn take_applied(&mut self, body: &[u8]) -> Result<WriteSet, DecodeError> {
-        let applied = WriteSet::read(&mut Reader::new(body), APPLIED_RUNS_MAX)?;
-        for run in applied.runs().filter(|run| run.from == 1) {
-            if self.is_over(run.origin, self.replica.store.vector().last(run.origin)) {
-                self.drop_writer(run.origin, 0);
-            }
-        }
-        Ok(applied)
-    }
-
-    fn drop_writer(&mut self, origin: NodeId, last: u64) {
-        self.replica.store.prune(origin, last);
-        self.replica.events.remove_origin(origin);
-        self.env.stats.writers_collected += 1;
-    }
-
-    /// Undoes `drop_writer` for a node that is a member again.
-    pub(crate) fn restore_writer(&mut self, origin: NodeId) {
-        self.replica.store.remember_writer(origin);
-        let due = self.replica.events.restore_origin(origin);
-        self.deliver(due);
     }
 
     pub(crate) fn epochs_changed(&mut self) {

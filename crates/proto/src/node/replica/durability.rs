@@ -1,53 +1,37 @@
 //! Writes changes to the disk. If the disk fails, the node refuses writes but stays a member.
 
-use std::borrow::Cow;
-
+use crate::base::clocks::Dot;
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::DISK_RETRY;
 use crate::io::{Alarm, CommandError, Event};
-use crate::membership::table::ME;
-use crate::node::env::Env;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
 use crate::node::{Phase, RESERVED_AT_START, RESERVED_BLOCK, reply};
 use crate::state::disk::{self, DiskChange, Reserved};
 use crate::state::entry::Entry;
 
-/// Entries per transaction when everything is written again.
-const REWRITTEN_AT_ONCE: usize = 4096;
+/// The bytes of one transaction after a failure, give or take an entry. The engine copies on write,
+/// so a transaction needs as much free room.
+const REWRITTEN_BYTES: usize = 256 * 1024;
+const ENTRY_HEAD_BYTES: usize = 64;
 
-/// The progress of writing everything again after a disk failure.
-#[derive(Debug, Default)]
-pub(crate) struct Rewriting {
-    /// The position in the list of disk keys that failed transactions may or may not have changed.
-    places: usize,
-    /// The position in the apply order of the store.
-    cursor: u64,
-    /// The last part, with the version vectors, has been sent to the disk.
-    ends: bool,
-}
-
-impl Replica {
-    /// What to write to the disk for an entry that has changed. Local writes of its key reach the
-    /// disk before the store, and must not be overwritten there.
-    fn with_pending_writes<'a>(&'a self, entry: &'a Entry) -> Option<Cow<'a, Entry>> {
-        let same = |e: &&Entry| e.key == entry.key && e.keyspace == entry.keyspace;
-        let mut on_disk = Cow::Borrowed(entry);
-        for own in self.writes.waiting().filter(same) {
-            if own.merged.is_some() && entry.merged.is_some() {
-                on_disk.to_mut().join(own);
-            } else if own.beats(entry) {
-                return None;
-            }
-        }
-        Some(on_disk)
-    }
+/// How far the node has come after a disk failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recovery {
+    /// It tries a small transaction.
+    Probing,
+    /// It writes the unsaved entries.
+    Rewriting,
+    /// It has sent the last part, with the version vector.
+    Ending,
 }
 
 impl ReplicaCx<'_> {
     pub(crate) fn persisted(&mut self, upto: u64) {
         let now = self.env.now.mono;
         self.env.journal.durable_upto = self.env.journal.durable_upto.max(upto);
+        self.env.journal.unsaved.saved(upto);
         while let Some(&(seq, reserved)) = self.env.journal.reservations.front() {
             if seq > upto {
                 break;
@@ -60,20 +44,21 @@ impl ReplicaCx<'_> {
         {
             self.env.phase = Phase::Running;
             self.swim.next_probe = self.swim.next_probe.max(now);
+            if let records @ 1.. = self.env.journal.unreadable {
+                self.env.alarm(Alarm::Unreadable { records });
+            }
         }
         let tried = self.replica.writes.retry_seq > 0 && upto >= self.replica.writes.retry_seq;
-        if self.replica.writes.failed && tried && !self.replica.writes.rewriting.ends {
-            self.replica.writes.answers = true;
+        if self.replica.writes.failed && tried && self.replica.writes.recovery != Recovery::Ending {
+            self.replica.writes.recovery = Recovery::Rewriting;
             self.replica.writes.retry_seq = 0;
             self.replica.writes.retry_at = now;
         } else if self.replica.writes.failed && tried {
             self.replica.writes.failed = false;
             self.replica.writes.retry_at = Time::NEVER;
             self.replica.writes.retry_seq = 0;
-            self.replica.writes.uncertain_keys.clear();
-            self.replica.writes.rewriting = Rewriting::default();
-            for seq in std::mem::take(&mut self.replica.writes.refused) {
-                self.replica.store.void(self.env.id, seq, seq);
+            for Dot { origin, seq } in std::mem::take(&mut self.replica.writes.refused) {
+                self.replica.store.void(origin, seq, seq);
             }
             self.env.out.event(Event::Alarm(Alarm::DiskRecovered));
         }
@@ -88,8 +73,8 @@ impl ReplicaCx<'_> {
         self.env.stats.disk_failures += 1;
         self.replica.writes.retry_at = self.env.now.mono + DISK_RETRY;
         self.replica.writes.retry_seq = 0;
-        self.replica.writes.answers = false;
-        self.replica.writes.rewriting = Rewriting::default();
+        self.replica.writes.recovery = Recovery::Probing;
+        self.env.journal.unsaved.failed();
         self.env.journal.reservations.retain(|&(s, _)| s < seq);
         self.env.journal.asked =
             self.env.journal.reservations.back().map_or(self.env.journal.durable, |&(_, r)| r);
@@ -105,17 +90,13 @@ impl ReplicaCx<'_> {
         let kept = self.replica.writes.pending.partition_point(|p| p.persist < seq);
         for failed in self.replica.writes.pending.split_off(kept) {
             self.env.stats.writes_refused += 1;
-            reply(&mut self.env.out, failed.command, Err(CommandError::DiskFailed));
-            for entry in &failed.entries {
-                self.replica.writes.refused.push(entry.dot.seq);
-                self.replica.writes.uncertain_keys.push(disk::entry_key(entry));
-            }
+            reply(&mut self.env.out, failed.command, Err(CommandError::OutcomeUnknown));
+            self.replica.writes.refused.extend(failed.entries.iter().map(|entry| entry.dot));
         }
     }
 
     /// Makes the first reservation, or retries after a failure. A retry starts with a small
-    /// transaction. If that works, everything in memory is written again, because it is unknown
-    /// what the failed transactions changed.
+    /// transaction. If that works, the keys that may differ from memory are written again.
     pub(crate) fn retry_disk(&mut self) {
         let now = self.env.now.mono;
         if self.env.phase == Phase::Starting && self.env.journal.persist_seq == 0 {
@@ -132,105 +113,111 @@ impl ReplicaCx<'_> {
             event: self.replica.writes.next_event + RESERVED_BLOCK,
         };
         let mut changes = vec![disk::reserved_change(self.env.journal.asked)];
-        if !starting && self.replica.writes.answers {
-            self.rewrite(&mut changes);
-        } else if self.replica.writes.failed {
-            // Everything will be written again, so the list of changes is not needed.
-            self.replica.store.take_dirty();
+        if !starting && self.replica.writes.recovery == Recovery::Rewriting {
+            self.postpone_changes();
+            changes.extend(self.next_unsaved());
         }
         let seq = self.env.persist(changes);
         self.env.journal.reservations.push_back((seq, self.env.journal.asked));
         self.replica.writes.retry_seq = seq;
     }
 
-    /// Writes the next part of memory. The version vectors follow with the last part, so that a
-    /// crash in between cannot leave a vector that covers missing entries.
-    fn rewrite(&mut self, changes: &mut Vec<DiskChange>) {
-        let now = self.env.now;
-        let mut at = std::mem::take(&mut self.replica.writes.rewriting);
-        if (at.places, at.cursor) == (0, 0) {
-            self.replica.writes.uncertain_keys.extend(self.replica.store.take_removed());
-            // All changes so far are included. Later ones are written at the end.
-            self.replica.store.take_dirty();
-            self.env.journal.member_changes.clear();
+    /// The next part of what has to be written again. Deletes come first, because they make room.
+    /// The version vector comes last, so that a crash cannot leave it covering missing entries.
+    fn next_unsaved(&mut self) -> Vec<DiskChange> {
+        let (store, unsaved) = (&self.replica.store, self.env.journal.unsaved.iter());
+        let places = unsaved.clone().map(|(place, _)| place).filter(|place| disk::is_entry(place));
+        let entries = places.map(|place| (place, disk::entry_at(store, place)));
+        let is_delete = |(_, entry): &(_, Option<&Entry>)| !entry.is_some_and(Entry::is_live);
+        let values = entries.clone().filter(|it| !is_delete(it));
+        let (mut changes, mut bytes) = (vec![disk::format_change(self.env.journal.is_extended)], 0);
+        for (place, entry) in entries.filter(is_delete).chain(values) {
+            bytes += place.len() + entry.map_or(0, Entry::bytes) + ENTRY_HEAD_BYTES;
+            if bytes > REWRITTEN_BYTES && changes.len() > 1 {
+                return changes;
+            }
+            let change = entry.map(|entry| disk::entry_change(entry, &self.env.key, self.env.now));
+            changes.push(change.unwrap_or((place.clone(), None)));
         }
-        let places = self.replica.writes.uncertain_keys[at.places..].iter().take(REWRITTEN_AT_ONCE);
-        for place in places {
-            let held = disk::entry_at(&self.replica.store, place);
-            changes.push(match held {
-                Some(entry) => disk::entry_change(entry, &self.env.key, now),
-                None => (place.clone(), None),
-            });
-            at.places += 1;
+        for (place, value) in unsaved.filter(|(place, _)| !disk::is_entry(place)) {
+            let origin = disk::origin_at(place).map(|origin| self.origin_change(origin));
+            changes.push(origin.unwrap_or((place.clone(), value.clone())));
         }
-        let room = (REWRITTEN_AT_ONCE + 1).saturating_sub(changes.len());
-        for kept in self.replica.store.since(at.cursor).take(room) {
-            changes.push(disk::entry_change(&kept.entry, &self.env.key, now));
-            at.cursor = kept.applied;
-        }
-        at.ends = at.places == self.replica.writes.uncertain_keys.len()
-            && at.cursor >= self.replica.store.last_applied();
-        if at.ends {
-            put_vectors(self.env, self.replica, self.swim, changes);
-        }
-        self.replica.writes.rewriting = at;
+        self.replica.writes.recovery = Recovery::Ending;
+        changes
+    }
+
+    /// Notes the changes since the last call, for when the disk works again.
+    fn postpone_changes(&mut self) {
+        let format = self.format_change();
+        let (store, journal) = (&mut self.replica.store, &mut self.env.journal);
+        let ((slots, origins), removed) = (store.take_dirty(), store.take_removed());
+        let entries =
+            slots.iter().filter_map(|&slot| Some(disk::entry_key(&store.get(slot)?.entry)));
+        let places = entries.chain(removed).chain(origins.into_iter().map(disk::origin_key));
+        let others = std::mem::take(&mut journal.member_changes).into_iter().chain(format);
+        places.map(|place| (place, None)).chain(others).for_each(|it| journal.unsaved.postpone(it));
     }
 
     /// Writes all changes of this step in one transaction: the entries together with the version
     /// vectors that cover them.
     #[inline]
     pub(crate) fn flush_disk(&mut self) {
-        if !self.env.config.durable
-            || self.replica.writes.failed
-            || self.env.phase == Phase::Starting
-        {
+        if !self.env.config.durable || self.env.phase == Phase::Starting {
             return;
         }
-        if !self.replica.store.is_dirty() && self.env.journal.member_changes.is_empty() {
-            return;
+        if !self.replica.writes.failed {
+            self.persist_changes();
+        } else if self.replica.writes.recovery != Recovery::Ending {
+            self.postpone_changes();
         }
-        let (entries, origins) = self.replica.store.take_dirty();
-        let mut changes: Vec<DiskChange> =
-            std::mem::take(&mut self.env.journal.member_changes).into_iter().collect();
+    }
+
+    fn persist_changes(&mut self) {
+        let mut changes = Vec::from_iter(self.format_change());
+        changes.extend(std::mem::take(&mut self.env.journal.member_changes));
+        let (slots, origins) = self.replica.store.take_dirty();
+        // Local writes reach the disk before the store, and must not be overwritten there.
         for place in self.replica.store.take_removed() {
-            let mut pending = self.replica.writes.waiting();
-            if !pending.any(|own| disk::entry_key(own) == place) {
+            if !self.replica.writes.waiting().any(|own| disk::entry_key(own) == place) {
                 changes.push((place, None));
             }
         }
-        let on_disk = entries.iter().filter_map(|&slot| Some(&self.replica.store.get(slot)?.entry));
-        let changed = on_disk.filter_map(|entry| self.replica.with_pending_writes(entry));
-        changes
-            .extend(changed.map(|entry| disk::entry_change(&entry, &self.env.key, self.env.now)));
-        for origin in origins {
-            // Own writes are already on disk, with the version vector that covers them.
-            if origin == self.env.id && !self.replica.writes.pending.is_empty() {
-                continue;
-            }
-            changes.push(disk::origin_change(self.replica.store.vector(), origin));
-        }
+        let stored = slots.iter().filter_map(|&slot| Some(&self.replica.store.get(slot)?.entry));
+        let latest = stored.filter_map(|entry| self.replica.latest(&entry.keyspace, &entry.key));
+        changes.extend(latest.map(|entry| disk::entry_change(&entry, &self.env.key, self.env.now)));
+        changes.extend(origins.into_iter().map(|origin| self.origin_change(origin)));
         if !changes.is_empty() {
             self.env.persist(changes);
         }
     }
+
+    fn origin_change(&self, origin: NodeId) -> DiskChange {
+        let is_own = origin == self.env.writer || origin == self.env.id;
+        let ahead = is_own.then(|| self.replica.writes.ahead(origin)).flatten();
+        disk::own_origin_change(self.replica.store.vector(), origin, ahead)
+    }
+
+    /// Closes the directory to older releases once extended entries may appear. It opens again if an
+    /// older member joins before there are any.
+    pub(super) fn format_change(&mut self) -> Option<DiskChange> {
+        let was = self.env.journal.is_extended;
+        let is_extended = self.replica.store.census().extended > 0
+            || (was || self.swim.synced) && !self.swim.has_older_member(self.env.now.mono)
+            || was && self.replica.writes.waiting().any(Entry::is_extended);
+        self.env.journal.is_extended = is_extended;
+        (is_extended != was).then(|| disk::format_change(is_extended))
+    }
 }
 
-pub(crate) fn put_vectors(
-    env: &Env,
-    replica: &Replica,
-    swim: &Swim,
-    changes: &mut Vec<DiskChange>,
-) {
+/// Appends everything but the entries that a new identity takes over from memory.
+pub(crate) fn put_vectors(replica: &Replica, swim: &Swim, changes: &mut Vec<DiskChange>) {
     let vector = replica.store.vector();
-    changes.extend(vector.prefixes().map(|(id, _)| disk::origin_change(vector, id)));
-    if !replica.writes.refused.is_empty() {
-        let upto = replica.last_own_seq();
-        changes.push(disk::own_origin_change(replica.store.vector(), env.id, upto));
-    }
+    changes.extend(vector.origins().map(|id| disk::origin_change(vector, id)));
     if replica.gc.epochs.head() != 0 {
         changes.push(disk::epochs_change(&replica.gc.epochs));
     }
-    for slot in swim.table.slots().filter(|&s| s != ME && swim.table.is_live(s)) {
-        changes.push(disk::member_change(swim.table.facts(slot), true));
-    }
+    let live = swim.table.live().iter().map(|&slot| &**swim.table.facts(slot));
+    let members = live.chain(swim.absent().map(|(facts, _)| facts));
+    changes.extend(members.map(|facts| disk::member_change(facts, true)));
 }

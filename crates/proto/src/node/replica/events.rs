@@ -47,6 +47,16 @@ impl ReplicaCx<'_> {
         Ok(Reply::Sent { seq })
     }
 
+    /// Continues after the last own event that peers know, which a restored disk may not.
+    pub(super) fn skip_used_event_numbers(&mut self) {
+        let next = self.replica.events.head(self.env.id) + 1;
+        // No real node gets near the end of the numbers, and no peer may push this one there.
+        if next > self.replica.writes.next_event && next < 1 << 48 {
+            self.replica.writes.next_event = next;
+            self.env.reserve_events(next);
+        }
+    }
+
     pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) {
         let now = self.env.now;
         let complete = !matches!(via, Source::Gossip(_));

@@ -175,11 +175,11 @@ impl ReplicaCx<'_> {
         if name.is_empty() || name.len() > FLAG_NAME_BYTES_MAX {
             return Err(refuse(FlagRefused::Name));
         }
-        let flag = Flag::of(&self.replica.value_to_update(KEYSPACE, name.as_bytes(), Kind::Map)?);
+        let flag = Flag::of(&self.value_to_update(KEYSPACE, name.as_bytes(), Kind::Map)?);
         if flag.is_none() && self.replica.flags.reported.len() >= FLAGS_MAX {
             return Err(CommandError::Full { what: "flags", max: FLAGS_MAX });
         }
-        let id = ShortDot { writer: self.env.id.short(), seq: self.replica.writes.next_seq() };
+        let id = ShortDot { writer: self.env.writer.short(), seq: self.replica.writes.next_seq() };
         operations(flag, change, id).map_err(refuse)
     }
 
@@ -244,7 +244,7 @@ impl ReplicaCx<'_> {
     /// stops it at once. The others wait for a random time and only act if that did not happen, so
     /// that not every node writes a stop.
     pub(crate) fn on_member_failed(&mut self, facts: &Facts) {
-        let writer = self.env.id.short();
+        let writer = self.env.writer.short();
         for (name, watched) in &mut self.replica.flags.watched {
             let entry =
                 self.replica.store.find(KEYSPACE, name).and_then(|kept| kept.entry.merged.as_ref());

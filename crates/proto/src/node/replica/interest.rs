@@ -52,7 +52,7 @@ impl ReplicaCx<'_> {
             return;
         }
         // Notify the member that wrote the key last, because updates of it will start there.
-        let writer = self.swim.table.find(self.replica.store.kept(slot).entry.dot.origin);
+        let writer = self.swim.member_of(self.replica.store.kept(slot).entry.dot.origin);
         let Some(writer) = writer.filter(|&w| w != ME && self.swim.table.is_live(w)) else {
             return;
         };
@@ -100,7 +100,7 @@ impl ReplicaCx<'_> {
                 (kept.entry.dot.origin, self.replica.pulling.mode(&kept.entry.keyspace));
             let start = self.env.begin();
             let before = self.env.out.bytes.len();
-            let trail = match origin == self.env.id {
+            let trail = match origin == self.env.writer {
                 true => Provenance::here(now),
                 false => Provenance::NONE,
             };
@@ -108,7 +108,9 @@ impl ReplicaCx<'_> {
             let bytes = self.env.out.bytes.len() - before;
             packet::seal(&mut self.env.out.bytes, start, &self.env.key);
             let table = &self.swim.table;
-            readers.retain(|&s| table.in_use(s) && table.is_live(s) && table.id(s) != origin);
+            readers.retain(|&s| {
+                table.in_use(s) && table.is_live(s) && Some(s) != self.swim.member_of(origin)
+            });
             self.gossip().count_mode(mode, bytes, readers.len() as u64);
             self.env.stats.entry_updates_sent += readers.len() as u64;
             self.env.stats.reader_updates_sent += readers.len() as u64;

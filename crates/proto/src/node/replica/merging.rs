@@ -7,17 +7,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::context::ShortDot;
-use crate::base::operation::{Kind, Operation};
+use crate::base::operation::{Kind, Operation, OperationError};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
-use crate::io::{Alarm, CommandError, CommandId, Event};
-use crate::limits::{DELTAS_KEPT_MAX, VALUE_BYTES_MAX};
+use crate::io::{CommandError, CommandId};
+use crate::limits::{DELTAS_KEPT_MAX, VALUE_BYTES_MAX, WRITERS_MAX};
 use crate::node::packets::Source;
-use crate::node::replica::{Replica, ReplicaCx};
+use crate::node::replica::ReplicaCx;
 use crate::node::reply;
 use crate::state::crdt::Merged;
 use crate::state::delta::EntryDelta;
-use crate::state::entry::{Advert, Entry};
+use crate::state::entry::Advert;
 use crate::state::store::{EntrySlot, Kept, MergeResult};
 
 /// A missing base is forgotten after this many ticks. The next change may just arrive out of order
@@ -87,7 +87,7 @@ fn may_grow_to(value: &Merged, before: Option<&Kept>) -> Result<(), CommandError
     Ok(())
 }
 
-impl Replica {
+impl ReplicaCx<'_> {
     /// The value that an operation builds on, including own writes that are not on disk yet.
     pub(crate) fn value_to_update(
         &self,
@@ -95,23 +95,12 @@ impl Replica {
         key: &[u8],
         kind: Kind,
     ) -> Result<Merged, CommandError> {
-        let same = |e: &&Entry| *e.keyspace == *keyspace && *e.key == *key;
-        let pending = self.writes.waiting().filter(same);
-        let standing = self.store.find(keyspace, key).map(|kept| &kept.entry);
-        let mut value = Merged::new(kind);
-        for entry in standing.into_iter().chain(pending) {
-            match &entry.merged {
-                Some(merged) if merged.kind() == kind => value.join(merged),
-                Some(merged) => return Err(CommandError::Kind { holds: merged.kind().as_str() }),
-                None if entry.value.is_some() => return Err(CommandError::Kind { holds: "value" }),
-                None => {}
-            }
-        }
-        Ok(value)
+        let Some(entry) = self.replica.latest(keyspace, key) else { return Ok(Merged::new(kind)) };
+        self.may_become(&entry, Some(kind))?;
+        let value = entry.merged.as_deref().filter(|value| value.kind() == kind);
+        Ok(value.cloned().unwrap_or_else(|| Merged::new(kind)))
     }
-}
 
-impl ReplicaCx<'_> {
     /// Applies an operation to a value that merges.
     pub(crate) fn update(
         &mut self,
@@ -127,13 +116,19 @@ impl ReplicaCx<'_> {
             self.may_update(&keyspace, kind).and_then(|()| self.may_accept(&keyspace, &writes));
         let merged = may.and_then(|()| {
             let event =
-                ShortDot { writer: self.env.id.short(), seq: self.replica.writes.next_seq() };
-            let mut value = self.replica.value_to_update(&keyspace, &writes[0].0, kind)?;
+                ShortDot { writer: self.env.writer.short(), seq: self.replica.writes.next_seq() };
+            let mut value = self.value_to_update(&keyspace, &writes[0].0, kind)?;
             let change = value.apply(event, &operation).map_err(CommandError::Operation)?;
-            let before = self.replica.store.find(&keyspace, &writes[0].0);
-            may_grow_to(&value, before)?;
-            let held = before.map_or(0, |kept| kept.entry.bytes());
-            self.replica.fits_quota(&keyspace, value.size().saturating_sub(held))?;
+            let crowded = value.context().writers() > WRITERS_MAX;
+            if crowded && self.swim.has_older_member(self.env.now.mono) {
+                return Err(CommandError::Operation(OperationError::Writers));
+            }
+            if !value.is_empty() {
+                let before = self.replica.store.find(&keyspace, &writes[0].0);
+                may_grow_to(&value, before)?;
+                let held = before.map_or(0, |kept| kept.entry.bytes());
+                self.replica.fits_quota(&keyspace, value.size().saturating_sub(held))?;
+            }
             Ok((value, change))
         });
         let (merged, change) = match merged {
@@ -143,7 +138,7 @@ impl ReplicaCx<'_> {
                 return reply(&mut self.env.out, command, Err(error));
             }
         };
-        let mut entries = self.number(&keyspace, writes, self.env.now.wall_ms);
+        let mut entries = self.number(&keyspace, writes, Some(kind));
         entries[0].set_merged(merged);
         self.make_durable(command, entries, Some(change));
     }
@@ -170,9 +165,8 @@ impl ReplicaCx<'_> {
     }
 
     pub(crate) fn apply_delta(&mut self, delta: EntryDelta, via: Source, from: SocketAddr) {
-        if self.has_unknown_own(&delta) {
-            let alarm = Alarm::IdentityTaken { id: self.env.id };
-            return self.env.out.event(Event::Alarm(alarm));
+        if self.is_cloned(delta.change.upto().dots()) {
+            return;
         }
         if self.is_unknown_writer(delta.dot.origin) {
             self.env.stats.entries_ignored += 1;
@@ -226,12 +220,5 @@ impl ReplicaCx<'_> {
             let EntryDelta { keyspace, key, dot, .. } = delta;
             self.advertised(&Advert { keyspace, key, dot: *dot }, from);
         }
-    }
-
-    /// Whether the change contains writes of ours that this node does not know.
-    fn has_unknown_own(&self, delta: &EntryDelta) -> bool {
-        let last = self.replica.last_own_seq();
-        let own = |(origin, _, to)| origin == self.env.id && to > last;
-        delta.writes.ranges().any(own) || delta.change.upto().upto(self.env.id.short()) > last
     }
 }

@@ -10,12 +10,14 @@
 //! | `requests` | sends the requests of a sync and dispatches their responses |
 //! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
 //! | `collecting`, `resync` | garbage collection; resync of members that missed one |
+//! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `refusals` | handles entries that a limit rejects |
 
 pub(crate) mod answering;
 mod applying;
 pub(crate) mod collecting;
+mod departed;
 pub(crate) mod durability;
 pub(crate) mod events;
 pub(crate) mod flags;
@@ -28,6 +30,7 @@ pub(crate) mod reconciling;
 pub(crate) mod refusals;
 pub(crate) mod requests;
 pub(crate) mod resync;
+mod retention;
 pub(crate) mod scrub;
 pub(crate) mod sync;
 pub(crate) mod sync_state;
@@ -93,7 +96,7 @@ impl Replica {
     /// `store` contains the entries recovered from disk.
     pub(crate) fn new(
         config: &Config,
-        id: NodeId,
+        writer: NodeId,
         seed: &[u8; 32],
         mut store: Store,
         disk: &Recovered,
@@ -107,7 +110,7 @@ impl Replica {
         Replica {
             clock,
             live: LiveSet::new(HashKey::for_cluster(&config.cluster)),
-            writes: Writes::new(disk.reserved.unwrap_or_default(), &store, id),
+            writes: Writes::new(disk.reserved.unwrap_or_default(), &store, writer),
             gc: GarbageCollection::new(disk.epochs.clone(), seed),
             flags: Flags::new(),
             conflicts: VecDeque::new(),

@@ -111,7 +111,7 @@ impl ReplicaCx<'_> {
             self.env.stats.writes_refused += 1;
             return reply(&mut self.env.out, command, Err(error));
         }
-        let entries = self.number(POLICIES, writes, self.env.now.wall_ms);
+        let entries = self.number(POLICIES, writes, None);
         self.make_durable(command, entries, None);
     }
 

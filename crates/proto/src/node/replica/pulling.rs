@@ -217,9 +217,9 @@ impl ReplicaCx<'_> {
         }
     }
 
-    /// Whether this node lacks a write. True if the writer is not a known member.
+    /// Whether this node lacks a write.
     fn lacks(&self, (writer, seq): (u64, u64)) -> bool {
-        let origin = self.swim.table.find_short(writer).map(|slot| self.swim.table.id(slot));
+        let origin = self.replica.store.vector().origin_of(writer);
         origin.is_none_or(|origin| !self.replica.store.vector().covers(Dot { origin, seq }))
     }
 

@@ -155,7 +155,7 @@ impl ReplicaCx<'_> {
         let live = self.swim.table.live();
         let mut peers: Vec<_> = writers
             .iter()
-            .filter_map(|&id| self.swim.table.find(id))
+            .filter_map(|&id| self.swim.member_of(id))
             .filter(|&slot| slot != ME && self.swim.table.is_live(slot))
             .take(ASKED_AT_ONCE)
             .collect();

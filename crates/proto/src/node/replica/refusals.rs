@@ -171,6 +171,6 @@ impl ReplicaCx<'_> {
     }
 
     fn writer_key(&self, writer: NodeId) -> u32 {
-        self.swim.table.find(writer).unwrap_or(STRANGER)
+        self.swim.member_of(writer).unwrap_or(STRANGER)
     }
 }

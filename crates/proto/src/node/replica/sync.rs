@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use crate::anti_entropy::difference::Method;
 use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, Vectors};
 use crate::anti_entropy::mismatch::FingerprintState;
+use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::detection::message::{Fingerprints, StateSummary};
@@ -462,7 +463,8 @@ impl ReplicaCx<'_> {
         groups: &BTreeSet<(NodeId, u64)>,
         in_sync: InSync,
     ) {
-        if self.lacks_own_writes(vectors, beyond) {
+        let last = vectors.entries.iter().copied().chain(beyond.runs().map(|r| (r.origin, r.to)));
+        if self.is_cloned(last.map(|(origin, seq)| Dot { origin, seq }.into())) {
             return;
         }
         let mut won = Vec::new();
@@ -485,25 +487,13 @@ impl ReplicaCx<'_> {
             self.env.stats.events_expired += u64::from(head > before && due.is_empty());
             self.deliver(due);
         }
+        self.skip_used_event_numbers();
         if self.replica.store.shortage().is_some() && !self.covers(vectors) {
             // There was no capacity for writers whose entries no longer exist.
             self.on_entry_refused(false);
         }
         self.keep_cursor(peer, at);
         self.replica.taken.push((peer, in_sync));
-    }
-
-    /// Whether the peer knows writes of this node that this node lacks. Its data directory was rolled back or
-    /// copied, so it needs a new identity before it is in sync with anyone.
-    pub(crate) fn lacks_own_writes(&mut self, vectors: &Vectors, beyond: &WriteSet) -> bool {
-        let shown = vectors.entries.iter().copied().chain(beyond.runs().map(|r| (r.origin, r.to)));
-        let lacks = shown
-            .into_iter()
-            .any(|(id, upto)| id == self.env.id && upto > self.replica.last_own_seq());
-        if lacks {
-            self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
-        }
-        lacks
     }
 
     /// Equal vectors with different fingerprints are a fault: reports it and reads all entries once.
@@ -557,10 +547,7 @@ impl ReplicaCx<'_> {
                 self.on_all_examined(fingerprint);
                 self.check_for_divergence(peer, addr, pages.purpose, &vectors, fingerprint);
             }
-            Some((vectors, fingerprint)) => {
-                if self.lacks_own_writes(&vectors, &beyond) {
-                    return Ok(());
-                }
+            Some((_, fingerprint)) => {
                 if self.has_refusals() {
                     self.skip_refused(peer, at);
                     self.on_all_examined(fingerprint);

@@ -1,27 +1,28 @@
 //! Handles local writes. With a data directory, a write becomes visible once it is on disk.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
-use crate::base::operation::Operation;
+use crate::base::operation::{Kind, Operation};
 use crate::base::policy::{Consistency, Policy, SERVICES};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
-use crate::io::{CommandError, CommandId, Reply};
+use crate::io::{CommandError, CommandId, DELETED_KIND, Reply};
 use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_WRITES_MAX,
     VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
 };
 use crate::node::packets::Source;
-use crate::node::replica::durability::Rewriting;
+use crate::node::replica::durability::Recovery;
 use crate::node::replica::merging::Deltas;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::reply;
 use crate::state::causal::Causes;
-use crate::state::crdt::{Delta, Merged};
+use crate::state::crdt::Delta;
 use crate::state::delta::EntryDelta;
 use crate::state::disk::{self, DiskChange, Reserved};
 use crate::state::entry::{Entry, Superseded};
@@ -43,15 +44,10 @@ pub(crate) struct Writes {
     /// When to write to the disk: for the first reservation, or to retry after a failure.
     pub retry_at: Time,
     pub retry_seq: u64,
-    /// The disk has accepted a small transaction after a failure, so everything can be written
-    /// again.
-    pub answers: bool,
-    pub rewriting: Rewriting,
-    /// Disk keys of failed writes. They are written again from memory once the disk works.
-    pub uncertain_keys: Vec<Vec<u8>>,
-    /// Sequence numbers of failed writes. No entry has them, but other nodes may only treat them as
+    pub recovery: Recovery,
+    /// The dots of failed writes. No entry has them, but other nodes may only treat them as
     /// applied after the disk has recorded that they are used.
-    pub refused: Vec<u64>,
+    pub refused: Vec<Dot>,
     /// The last local write to a keyspace with causal consistency, even if it is not durable yet.
     pub last_causal: Option<Dot>,
     /// Keyspace policies from this node's settings. They wait until this node is synced, because
@@ -70,19 +66,17 @@ pub(crate) struct Pending {
 }
 
 impl Writes {
-    pub(crate) fn new(reserved: Reserved, store: &Store, me: NodeId) -> Writes {
+    pub(crate) fn new(reserved: Reserved, store: &Store, writer: NodeId) -> Writes {
         Writes {
             next_event: reserved.event + 1,
             last_event: 0,
-            next_seq: store.vector().upto(me) + 1,
+            next_seq: store.vector().last(writer) + 1,
             pending: VecDeque::new(),
             floor: Hlc(0),
             failed: false,
             retry_at: Time::NEVER,
             retry_seq: 0,
-            answers: false,
-            rewriting: Rewriting::default(),
-            uncertain_keys: Vec::new(),
+            recovery: Recovery::Probing,
             refused: Vec::new(),
             last_causal: None,
             expected: Vec::new(),
@@ -98,6 +92,14 @@ impl Writes {
     /// Entries that are not on disk yet.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Entry> {
         self.pending.iter().flat_map(|pending| &pending.entries)
+    }
+
+    /// The first and the last number of this writer that were used, but that the store lacks.
+    pub(crate) fn ahead(&self, writer: NodeId) -> Option<(u64, u64)> {
+        let pending = self.pending.iter().flat_map(|it| &it.entries).map(|entry| &entry.dot);
+        let mut dots = pending.chain(&self.refused).filter(|dot| dot.origin == writer);
+        let first = dots.next()?;
+        Some((first.seq, dots.next_back().unwrap_or(first).seq))
     }
 
     pub(crate) fn in_flight(&self) -> usize {
@@ -120,12 +122,18 @@ impl Replica {
         Some(causes)
     }
 
-    /// The value of a key if it merges concurrent changes. It can be empty, or still be on its way
-    /// to the disk.
-    fn merged_value(&self, keyspace: &str, key: &[u8]) -> Option<&Merged> {
+    /// The entry that a key has once the local writes are on disk.
+    pub(super) fn latest(&self, keyspace: &str, key: &[u8]) -> Option<Cow<'_, Entry>> {
         let stored = self.store.find(keyspace, key).map(|kept| &kept.entry);
-        let same = |e: &&Entry| e.merged.is_some() && *e.keyspace == *keyspace && *e.key == *key;
-        stored.into_iter().chain(self.writes.waiting()).find(same)?.merged.as_deref()
+        let pending = self.writes.waiting().filter(|e| *e.keyspace == *keyspace && *e.key == *key);
+        stored.into_iter().chain(pending).map(Cow::Borrowed).reduce(|mut latest, entry| {
+            if latest.merges_with(&entry) {
+                latest.to_mut().join(&entry);
+            } else if entry.beats(&latest) {
+                return entry;
+            }
+            latest
+        })
     }
 
     fn overwrite_known(&self, entry: &mut Entry) {
@@ -151,10 +159,6 @@ impl Replica {
             None => Ok(()),
         }
     }
-
-    pub(crate) fn last_own_seq(&self) -> u64 {
-        self.writes.next_seq - 1
-    }
 }
 
 impl ReplicaCx<'_> {
@@ -169,9 +173,9 @@ impl ReplicaCx<'_> {
         client_flags: u64,
     ) {
         if let [(key, None)] = &writes[..]
-            && let Some(merged) = self.replica.merged_value(&keyspace, key)
+            && let Some(kind) = self.replica.latest(&keyspace, key).and_then(|it| it.kind())
         {
-            let (kind, key) = (merged.kind(), key.clone());
+            let key = key.clone();
             return self.update(command, keyspace, key, kind, Operation::Clear);
         }
         let now = self.env.now;
@@ -182,7 +186,7 @@ impl ReplicaCx<'_> {
             self.count_refusal(&error);
             return reply(&mut self.env.out, command, Err(error));
         }
-        let mut entries = self.number(&keyspace, writes, now.wall_ms);
+        let mut entries = self.number(&keyspace, writes, None);
         for entry in entries.iter_mut().filter(|entry| entry.value.is_some()) {
             entry.fields.set_lifetime(lifetime.map(|whole| Lifetime::from(now.mono, whole)));
             entry.fields.set_client_flags(client_flags);
@@ -206,7 +210,7 @@ impl ReplicaCx<'_> {
             self.count_refusal(&error);
             return reply(&mut self.env.out, command, Err(error));
         }
-        let entries = self.number(SERVICES, writes, self.env.now.wall_ms);
+        let entries = self.number(SERVICES, writes, None);
         self.make_durable(command, entries, None);
     }
 
@@ -228,8 +232,13 @@ impl ReplicaCx<'_> {
         }
         let mut changes: Vec<DiskChange> =
             entries.iter().map(|e| disk::entry_change(e, &self.env.key, self.env.now)).collect();
-        let upto = self.replica.last_own_seq();
-        changes.push(disk::own_origin_change(self.replica.store.vector(), self.env.id, upto));
+        if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
+            let Dot { origin, seq } = first.dot;
+            let from = self.replica.writes.ahead(origin).map_or(seq, |(from, _)| from);
+            let ahead = Some((from, last.dot.seq));
+            changes.push(disk::own_origin_change(self.replica.store.vector(), origin, ahead));
+        }
+        changes.extend(self.format_change());
         let persist = self.env.persist(changes);
         self.replica.writes.pending.push_back(Pending { persist, command, entries, change });
     }
@@ -241,12 +250,22 @@ impl ReplicaCx<'_> {
     ) -> Result<(), CommandError> {
         self.replica.policy_admits(keyspace, None)?;
         self.may_accept(keyspace, writes)?;
-        for (key, _) in writes {
-            if let Some(merged) = self.replica.merged_value(keyspace, key) {
-                return Err(CommandError::Kind { holds: merged.kind().as_str() });
+        let mut standing = writes.iter().filter_map(|(key, _)| self.replica.latest(keyspace, key));
+        standing.try_for_each(|entry| self.may_become(&entry, None))
+    }
+
+    /// Whether a write of this kind may follow the entry. The kind only changes after a delete.
+    pub(super) fn may_become(&self, entry: &Entry, kind: Option<Kind>) -> Result<(), CommandError> {
+        match entry.kind() {
+            holds if holds == kind => Ok(()),
+            holds if entry.is_live() => {
+                Err(CommandError::Kind { holds: holds.map_or("value", |kind| kind.as_str()) })
             }
+            Some(_) if self.swim.has_older_member(self.env.now.mono) => {
+                Err(CommandError::Kind { holds: DELETED_KIND })
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     pub(crate) fn may_accept(
@@ -301,7 +320,7 @@ impl ReplicaCx<'_> {
         let vector = self.replica.store.vector();
         let with_value = writes.iter().any(|(_, value)| value.is_some());
         let writers = self.replica.store.writers_max(with_value);
-        if vector.len() >= writers && !vector.knows(self.env.id) {
+        if vector.len() >= writers && !vector.knows(self.next_dot(keyspace).origin) {
             return Err(CommandError::Full { what: "writers", max: writers });
         }
         if self.exceeds_keyspaces(keyspace, with_value) {
@@ -338,7 +357,7 @@ impl ReplicaCx<'_> {
             let added = adds(keyspace, key, value);
             (live, held) = (live + added.0, held + added.1);
         }
-        live > most || held > 2 * most
+        live > most && writes.iter().any(|(_, value)| value.is_some()) || held > 2 * most
     }
 
     /// Whether the keyspace would exceed the limit, including those of writes that are not on disk
@@ -362,19 +381,45 @@ impl ReplicaCx<'_> {
         !opening.contains(keyspace) && open + opening.len() >= most
     }
 
+    /// The dot of the next write. Older releases only accept a service under the id of its member.
+    fn next_dot(&self, keyspace: &str) -> Dot {
+        let (id, writer) = (self.env.id, self.env.writer);
+        if writer == id || keyspace != SERVICES || !self.swim.has_older_member(self.env.now.mono) {
+            return Dot { origin: writer, seq: self.replica.writes.next_seq };
+        }
+        let ahead = self.replica.writes.ahead(id).map_or(0, |(_, last)| last);
+        Dot { origin: id, seq: ahead.max(self.replica.store.vector().last(id)) + 1 }
+    }
+
+    /// The generation of a write of this kind. It rises if the write replaces a deleted value that
+    /// merges, which might otherwise win because of its kind.
+    fn generation(&self, keyspace: &str, key: &[u8], kind: Option<Kind>) -> u64 {
+        let stored = self.replica.store.find(keyspace, key).map(|kept| &kept.entry);
+        let same = |e: &&Entry| *e.keyspace == *keyspace && *e.key == *key;
+        let known = stored.into_iter().chain(self.replica.writes.waiting().filter(same));
+        let (generation, holds) = known.map(Entry::rank).max().unwrap_or_default();
+        generation.saturating_add(u64::from(holds.is_some() && holds != kind))
+    }
+
     /// Gives the writes of one command their sequence numbers, and a common timestamp above those
     /// of all entries that they replace.
     pub(crate) fn number(
         &mut self,
         keyspace: &str,
         writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-        wall_ms: u64,
+        kind: Option<Kind>,
     ) -> Vec<Entry> {
+        let wall_ms = self.env.now.wall_ms;
         let keyspace: Arc<str> = keyspace.into();
         let timestamp =
             self.timestamp(&keyspace, writes.iter().map(|(key, _)| key.as_slice()), wall_ms);
-        let (first, len) = (self.replica.writes.next_seq, writes.len() as u64);
-        self.replica.writes.next_seq += len;
+        let (Dot { origin, seq: first }, len) = (self.next_dot(&keyspace), writes.len() as u64);
+        if origin == self.env.writer {
+            self.replica.writes.next_seq += len;
+        }
+        if first == 1 {
+            self.shorten_causes();
+        }
         self.env.stats.writes += len;
         let mut causes = self.replica.causes_of_write(&keyspace);
         let mut entries = Vec::with_capacity(writes.len());
@@ -385,12 +430,13 @@ impl ReplicaCx<'_> {
                 value: value.map(Into::into),
                 merged: None,
                 timestamp,
-                dot: Dot { origin: self.env.id, seq },
+                dot: Dot { origin, seq },
                 group: if len > 1 { (first, len) } else { (seq, 1) },
                 superseded: Superseded::default(),
                 fields: Default::default(),
             };
             entry.fields.set_causes(causes.clone());
+            entry.fields.set_generation(self.generation(&keyspace, &entry.key, kind));
             self.replica.overwrite_known(&mut entry);
             if let Some(causes) = &mut causes {
                 causes.add(entry.dot);

@@ -4,7 +4,7 @@
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::io::{Alarm, Output, RequestId};
-use crate::membership::facts::Facts;
+use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::record::{Record, Standing, put_record};
 use crate::membership::table::{ME, Slot};
 use crate::node::packets::{BytesFor, Source};
@@ -42,7 +42,7 @@ impl SwimCx<'_> {
         if record.id != joiner {
             return Err(DecodeError::Invalid("joiner"));
         }
-        if self.swim.joins.refused().is_some() {
+        if self.swim.joins.refused().is_some() || self.is_too_old(record) {
             return Ok(None);
         }
         if let Some((refusal, holder)) = self.refusal(record) {
@@ -55,6 +55,16 @@ impl SwimCx<'_> {
         self.apply_record(record, Source::Gossip(joiner));
         self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
         Ok(None)
+    }
+
+    /// Whether the joiner runs a release that would misread some entries of this cluster.
+    fn is_too_old(&mut self, record: &Record<'_>) -> bool {
+        let Ok(facts) = self.swim.facts.decode(record.facts) else { return false };
+        let too_old = facts.protocol < EXTENDED_SINCE && self.replica.store.census().extended > 0;
+        if too_old {
+            self.env.alarm(Alarm::OlderRelease { from: facts.addr });
+        }
+        too_old
     }
 
     /// Answers a join request that carries our own id. Either this node contacted itself, or

@@ -175,6 +175,7 @@ impl SwimCx<'_> {
             self.env.stats.record_limit += 1;
             return;
         }
+        self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
         if record.standing.is_live() {
@@ -200,6 +201,7 @@ impl SwimCx<'_> {
         self.swim.notices.push(MemberNotice::Added(slot));
         if record.standing == Standing::Failed {
             self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
+            self.persist_member(slot, true);
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
         self.gossip.delays.members.add(way);
@@ -352,7 +354,7 @@ impl SwimCx<'_> {
             let down = self.swim.table.id(slot);
             self.swim.notices.push(MemberNotice::Down(down));
         }
-        if is_live != was.live {
+        if !is_live || !was.live || another {
             self.persist_member(slot, is_live || precedence.standing == Standing::Failed);
         }
         if is_live && (renewed || !was.live) {
@@ -464,7 +466,8 @@ impl SwimCx<'_> {
 
     pub(crate) fn force_leave(&mut self, name: &str, prune: bool) -> Result<Reply, CommandError> {
         let unknown = || CommandError::UnknownMember { name: name.to_owned() };
-        let slot = self.swim.table.find_name(name).ok_or_else(unknown)?;
+        let listed = self.swim.table.find_name(name);
+        let slot = listed.or_else(|| self.list_unmet(name)).ok_or_else(unknown)?;
         if slot == ME || self.swim.table.is_live(slot) {
             return Err(CommandError::MemberAlive { name: name.to_owned() });
         }
@@ -593,6 +596,7 @@ impl SwimCx<'_> {
     }
 
     pub(crate) fn remember_removed(&mut self, id: NodeId, incarnation: u64) {
+        self.swim.unmet.remove(id);
         if self.swim.removed.incarnations.insert(id, incarnation).is_none() {
             self.swim.removed.order.push_back(id);
             if self.swim.removed.order.len() > REMOVED_MEMBERS_MAX

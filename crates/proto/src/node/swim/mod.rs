@@ -20,6 +20,7 @@ pub(crate) mod members;
 pub(crate) mod naming;
 pub(crate) mod partitions;
 pub(crate) mod probing;
+pub(crate) mod roster;
 pub(crate) mod sync;
 pub(crate) mod verdicts;
 
@@ -87,6 +88,7 @@ pub(crate) struct Swim {
     pub seeds: Vec<Seed>,
     pub seed_turn: SeedTurn,
     pub joins: Joins,
+    pub unmet: roster::Unmet,
     pub members_mismatch: Mismatch,
     /// The smoothed round trip over all peers, used for peers without a measurement.
     pub mean_rtt: Duration,
@@ -140,6 +142,7 @@ impl Swim {
             removed: RetiredIds::default(),
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
+            unmet: roster::Unmet::default(),
             joins: Joins::default(),
             members_mismatch: Mismatch::default(),
             mean_rtt: Duration::ZERO,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::survivors::Survivors;
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::Kind;
-use crate::limits::{VALUE_BYTES_MAX, WRITERS_MAX};
+use crate::limits::VALUE_BYTES_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u64, put_varint};
 
 const EVENTS: u8 = 0;
@@ -24,7 +24,7 @@ pub(super) fn put_context(out: &mut Vec<u8>, context: &Context) {
 }
 
 pub(super) fn read_context(r: &mut Reader<'_>) -> Decoded<Context> {
-    let count = r.count(WRITERS_MAX, 9, "context")?;
+    let count = r.count(VALUE_BYTES_MAX, 9, "context")?;
     let pairs = (0..count)
         .map(|_| Ok((r.u64("context writer")?, r.seq("context seq")?)))
         .collect::<Decoded<Vec<_>>>()?;

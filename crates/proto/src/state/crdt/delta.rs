@@ -17,7 +17,7 @@ use super::codec;
 use super::survivors::{Seen, Survivors};
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::Kind;
-use crate::limits::{DELTA_REMOVED_MAX, WRITERS_MAX};
+use crate::limits::DELTA_REMOVED_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_u64, put_varint};
 
 /// The effect of some writes on a value.
@@ -108,10 +108,7 @@ impl Delta {
 
     /// Whether this history includes all earlier writes that the delta needs.
     pub(super) fn builds_on(&self, history: &Context) -> bool {
-        let writers = self.upto.dots().filter(|dot| history.upto(dot.writer) == 0).count();
-        history.includes(&self.from)
-            && self.removed.iter().all(|&event| history.covers(event))
-            && history.writers() + writers <= WRITERS_MAX
+        history.includes(&self.from) && self.removed.iter().all(|&event| history.covers(event))
     }
 
     pub fn kind(&self) -> Kind {

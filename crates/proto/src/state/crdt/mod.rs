@@ -5,17 +5,19 @@
 
 mod codec;
 mod delta;
+mod fold;
 mod survivors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use delta::{Delta, DeltaResult};
+use fold::Fold;
 use survivors::Survivors;
 
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::{Kind, Operation, OperationError};
-use crate::limits::{VALUE_BYTES_MAX, WRITERS_MAX};
+use crate::limits::VALUE_BYTES_MAX;
 use crate::wire::codec::{DecodeError, Decoded, Reader};
 
 /// A mergeable value with its causal context.
@@ -24,12 +26,21 @@ pub struct Merged {
     kind: Kind,
     context: Context,
     survivors: Survivors,
+    fold: Option<Arc<Fold>>,
 }
+
+/// Added to the code of the kind if the last fold follows the contents.
+const FOLDED: u8 = 0x80;
 
 impl Merged {
     #[doc(hidden)]
     pub fn new(kind: Kind) -> Merged {
-        Merged { kind, context: Context::default(), survivors: Survivors::nothing(kind) }
+        Merged {
+            kind,
+            context: Context::default(),
+            survivors: Survivors::nothing(kind),
+            fold: None,
+        }
     }
 
     /// The kind of the value.
@@ -51,6 +62,9 @@ impl Merged {
             }
             return;
         }
+        if self.fold != other.fold {
+            return self.join_across_folds(other);
+        }
         self.survivors.join(&self.context, &other.survivors, &other.context);
         self.context.join(&other.context);
     }
@@ -65,9 +79,6 @@ impl Merged {
     ) -> Result<Delta, OperationError> {
         let previous = self.context.upto(event.writer);
         assert!(event.seq > previous, "a writer's sequence numbers increase");
-        if previous == 0 && self.context.writers() >= WRITERS_MAX {
-            return Err(OperationError::Writers);
-        }
         let place = place_of(operation);
         let before = self.survivors.part(place.as_deref());
         operate(&mut self.survivors, self.kind, event, operation, &self.context)?;
@@ -78,7 +89,7 @@ impl Merged {
 
     /// Whether merging `other` would change nothing.
     pub(crate) fn includes(&self, other: &Merged) -> bool {
-        if self.kind != other.kind || !self.context.includes(&other.context) {
+        if self.kind != other.kind || !other.context.dots().all(|write| self.has_seen(write)) {
             return self.kind > other.kind;
         }
         // A resync removes deleted parts without a write, so the contexts are not enough.
@@ -145,7 +156,7 @@ impl Merged {
             let (&code, name) = name.split_first()?;
             let kind = Kind::from_code(code)?;
             let context = self.context.clone();
-            Some((kind, name, Merged { kind, context, survivors: inner.clone() }))
+            Some((kind, name, Merged { kind, context, survivors: inner.clone(), fold: None }))
         })
     }
 
@@ -166,9 +177,10 @@ impl Merged {
 
     #[doc(hidden)]
     pub fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.kind.code());
+        out.push(self.kind.code() | if self.fold.is_some() { FOLDED } else { 0 });
         codec::put_context(out, &self.context);
         codec::put_survivors(out, &self.survivors, &self.context);
+        self.fold.iter().for_each(|fold| fold.put(out));
     }
 
     /// Encoded size in bytes.
@@ -181,13 +193,15 @@ impl Merged {
 
     #[doc(hidden)]
     pub fn read(r: &mut Reader<'_>) -> Decoded<Merged> {
-        let kind = Kind::from_code(r.u8("kind")?).ok_or(DecodeError::Invalid("kind"))?;
+        let code = r.u8("kind")?;
+        let kind = Kind::from_code(code & !FOLDED).ok_or(DecodeError::Invalid("kind"))?;
         let context = codec::read_context(r)?;
         let survivors = codec::read_survivors(r, &context, 1)?;
         if !codec::fits(kind, &survivors) {
             return Err(DecodeError::Invalid("value shape"));
         }
-        Ok(Merged { kind, context, survivors })
+        let fold = (code & FOLDED != 0).then(|| Fold::read(r, &context)).transpose()?;
+        Ok(Merged { kind, context, survivors, fold: fold.map(Arc::new) })
     }
 }
 

@@ -160,6 +160,21 @@ impl Survivors {
         }
     }
 
+    /// Removes the events that `is_removed` chooses, given what `other` has in the same place.
+    pub(super) fn remove_beside(
+        &mut self,
+        other: Option<&Survivors>,
+        is_removed: &dyn Fn(ShortDot, Option<&Survivors>) -> bool,
+    ) {
+        match self {
+            Survivors::Events(events) => events.retain(|&event, _| !is_removed(event, other)),
+            Survivors::Named(named) => named.retain(|name, inner| {
+                inner.remove_beside(other.and_then(|other| other.get(name)), is_removed);
+                !inner.is_empty()
+            }),
+        }
+    }
+
     /// Adds an event with its bytes. Does nothing for named contents.
     pub(super) fn put_event(&mut self, event: ShortDot, bytes: &[u8]) {
         if let Survivors::Events(events) = self {

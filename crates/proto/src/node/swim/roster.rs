@@ -1,0 +1,112 @@
+//! Answers what replicated state needs to know about the members: who is absent, which writers have
+//! ended, and whether all members understand the newest entries.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::{Now, Time};
+use crate::base::writer;
+use crate::membership::facts::{EXTENDED_SINCE, Facts};
+use crate::membership::record::{Precedence, Standing, record_checksum};
+use crate::membership::table::Slot;
+use crate::node::swim::{Swim, SwimCx};
+
+/// The members on disk of which this process has not heard yet.
+#[derive(Debug, Default)]
+pub(crate) struct Unmet {
+    since: Time,
+    members: BTreeMap<u64, Facts>,
+}
+
+impl Unmet {
+    pub(crate) fn new(members: &[Facts], since: Time) -> Unmet {
+        Unmet { since, members: members.iter().map(|it| (it.id.short(), it.clone())).collect() }
+    }
+
+    pub(crate) fn remove(&mut self, id: NodeId) {
+        self.members.remove(&id.short());
+    }
+}
+
+impl Swim {
+    /// The members that may hold writes which the live ones lack, each with the time since which
+    /// this process has missed it.
+    pub(crate) fn absent(&self) -> impl Iterator<Item = (&Facts, Time)> {
+        let failed = |&slot| (&**self.table.facts(slot), self.table.since(slot));
+        let unmet = self.unmet.members.values().filter(|facts| !self.is_replaced(facts));
+        self.table.lost().iter().map(failed).chain(unmet.map(|facts| (facts, self.unmet.since)))
+    }
+
+    /// Whether more members are live than absent. Only one side of a partition can say so.
+    pub(crate) fn is_majority(&self) -> bool {
+        self.absent().count() < self.table.size()
+    }
+
+    /// Whether some member runs a release that does not understand extended entries, or services
+    /// under a writer id.
+    pub(crate) fn has_older_member(&self, now: Time) -> bool {
+        let may_return = |&slot: &Slot| match self.table.standing(slot) {
+            Standing::Left => now.since(self.table.since(slot)) < RESTART_TIME,
+            standing => standing != Standing::Retired,
+        };
+        let is_older = |facts: &Facts| facts.protocol < EXTENDED_SINCE && !self.is_replaced(facts);
+        self.table.older().iter().any(may_return) || self.unmet.members.values().any(is_older)
+    }
+
+    /// The member that has, or had, this writer id.
+    pub(crate) fn member_of(&self, writer: NodeId) -> Option<Slot> {
+        self.table.find(writer).or_else(|| self.table.find_short(writer::member_of(writer)))
+    }
+
+    /// Whether a writer has ended. All writers of an absent member count as running, because its
+    /// disk may hold writes of each of them that nobody else has.
+    pub(crate) fn has_departed(&self, writer: NodeId) -> bool {
+        let Some(slot) = self.member_of(writer) else {
+            let shorts = [writer.short(), writer::member_of(writer)];
+            let mut unmet = shorts.iter().filter_map(|short| self.unmet.members.get(short));
+            return unmet.all(|facts| self.is_replaced(facts));
+        };
+        let Facts { id, boot, .. } = **self.table.facts(slot);
+        match self.table.standing(slot) {
+            Standing::Left | Standing::Retired => true,
+            Standing::Failed => false,
+            _ => writer != id && writer != writer::of_process(id, boot),
+        }
+    }
+
+    /// Whether a writer ended so long ago that every member can be expected to have its writes.
+    pub(crate) fn is_long_gone(&self, writer: NodeId, now: Now) -> bool {
+        let ended = |slot| match self.table.standing(slot).is_live() {
+            true => {
+                let started = self.table.facts(slot).accepted.wall_ms();
+                Duration::from_millis(now.wall_ms.saturating_sub(started))
+            }
+            false => now.mono.since(self.table.since(slot)),
+        };
+        self.absent().next().is_none()
+            && self.has_departed(writer)
+            && self.member_of(writer).is_none_or(|slot| ended(slot) >= SPREAD_TIME_MAX)
+    }
+
+    fn is_replaced(&self, unmet: &Facts) -> bool {
+        self.table.find_name(&unmet.name).is_some()
+    }
+}
+
+impl SwimCx<'_> {
+    /// Lists a member that only the disk knows as failed, so that an operator can remove it. Every
+    /// record that the member has sent itself wins against this one.
+    pub(super) fn list_unmet(&mut self, name: &str) -> Option<Slot> {
+        let facts = self.swim.unmet.members.values().find(|facts| *facts.name == *name)?.clone();
+        self.swim.unmet.remove(facts.id);
+        let sum = record_checksum(&self.env.key, 0, &facts.bytes);
+        let (facts, failed) =
+            (self.swim.facts.intern(facts), Precedence::new(0, Standing::Failed, sum));
+        Some(self.swim.table.insert(facts, failed, self.env.now.mono, &mut self.swim.rng_probe))
+    }
+}
+
+/// A member that has left less than this long ago may only be restarting.
+const RESTART_TIME: Duration = Duration::from_secs(600);
+const SPREAD_TIME_MAX: Duration = Duration::from_secs(60);

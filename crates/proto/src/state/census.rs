@@ -1,0 +1,46 @@
+//! Counts what garbage collection has to know about the entries, so that it need not read them all.
+
+use std::collections::BTreeSet;
+
+use super::entry::Entry;
+use super::garbage::CUT_MAX;
+use super::store::EntrySlot;
+use crate::limits::{Limits, TOMBSTONE_OVERHEAD_BYTES};
+
+#[derive(Debug, Default)]
+pub struct Census {
+    /// The memory that tombstones take.
+    pub tombstone_bytes: usize,
+    /// Entries that need version 3 of the protocol.
+    pub extended: usize,
+    /// Values with more writers than [`writers_tolerated`].
+    pub crowded: BTreeSet<EntrySlot>,
+}
+
+impl Census {
+    pub(super) fn add(&mut self, slot: EntrySlot, entry: &Entry, limits: &Limits) {
+        self.tombstone_bytes += tombstone_bytes(entry);
+        self.extended += usize::from(entry.is_extended());
+        let writers = entry.merged.as_ref().map_or(0, |merged| merged.context().writers());
+        if writers > writers_tolerated(entry, limits) {
+            self.crowded.insert(slot);
+        }
+    }
+
+    pub(super) fn remove(&mut self, slot: EntrySlot, entry: &Entry) {
+        self.tombstone_bytes -= tombstone_bytes(entry);
+        self.extended -= usize::from(entry.is_extended());
+        self.crowded.remove(&slot);
+    }
+}
+
+/// The departed writers that a value keeps without being folded. A deleted value keeps fewer,
+/// because the request to collect it has to name them all.
+pub fn writers_tolerated(entry: &Entry, limits: &Limits) -> usize {
+    let most = (limits.writers / 256).max(2);
+    if entry.is_live() { most } else { most.min(CUT_MAX / 3) }
+}
+
+fn tombstone_bytes(entry: &Entry) -> usize {
+    if entry.is_live() { 0 } else { entry.bytes() + TOMBSTONE_OVERHEAD_BYTES }
+}
