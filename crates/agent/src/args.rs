@@ -9,9 +9,10 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::cmd::backup;
 #[cfg(feature = "lab")]
 use crate::cmd::{advise, plan, sim::Sim};
-pub(crate) use crate::config::flags::Agent;
+use crate::config::flags::Agent;
 use crate::http::WATCH_TYPES;
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
@@ -67,6 +68,9 @@ pub(crate) enum Command {
     /// Read and write replicated keys.
     #[command(subcommand)]
     Kv(Kv),
+    /// Back up keys and flags to a file, and restore them.
+    #[command(subcommand)]
+    Snapshot(backup::Snapshot),
     /// Compute sums, means, extremes and quantiles over all members.
     #[command(subcommand)]
     Aggregate(Aggregate),
@@ -406,6 +410,10 @@ pub(crate) enum Kv {
         #[command(flatten)]
         session: InSession,
     },
+    /// Print the keys that start with a prefix in the format of `consul kv export`.
+    Export(backup::Export),
+    /// Write the keys of an export from Tidings or Consul.
+    Import(backup::Import),
     /// Print every change of the keys that start with a prefix.
     Watch {
         /// Print the existing keys first, then every later change, without a gap.

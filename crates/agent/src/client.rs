@@ -1,6 +1,6 @@
 //! The client of the agent's HTTP interface: HTTP/1.1, one connection per request.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,12 +12,15 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
 
 use crate::Failure;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// How long to wait for an answer. Longer than any request takes that has no timeout of its own.
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
+/// How long to wait for each part of a download. The agent may first serve other large answers.
+const DOWNLOAD_WAIT: Duration = Duration::from_secs(90);
 
 const SESSION: &str = "x-tidings-session";
 
@@ -138,6 +141,20 @@ impl Client {
 
     /// Follows a stream of server-sent events.
     pub(crate) async fn events(&self, path: &str) -> Result<Events, Failure> {
+        let (body, failed) = (self.stream(path).await?, self.failed(&"the stream ended"));
+        Ok(Events { body, buffer: Vec::new(), failed })
+    }
+
+    /// Reads a long answer as it arrives. This blocks, so it must be called outside a runtime.
+    pub(crate) fn download(&self, path: &str) -> Result<Download, Failure> {
+        let runtime = runtime()?;
+        let body = runtime
+            .block_on(async { tokio::time::timeout(DOWNLOAD_WAIT, self.stream(path)).await });
+        let body = body.map_err(|_| self.failed(&"no answer in time"))??;
+        Ok(Download { body, unread: Bytes::new(), runtime })
+    }
+
+    async fn stream(&self, path: &str) -> Result<Incoming, Failure> {
         let response = self.send(Method::GET, path, Bytes::new()).await?;
         let status = response.status();
         let body = response.into_body();
@@ -145,8 +162,7 @@ impl Client {
             let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
             return Err(refused(status, String::from_utf8_lossy(&text).into_owned()));
         }
-        let failed = self.failed(&"the stream ended");
-        Ok(Events { body, buffer: Vec::new(), failed })
+        Ok(body)
     }
 
     async fn send(
@@ -194,9 +210,33 @@ impl Client {
         }
     }
 
-    fn failed(&self, reason: &dyn std::fmt::Display) -> Failure {
+    pub(crate) fn failed(&self, reason: &dyn std::fmt::Display) -> Failure {
         Failure::Failed(format!("agent at http://{}: {reason}", self.authority))
     }
+}
+
+/// The body of a long answer.
+pub(crate) struct Download {
+    body: Incoming,
+    unread: Bytes,
+    runtime: Runtime,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.unread.is_empty() {
+            let next = async { tokio::time::timeout(DOWNLOAD_WAIT, self.body.frame()).await };
+            let Some(frame) = self.runtime.block_on(next)? else { return Ok(0) };
+            self.unread = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
+        }
+        self.unread.split_to(buffer.len().min(self.unread.len())).as_ref().read(buffer)
+    }
+}
+
+/// A runtime for requests on this thread.
+pub(crate) fn runtime() -> Result<Runtime, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))
 }
 
 /// A running stream of events.

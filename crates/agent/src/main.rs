@@ -1,6 +1,7 @@
 //! Runs the selected command and sets the exit code: 0 done, 1 failed, 2 misuse.
 
 mod args;
+mod backup;
 mod checks;
 mod client;
 mod cmd;
@@ -84,6 +85,7 @@ fn run(args: args::Args) -> Result<(), Failure> {
         Command::Keys(flags) => cmd::keys::run(&agent?, &flags),
         Command::Keyspace(command) => cmd::keyspace::run(&agent?, &command),
         Command::Kv(flags) => cmd::kv::run(&agent?, flags),
+        Command::Snapshot(command) => cmd::backup::run(&agent?, command),
         Command::Aggregate(command) => cmd::aggregate::run(&agent?, command),
         Command::Flag(command) => cmd::flag::run(&agent?, command),
         Command::Tags(flags) => cmd::tags::run(&agent?, &flags),

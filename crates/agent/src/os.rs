@@ -30,8 +30,8 @@ pub(crate) fn die_with_parent(parent: u32) -> bool {
 
 /// The name of this host, if it has one.
 pub(crate) fn host_name() -> Option<String> {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
-    let name = name.trim();
+    let system = rustix::system::uname();
+    let name = system.nodename().to_str().ok()?.trim();
     (!name.is_empty()).then(|| name.to_owned())
 }
 

@@ -29,12 +29,18 @@ use crate::client::{Client, refused, segment, segment_of_bytes};
 
 pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
     match &command {
-        Kv::Get { key, .. }
+        Kv::Get { key, recurse: false, .. }
         | Kv::Put { key, .. }
         | Kv::Lease { key, .. }
         | Kv::Update { key, .. } => check_key(key)?,
         Kv::Delete { key, recurse: false, .. } => check_key(key)?,
-        Kv::Delete { .. } | Kv::List { .. } | Kv::Watch { .. } | Kv::Conflicts { .. } => {}
+        Kv::Get { .. }
+        | Kv::Delete { .. }
+        | Kv::List { .. }
+        | Kv::Watch { .. }
+        | Kv::Conflicts { .. }
+        | Kv::Export(_)
+        | Kv::Import(_) => {}
     }
     let kept = SessionFile::of(&command)?;
     let session = kept.as_ref().map(|kept| kept.text.clone());
@@ -122,6 +128,8 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
         Kv::Lease { key, value, ttl, keyspace } => {
             block_on(hold(agent, &path(&keyspace, &key), value.into_vec(), lifetime(&ttl)?))
         }
+        Kv::Export(flags) => super::backup::export(agent, flags),
+        Kv::Import(flags) => super::backup::import(agent, flags),
         Kv::Conflicts { json } => list_conflicts(agent, json.json),
         Kv::Update { key, operation, with, field, keyspace, .. } => {
             let asked = asked(&operation, with, field)?;

@@ -5,6 +5,7 @@ pub(crate) mod advise;
 pub(crate) mod agent;
 pub(crate) mod aggregate;
 pub(crate) mod anomalies;
+pub(crate) mod backup;
 pub(crate) mod config;
 pub(crate) mod demo;
 pub(crate) mod event;
@@ -45,11 +46,7 @@ use crate::Failure;
 
 /// Runs a future to its end on this thread.
 fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))?
-        .block_on(work)
+    crate::client::runtime()?.block_on(work)
 }
 
 /// Runs a command that follows events until its reader closes the output.
@@ -82,10 +79,14 @@ async fn reader_gone() {
 /// Writes to standard output without buffering.
 fn print(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| match error.kind() {
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(output_failure)
+}
+
+fn output_failure(error: std::io::Error) -> Failure {
+    match error.kind() {
         ErrorKind::BrokenPipe => Failure::PipeClosed,
         _ => Failure::Failed(format!("standard output: {error}")),
-    })
+    }
 }
 
 fn print_line(text: &str) -> Result<(), Failure> {

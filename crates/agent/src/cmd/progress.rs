@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 const REDRAW_PERIOD: Duration = Duration::from_millis(250);
 
-/// One line on standard error, which is erased at the end. Quick work shows nothing.
+/// One line on standard error, which is erased at the end. Quick work shows nothing, and neither
+/// does the default.
+#[derive(Default)]
 pub(super) struct Progress {
     /// `None` without a terminal.
     due: Option<Instant>,

@@ -75,6 +75,7 @@ pub(super) async fn no_endpoint(uri: Uri) -> ApiError {
         }
         ("catalog", "node-services") => "ask for /v1/catalog/node/NAME",
         ("agent", "health") => "ask for /v1/health/service/NAME",
+        ("snapshot", _) => "use `tidings snapshot`, or /v1/tidings/snapshot",
         ("acl", _) => "tokens are in the file of --http-tokens",
         ("connect" | "config" | "discovery-chain", _) => "there is no service mesh",
         _ => "docs/services.md lists the supported parts of Consul's API",

@@ -28,6 +28,7 @@ mod serve;
 mod services;
 mod session;
 mod shape;
+mod snapshot;
 mod start;
 mod value;
 mod watch;
@@ -93,6 +94,8 @@ pub(crate) struct App {
     /// Added to the index of entries, so that it never falls, not even after a restart.
     index_base: u64,
     listings: listing::Listings,
+    /// Two restores at once would both add what a counter lacks.
+    restoring: tokio::sync::Mutex<()>,
 }
 
 /// The result of a reload.
@@ -149,6 +152,7 @@ impl App {
             watch_missed: AtomicU64::new(0),
             index_base,
             listings: listing::Listings::default(),
+            restoring: tokio::sync::Mutex::default(),
         }
     }
 
@@ -267,6 +271,7 @@ fn router(app: Arc<App>) -> Router {
         .route("/v1/tidings/flags/{name}/promote", put(flags::promote))
         .route("/v1/tidings/flags/{name}/rollback", put(flags::roll_back))
         .route("/v1/tidings/flags/{name}/alarm", put(flags::alarm))
+        .route("/v1/tidings/snapshot", get(snapshot::save).put(snapshot::restore))
         .route("/v1/tidings/conflicts", get(kv::conflicts))
         .route("/v1/tidings/keyspace", get(keyspace::list))
         .route("/v1/tidings/keyspace/{name}", get(keyspace::one).put(keyspace::declare))

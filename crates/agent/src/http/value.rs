@@ -2,10 +2,11 @@
 //! `{"do":"insert","with":"x","field":"tags"}`.
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tidings::merge::{Context, Kind, Merged, Operation};
 
 use super::ApiError;
+use crate::backup::logical::Logical;
 
 /// A requested operation. It determines the kind of the value or of the field.
 #[derive(Deserialize)]
@@ -106,24 +107,7 @@ impl OperationRequest {
 
 /// The value in readable form: a number, a list, true or false, or an object of fields.
 pub(super) fn shown(merged: &Merged) -> Value {
-    let text = |bytes: &[u8]| json!(String::from_utf8_lossy(bytes));
-    match merged.kind() {
-        Kind::Register => merged.siblings().map(|value| text(value)).collect(),
-        Kind::Counter | Kind::Max | Kind::Min => match merged.number() {
-            // A sum of many writers can be too large for an exact JSON number.
-            Some(number) => i64::try_from(number).map_or(json!(number.to_string()), Value::from),
-            None => Value::Null,
-        },
-        Kind::Set => merged.elements().map(|element| text(element)).collect(),
-        Kind::Flag => json!(merged.is_enabled()),
-        Kind::Map => {
-            let fields = merged.fields().map(|(kind, name, value)| {
-                let name = String::from_utf8_lossy(name).into_owned();
-                (format!("{name}:{}", kind.as_str()), shown(&value))
-            });
-            Value::Object(fields.collect())
-        }
-    }
+    Logical::of(merged).shown()
 }
 
 /// The context that a later assignment sends as `read`.

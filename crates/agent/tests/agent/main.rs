@@ -3,6 +3,7 @@
 mod advise;
 mod aggregates;
 mod attacks;
+mod backup;
 #[cfg(target_os = "linux")]
 mod bounds;
 #[cfg(target_os = "linux")]

@@ -14,7 +14,7 @@ use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
 use crate::base::policy::Policy;
 use crate::base::session::Session;
-use crate::base::time::Time;
+use crate::base::time::{Now, Time};
 use crate::config::{Config, Detector};
 use crate::convergence::delay::{self, Delays};
 use crate::convergence::held::Groups;
@@ -264,6 +264,11 @@ impl<'a> View<'a> {
     pub fn round_trips(&self) -> impl Iterator<Item = Duration> + 'a {
         let table = &self.node.swim.table;
         table.live().iter().filter_map(|&slot| table.rtt(slot).map(|(mean, _)| mean))
+    }
+
+    /// The time of the last input.
+    pub fn now(&self) -> Now {
+        self.node.env.now
     }
 
     /// A live entry or a tombstone.

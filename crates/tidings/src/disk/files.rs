@@ -383,7 +383,6 @@ impl Files {
 }
 
 /// Reads the directory of a stopped node without changing it.
-#[allow(dead_code)]
 pub(crate) fn read_only(dir: &Path) -> Result<Stored, StartError> {
     let read = || {
         let _lock = match File::open(dir.join(LOCK_FILE)) {

@@ -5,6 +5,8 @@
 //! [`receipt`](crate::receipt) waits until other members have a write.
 
 mod lease;
+#[cfg(feature = "disk")]
+mod stored;
 #[cfg(feature = "serde")]
 mod typed;
 
@@ -22,6 +24,9 @@ pub use tidings_proto::node::EntryView;
 use tidings_proto::state::crdt::Merged;
 
 pub use self::lease::Lease;
+#[cfg(feature = "disk")]
+#[doc(hidden)]
+pub use self::stored::read_directory;
 #[cfg(feature = "serde")]
 pub use self::typed::TypedKeyspace;
 use crate::errors::Error;

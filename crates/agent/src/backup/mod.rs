@@ -1,0 +1,10 @@
+//! Backups: the data of users as records, the files that hold them, and the way back into a node.
+
+pub(crate) mod capture;
+pub(crate) mod consul;
+pub(crate) mod file;
+pub(crate) mod logical;
+pub(crate) mod record;
+pub(crate) mod restore;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,291 @@
+//! Snapshots, exports and imports, and the deletes that they undo.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{Agent, eventually, free_address, one_line_failure, run, say, tidings};
+
+/// Commands that create every kind of record. Two keys are older than their policies.
+const EVERYTHING: [&str; 21] = [
+    "kv put app/color green",
+    "kv update hits add 7",
+    "kv update zero add 0",
+    "kv update tags insert a",
+    "kv update tags insert b",
+    "kv update on enable",
+    "kv update most raise 5",
+    "kv update least lower 5",
+    "kv update owner assign ann",
+    "kv update user add 2 --field visits",
+    "kv update user insert x --field visits",
+    "kv put old forever --keyspace cache",
+    "keyspace set cache --lifetime 1h --consistency causal",
+    "kv put old plain --keyspace counts",
+    "keyspace set counts --kind counter",
+    "keyspace set unused --mode pull",
+    "flag set limit 1 --type integer",
+    "flag stage limit 2 --percent 10 --zone eu",
+    "flag set theme light",
+    "flag stage theme broken",
+    "flag alarm theme errors",
+];
+
+/// What `EVERYTHING` gave in the first version of the format. Every later release has to read it.
+const VERSION_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/backup/version-1");
+
+#[test]
+fn a_snapshot_of_version_1_restores_every_kind_of_record_in_a_new_cluster() {
+    let (old, new) = (Site::filled(), Site::start("b", &["--cluster", "other"]));
+    let mut flags = new.agent.watch("?types=flag");
+    flags.line();
+    fs::copy(VERSION_1, new.dir.path().join("file")).unwrap();
+    new.ok("snapshot restore file");
+    old.ok("flag rollback theme"); // what becomes of a stopped stage
+    for read in ["snapshot save -", "kv export", "keyspace list", "flag get theme"] {
+        assert_eq!(new.ok(read), old.ok(read));
+    }
+    assert_eq!(new.ok("kv get owner"), r#"["ann","bob"]"#);
+    new.ok("flag set last done");
+    let mut changes = (0..10).map(|_| flags.line()).take_while(|line| !line.contains("done"));
+    assert!(changes.all(|line| !line.contains("broken")), "a stopped stage never runs");
+}
+
+#[test]
+fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
+    let a = Site::filled();
+    let b = Site::start("b", &["--join", &a.agent.gossip]);
+    a.ok("flag rollback theme");
+    let saved = a.ok("snapshot save -");
+    a.ok("snapshot save file");
+    let changes = [
+        "kv update hits add 100",
+        "kv update most raise 9",
+        "kv update tags insert c",
+        "kv update user enable --field admin",
+        "kv delete app/color",
+        "keyspace set cache --kind set --lifetime 0s",
+        "flag promote limit",
+        "flag delete theme",
+    ];
+    let same = || (a.ok("snapshot save -") == b.ok("snapshot save -")).then_some(());
+    for damage in [&changes[..], &[], &["kv delete --recurse "]] {
+        damage.iter().for_each(|line| drop(b.ok(line)));
+        eventually("the damage spreads", same);
+        a.ok("snapshot restore file");
+        assert_eq!(a.ok("snapshot save -"), saved);
+        eventually("the restore spreads", same);
+    }
+}
+
+#[test]
+fn a_prefix_is_restored_alone() {
+    let site = Site::filled();
+    for line in ["snapshot save file", "kv delete --recurse ", "kv put app/new 1"] {
+        site.ok(line);
+    }
+    let planned = site.ok("snapshot restore file --prefix app/ --dry-run");
+    assert_eq!(planned, "key \"app/color\" in \"kv\"\n");
+    assert!(site.fails("snapshot restore file --prefix typo", 2).contains("typo"));
+    assert!(site.fails("snapshot restore file --prefix ", 2).contains("empty"));
+    assert_eq!(site.ok("kv list"), "app/new\n");
+    site.ok("snapshot restore file --prefix app/");
+    assert_eq!(site.ok("kv list"), "app/color\napp/new\n");
+    let would_expire = site.run("snapshot restore file --keyspace cache --prefix old");
+    assert_eq!(would_expire.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&would_expire.stderr).contains("does not fit the policy"));
+}
+
+#[test]
+fn keys_expire_when_they_would_have() {
+    let site = Site::start("a", &[]);
+    for line in ["kv put long v --ttl 1h", "kv put short v --ttl 2s", "snapshot save file"] {
+        site.ok(line);
+    }
+    let expiry = || {
+        let saved = site.ok("snapshot save - --prefix long");
+        let record: Value = serde_json::from_str(saved.lines().nth(1).unwrap()).unwrap();
+        record["plain"]["expires_ms"].as_u64().unwrap()
+    };
+    let before = expiry();
+    eventually("one expires", || (site.ok("kv list") == "long\n").then_some(()));
+    site.ok("kv delete long");
+    site.ok("snapshot restore file");
+    assert_eq!(site.ok("kv list"), "long\n");
+    assert!(expiry().abs_diff(before) < 60_000);
+}
+
+#[test]
+fn a_stopped_directory_gives_the_same_snapshot_and_is_not_changed() {
+    let mut site = Site::filled();
+    let (saved, exported) = (site.ok("snapshot save -"), site.ok("kv export"));
+    assert!(site.fails("snapshot save file --data-dir data", 1).contains("in use"));
+    site.agent.kill();
+    let files = || {
+        let paths =
+            fs::read_dir(site.dir.path().join("data")).unwrap().map(|it| it.unwrap().path());
+        paths.map(|path| (fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
+    };
+    let before = files();
+    site.ok("snapshot save file --data-dir data");
+    assert_eq!(site.ok("kv export --data-dir data"), exported);
+    assert!(site.fails("snapshot save file --data-dir data --cluster typo", 1).contains("typo"));
+    site.fails("snapshot save file --data-dir missing", 1);
+    site.fails("snapshot save data/tidings.redb --data-dir data", 2);
+    assert_eq!(fs::read_to_string(site.dir.path().join("file")).unwrap(), saved);
+    assert!(files() == before);
+    assert_eq!(fs::read_dir(&site.dir).unwrap().count(), 2, "nothing is left behind");
+}
+
+#[test]
+fn damaged_input_is_refused_before_anything_is_written() {
+    let site = Site::start("a", &[]);
+    let (whole, export) = (fs::read_to_string(VERSION_1).unwrap(), many_keys(3000));
+    for damaged in [&whole[..whole.rfind('{').unwrap()], &whole.replace("green", "greed"), ""] {
+        site.write(damaged);
+        assert!(site.fails("snapshot restore file", 2).contains("nothing was written"));
+        assert_eq!(site.agent.put("/v1/tidings/snapshot", damaged.as_bytes()).status, 400);
+    }
+    for end in ["", r#",{"key":"k","value":"?"}]"#, r#",{"key":"k","valeu":""}]"#] {
+        site.write(&export.replace(']', end));
+        assert!(site.fails("kv import file", 2).contains("nothing was written"));
+    }
+    assert_eq!(site.ok("kv list"), "");
+}
+
+#[test]
+fn an_agent_that_has_not_found_its_cluster_gives_no_snapshot() {
+    let agent = Agent::start("a", &["--join", &free_address()]);
+    let output = run(&["--http-addr", &agent.http, "snapshot", "save", "-"]);
+    one_line_failure(&output, 1);
+    assert_eq!(output.stdout, b"");
+}
+
+#[test]
+fn saving_needs_a_read_token_and_restoring_a_write_token() {
+    let (read, write) = ("r".repeat(32), "w".repeat(32));
+    let mut tokens = tempfile::NamedTempFile::new().unwrap();
+    writeln!(tokens, "read {read}\nwrite {write}").unwrap();
+    let site = Site::start("a", &["--http-tokens", tokens.path().to_str().unwrap()]);
+    let allowed = |line: &str| {
+        ["", &read, &write].map(|token| {
+            site.command(line).env("TIDINGS_TOKEN", token).output().unwrap().status.success()
+        })
+    };
+    assert_eq!(allowed("snapshot save file"), [false, true, true]);
+    assert_eq!(allowed("snapshot restore file"), [false, false, true]);
+}
+
+#[test]
+fn exports_and_imports_have_the_format_of_consul() {
+    let site = Site::start("a", &[]);
+    assert_eq!(site.ok("kv export"), "[]\n");
+    let export =
+        "[\n\t{\n\t\t\"key\": \"a/b\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"aGk=\"\n\t}\n]\n";
+    site.write(export);
+    site.ok("kv import @file");
+    site.ok(r#"kv import -prefix=to [{"Key":"k","Value":null},{"key":"k","value":"Mg=="}]"#);
+    assert_eq!(site.ok("kv export a/"), export);
+    assert_eq!(site.ok("kv get --recurse "), "a/b = hi\nto/k = 2\n");
+    site.ok("kv update hits add 1");
+    site.write(&site.ok("kv export"));
+    assert_eq!(site.run("kv import file").status.code(), Some(1), "a counter stays a counter");
+    site.ok("kv update hits add 1");
+}
+
+#[test]
+fn an_import_and_a_recursive_delete_finish_although_the_backlog_fills() {
+    let mut command = tidings();
+    command.env("TIDINGS_GOSSIP_QUEUE_MAX", "256");
+    let site = Site { agent: Agent::start_by(command, "a", &[]), dir: TempDir::new().unwrap() };
+    let other = Site::start("b", &["--join", &site.agent.gossip]);
+    site.write(&many_keys(2000));
+    for (line, keys) in [("kv import file", 2000), ("kv delete --recurse k", 0)] {
+        site.ok(line);
+        assert_eq!(site.ok("kv list").lines().count(), keys);
+        eventually(line, || (other.ok("kv list").lines().count() == keys).then_some(()));
+    }
+}
+
+#[test]
+fn deleting_everything_asks_first_on_a_terminal() {
+    let site = Site::start("a", &[]);
+    let cases = [
+        ("''", "\n", true, "k\n"),
+        ("''", "y\n", true, ""),
+        ("'' --yes", "", false, ""),
+        ("k", "", false, ""),
+    ];
+    for (arguments, answer, asks, left) in cases {
+        site.ok("kv put k v");
+        site.write(answer);
+        let mut script = Command::new("script");
+        script.args(["-qc", &format!("\"$PROGRAM\" kv delete --recurse {arguments}"), "/dev/null"]);
+        script.env("PROGRAM", tidings().get_program()).env("TIDINGS_HTTP_ADDR", &site.agent.http);
+        script.stdin(fs::File::open(site.dir.path().join("file")).unwrap());
+        let Ok(output) = script.output() else { return say("skipped, no program `script`") };
+        assert_eq!(String::from_utf8_lossy(&output.stdout).contains("(1 key)? [y/N]"), asks);
+        assert_eq!(site.ok("kv list"), left);
+    }
+}
+
+fn many_keys(count: usize) -> String {
+    let entries = (0..count).map(|n| json!({ "key": format!("k{n}"), "value": "dg==" }));
+    entries.collect::<Value>().to_string()
+}
+
+/// An agent, and a directory in which commands run.
+struct Site {
+    agent: Agent,
+    dir: TempDir,
+}
+
+impl Site {
+    fn start(name: &str, flags: &[&str]) -> Site {
+        let dir = TempDir::new().unwrap();
+        let data = dir.path().join("data");
+        // With this profile, a busy machine causes no verdict, which would stop a stage.
+        let own = ["--profile", "lan", "--data-dir", data.to_str().unwrap()];
+        let agent = Agent::start(name, &[flags, &own].concat());
+        agent.wait_until_ready();
+        Site { agent, dir }
+    }
+
+    fn filled() -> Site {
+        let site = Site::start("a", &[]);
+        EVERYTHING.iter().for_each(|line| drop(site.ok(line)));
+        let sibling = br#"{"do":"assign","with":"bob","read":[]}"#;
+        assert_eq!(site.agent.request("PATCH", "/v1/tidings/kv/kv/owner", sibling).status, 200);
+        assert_eq!(site.agent.put("/v1/kv/%FF?flags=18446744073709551615", b"\0\xff").status, 200);
+        site
+    }
+
+    fn write(&self, text: &str) {
+        fs::write(self.dir.path().join("file"), text).unwrap();
+    }
+
+    /// A space at the end of the line gives an empty argument.
+    fn command(&self, line: &str) -> Command {
+        let mut command = tidings();
+        command.args(["--http-addr", &self.agent.http]).args(line.split(' '));
+        command.current_dir(&self.dir).stdin(Stdio::null());
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    fn ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn fails(&self, line: &str, code: i32) -> String {
+        one_line_failure(&self.run(line), code)
+    }
+}

@@ -1,0 +1,25 @@
+//! Fuzzes the readers of snapshots and exports: every record that they accept survives a snapshot.
+#![no_main]
+
+// The agent is no library, so its files are compiled here again.
+#[allow(dead_code)]
+#[path = "../../crates/agent/src/backup"]
+mod backup {
+    pub(crate) mod consul;
+    pub(crate) mod file;
+    pub(crate) mod logical;
+    pub(crate) mod record;
+}
+
+use backup::consul;
+use backup::file::{Reader, Writer};
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    // Most input ends with an error. The records before it count.
+    let mut records: Vec<_> = Reader::new(data).into_iter().flatten().flatten().collect();
+    let _ = consul::read(data, |entry| entry.record("kv", b"").map(|it| records.push(it)));
+    let (mut file, mut writer) = (Vec::new(), Writer::default());
+    records.iter().for_each(|record| writer.record(record, &mut file).unwrap());
+    writer.finish(&mut file).unwrap();
+    assert_eq!(Reader::new(&file[..]).unwrap().collect::<Result<Vec<_>, _>>(), Ok(records));
+});
