@@ -32,6 +32,8 @@ mod overload;
 mod plan;
 mod receipts;
 mod review;
+#[cfg(target_os = "linux")]
+mod rollback;
 mod services;
 mod sessions;
 mod sim_epidemic;
