@@ -174,7 +174,7 @@ pub(super) async fn stalled(mut latest: watch::Receiver<Weak<Charge>>, activity:
             }
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// A blocking query has waited already when it is repeated. Of two parameters, the first counts.
