@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 /// The name that a metric had in an earlier release.
-#[allow(dead_code)]
 pub(crate) fn former_metric(name: &str) -> Option<&'static str> {
     Some(match name {
         "tidings_branches_retransmitted_total" => "tidings_branches_again_total",

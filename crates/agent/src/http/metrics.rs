@@ -16,7 +16,7 @@ use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, b
 use tidings_proto::node::PaceStatus;
 
 use super::{ApiError, App};
-use crate::{log, os};
+use crate::{deprecated, log, os};
 
 pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     let (stats, gauges, delays) =
@@ -28,17 +28,7 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     for (name, help, value) in gauges {
         page.gauge(name, help, value);
     }
-    // The samples of a family must stand together.
-    let keys = app.node.keys().await?;
-    for KeyStatus { key, in_use, .. } in &keys {
-        let used = "1 for the key that this node encrypts with; plain: it does not encrypt.";
-        page.gauge(&format!("tidings_key_in_use{{key=\"{key}\"}}"), used, f64::from(*in_use));
-    }
-    for KeyStatus { key, missing, .. } in &keys {
-        let lacking = "Live members that do not hold the key.";
-        let name = format!("tidings_key_missing{{key=\"{key}\"}}");
-        page.gauge(&name, lacking, missing.len() as f64);
-    }
+    page.keys(&app.node.keys().await?);
     for (health, instances) in super::catalog::instances(&app.catalog) {
         let help = "Instances of services in the whole cluster, by health.";
         let name = format!("tidings_service_instances{{health=\"{}\"}}", health.as_str());
@@ -156,10 +146,26 @@ impl Page {
             self.header(family, kind, help);
         }
         let _ = writeln!(self.0, "{name} {value}");
+        if let Some(former) = deprecated::former_metric(name) {
+            self.sample(kind, former, &format!("Deprecated: use {name}."), value);
+        }
     }
 
     fn header(&mut self, family: &str, kind: &str, help: &str) {
         let _ = writeln!(self.0, "# HELP {family} {help}\n# TYPE {family} {kind}");
+    }
+
+    /// Two loops, because the samples of a family must stand together.
+    fn keys(&mut self, keys: &[KeyStatus]) {
+        for KeyStatus { key, in_use, .. } in keys {
+            let used = "1 for the key that this node encrypts with; plain: it does not encrypt.";
+            self.gauge(&format!("tidings_key_in_use{{key=\"{key}\"}}"), used, f64::from(*in_use));
+        }
+        for KeyStatus { key, missing, .. } in keys {
+            let lacking = "Live members that do not hold the key.";
+            let name = format!("tidings_key_missing{{key=\"{key}\"}}");
+            self.gauge(&name, lacking, missing.len() as f64);
+        }
     }
 
     /// Metrics of the agent and its process.
@@ -255,6 +261,14 @@ mod tests {
             assert!(text.lines().any(|l| l == line), "{line} in {text}");
         }
         assert!(text.contains(r#"tidings_convergence_hops_sum{topic="kv/a\"b\\\n"} 2"#), "{text}");
+    }
+
+    #[test]
+    fn a_renamed_metric_has_its_value_under_both_names() {
+        let mut page = Page(String::new());
+        page.gauge("tidings_updates_pending", "What it is.", 7.0);
+        let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
+        assert_eq!(samples, ["tidings_updates_pending 7", "tidings_rumours_waiting 7"]);
     }
 
     #[test]

@@ -29,7 +29,6 @@ pub(crate) fn socket() -> Option<PathBuf> {
 }
 
 /// Passes requests to the agent's main loop. Does nothing if no socket is named.
-#[allow(dead_code)]
 pub(crate) fn serve(reloads: mpsc::Sender<ReloadRequest>) -> Result<(), Failure> {
     let Some(path) = socket() else { return Ok(()) };
     let listener = listen(&path).map_err(|error| failure(&path, &error))?;

@@ -207,3 +207,16 @@ fn only_commands_that_ask_an_agent_show_the_flag_for_its_address() {
         assert_eq!(help.contains("--http-addr"), shown, "{help}");
     }
 }
+
+#[test]
+fn the_samples_of_each_metric_follow_its_header() {
+    let dir = tempfile::tempdir().unwrap();
+    let keyring = dir.path().join("keyring").display().to_string();
+    (0..2).for_each(|_| assert!(run(&["keygen", &keyring]).status.success()));
+    let metrics = Agent::start("a", &["--keyring", &keyring]).get("/metrics").text();
+    assert_eq!(metrics.matches("tidings_key_missing{").count(), 2);
+    for family in metrics.split("# HELP ").skip(1) {
+        let name = family.split(' ').next().unwrap();
+        assert!(family.lines().skip(2).all(|sample| sample.starts_with(name)), "{family}");
+    }
+}

@@ -31,6 +31,7 @@ mod network;
 mod overload;
 mod plan;
 mod receipts;
+mod releases;
 mod review;
 #[cfg(target_os = "linux")]
 mod rollback;

@@ -4,7 +4,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
-use crate::support::{Agent, random_seed, tidings};
+use crate::support::{Agent, one_line_failure, random_seed, tidings};
 
 /// Reads messages until one contains `wanted`.
 fn expect(socket: &UnixDatagram, wanted: &str) {
@@ -43,4 +43,27 @@ fn supervise(socket: &UnixDatagram, name: &str) {
     (0..3).for_each(|_| expect(socket, "WATCHDOG=1"));
     agent.signal("TERM");
     expect(socket, "STOPPING=1");
+}
+
+#[test]
+fn a_reload_by_the_unit_waits_for_its_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("agent.toml");
+    let in_unit = || {
+        let mut program = tidings();
+        program.env("TIDINGS_RELOAD_SOCKET", dir.path().join("reload"));
+        program
+    };
+    let reload = |settings: &str| {
+        std::fs::write(&file, settings).unwrap();
+        in_unit().arg("reload").output().unwrap()
+    };
+    // The second agent finds the socket of the first one, which was killed.
+    for _ in 0..2 {
+        assert!(one_line_failure(&reload(""), 1).contains("TIDINGS_RELOAD_SOCKET"));
+        let agent = Agent::start_by(in_unit(), "a", &["--config", file.to_str().unwrap()]);
+        assert!(one_line_failure(&reload("fanuot = 3"), 1).contains("nothing changed"));
+        assert!(reload("tags.role = 'web'").status.success());
+        assert_eq!(agent.get("/v1/tidings/status").json()["tags"]["role"], "web");
+    }
 }

@@ -1,0 +1,151 @@
+//! What earlier releases stored and offered still works. `release/record.py` records a release.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+use std::time::UNIX_EPOCH;
+
+use serde_json::json;
+
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
+
+const COMMITS: &str = include_str!("../../../../release/commits");
+const OFFERED: &str = include_str!("../../../../release/offered.txt");
+const WITHOUT_SERVICES: &str = "e6569ec";
+
+#[test]
+fn the_data_directory_of_each_release_opens_whole() {
+    for commit in COMMITS.lines().map(|line| &line[..7]) {
+        println!("the directory of {commit}");
+        let dir = tempfile::tempdir().unwrap();
+        let archive = format!("{}/../../release/data/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        printed(Command::new("tar").args(["-xzmf", &archive]).current_dir(&dir).output().unwrap());
+        let data = dir.path().join("a");
+        // The second start reads what this version has made of the directory.
+        for counter in ["42", "43"] {
+            let flags = ["--cluster", "fixture", "--data-dir", data.to_str().unwrap()];
+            let agent = Agent::start("a", &flags);
+            agent.wait_until_ready();
+            expect_values(&agent);
+            expect_lifetimes(&agent, dir.path());
+            if commit != WITHOUT_SERVICES {
+                let web = || agent.get("/v1/health/service/web?passing").json().get(0).cloned();
+                let web = &eventually("the service is offered", web)["Service"];
+                assert_eq!((&web["Port"], &web["Tags"]), (&json!(80), &json!(["v1"])));
+            }
+            assert_eq!(ask(&agent, "kv get counter"), counter);
+            ask(&agent, "kv update counter add 1");
+        }
+    }
+}
+
+fn expect_values(agent: &Agent) {
+    for (command, expected) in [
+        ("kv get from/a", "a"),
+        ("kv get from/b", "b"),
+        ("kv get set", r#"["a","b"]"#),
+        ("kv get --keyspace other key", "value"),
+        ("flag get limit", "250"),
+    ] {
+        assert_eq!(ask(agent, command), expected, "{command}");
+    }
+    let large: Vec<u8> = (0..=255).cycle().take(256 * 400).collect();
+    assert!(agent.get("/v1/kv/large?raw").body == large, "the large value differs");
+    assert_eq!(agent.get("/v1/kv/deleted").status, 404);
+}
+
+/// No lifetime is longer than a year, so what is right depends on the age of the directory.
+fn expect_lifetimes(agent: &Agent, dir: &Path) {
+    let written: u64 = fs::read_to_string(dir.join("written")).unwrap().parse().unwrap();
+    for (key, seconds) in [("expired", 10), ("year", 365 * 86_400)] {
+        eventually(&format!("{key} is there for its lifetime and no longer"), || {
+            let lives = UNIX_EPOCH.elapsed().unwrap().as_secs() < written + seconds;
+            let status = agent.get(&format!("/v1/kv/{key}")).status;
+            (status == if lives { 200 } else { 404 }).then_some(())
+        });
+    }
+}
+
+#[test]
+fn every_released_metric_route_and_status_field_is_served() {
+    let agent = Agent::start("a", &[]);
+    agent.wait_until_ready();
+    let (metrics, status) = (agent.get("/metrics").text(), agent.get("/v1/tidings/status").json());
+    expect_all("metric", |metric| metrics.contains(&format!("# TYPE {metric}\n")));
+    expect_all("status", |field| status.pointer(field).is_some());
+    // No route takes this method, so nothing happens. An unknown path has another status.
+    let exists = |path: &str| agent.request("TRACE", path, b"").status == 405;
+    assert!(!exists("/v1/tidings/unknown"));
+    expect_all("route", |route| exists(&route.replace(['{', '*', '}'], "")));
+}
+
+#[test]
+fn every_released_command_and_flag_is_understood() {
+    let mut helps = BTreeMap::new();
+    expect_all("flag", |line| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let (flag, command) = words.split_last().unwrap();
+        let help = |words: &[&str]| run(&[words, &["-h"]].concat());
+        let text = helps.entry(command.to_vec()).or_insert_with(|| printed(help(command)));
+        // A hidden flag is not listed, but it is no error either, with or without a value.
+        let accepted = |value: &[&str]| help(&[&words, value].concat()).status.success();
+        text.split([' ', ',', '\n']).any(|word| word == *flag) || accepted(&[]) || accepted(&["1"])
+    });
+}
+
+#[test]
+fn every_released_setting_is_known() {
+    let is_known = |key: &str| {
+        !one_line_failure(&show(&format!("{key} = [[]]"), &[]), 2).contains("unknown key")
+    };
+    assert!(!is_known("gossip.unknown"));
+    expect_all("setting", is_known);
+}
+
+#[test]
+fn a_former_name_sets_the_current_setting() {
+    for (former, given, current, expected) in [
+        ("rumours", "false", "gossip", "false"),
+        ("rumours_max", "777", "queue_max", "777"),
+        ("forget_after", "7h", "member_retention", "7h"),
+        ("forget_every", "7s", "gc_interval", "7s"),
+        ("sessions_max", "7", "syncs_max", "7"),
+        ("broadcast", "rumours", "broadcast", "gossip"),
+    ] {
+        let variable = format!("TIDINGS_GOSSIP_{}", former.to_uppercase());
+        let file = format!("[gossip]\n{former} = {given:?}");
+        for shown in [show(&file, &[]), show("", &[(&variable, given)])].map(printed) {
+            let key = format!("gossip.{current}");
+            let mut row = shown.split_whitespace().skip_while(|word| *word != key);
+            assert_eq!(row.nth(1), Some(expected), "{former}");
+        }
+    }
+    let both = one_line_failure(&show("[gossip]\nsessions_max = 2\nsyncs_max = 3", &[]), 2);
+    assert!(both.contains("sessions_max is the former name of syncs_max"), "{both}");
+}
+
+fn expect_all(kind: &str, mut works: impl FnMut(&'static str) -> bool) {
+    let mut names: Vec<&str> =
+        OFFERED.lines().filter_map(|line| line.strip_prefix(kind)).map(str::trim).collect();
+    assert!(!names.is_empty(), "no {kind} is recorded");
+    names.retain(|name| !works(name));
+    assert!(names.is_empty(), "a release offered these, and they are gone ({kind}): {names:?}");
+}
+
+fn show(settings: &str, variables: &[(&str, &str)]) -> Output {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, settings).unwrap();
+    let mut command = tidings();
+    command.args(["config", "show", "--config"]).arg(file.path());
+    command.envs(variables.iter().copied()).output().unwrap()
+}
+
+fn ask(agent: &Agent, words: &str) -> String {
+    printed(tidings().args(["--http-addr", &agent.http]).args(words.split(' ')).output().unwrap())
+}
+
+fn printed(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
