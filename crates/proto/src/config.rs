@@ -417,6 +417,10 @@ pub struct Config {
 
     /// Periods between attempts to contact a seed that is not a live member.
     pub seed_every: u32,
+    /// Whether a node without data starts a cluster only if more than half of its seeds answer,
+    /// itself included. Otherwise a seed that has lost its disk starts a second, empty cluster when
+    /// it cannot reach the others. One synced member is always enough to join.
+    pub seed_majority: bool,
     /// Attempts to contact each failed member in each period, made by the cluster as a whole. A
     /// healed partition is found at once, and a dead address is not flooded.
     pub recontacts: usize,
@@ -551,6 +555,7 @@ impl Config {
             bytes_per_second: 0,
             aggregate_interval: Duration::from_millis(200),
             seed_every: 10,
+            seed_majority: false,
             recontacts: 3,
             flap_half_life: Duration::from_secs(1800),
             cut_quiet: Duration::from_secs(3),
@@ -772,7 +777,8 @@ takes_effect! {
     broadcast: Live, batch: Live, transmit_factor: Live, damping: Live, damping_threshold: Live,
     pull_interval: Live, hot_threshold: Live, hot_window: Live, hot_bias: Live, hot_shed: Live,
     datagram_bytes: Live, changes_bytes: Live, burst_packets: Live, queue_max: Live, spread_target: Live,
-    bytes_per_second: Live, aggregate_interval: Live, seed_every: Live, recontacts: Live, cut_quiet: Live, flap_half_life: Live,
+    bytes_per_second: Live, aggregate_interval: Live, seed_every: Live,
+    seed_majority: Live, recontacts: Live, cut_quiet: Live, flap_half_life: Live,
     split_policy: Live, split_quorum: Live, zone_crossing: Live, zones: Live, peer_allowance: Live, peer_writes: Live, state_bytes_max: Live, keyspace_bytes_max: Live, member_retention: Live, gc_interval: Live, anti_entropy: Live,
     gossip: Live, syncs_max: Live, reconciliation: Live, scrub_cycle: Live, event_window: Live,
     tombstone_bytes_max: Live, events_per_origin: Live, clock_bound: Live, durable: Restart,

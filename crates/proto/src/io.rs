@@ -5,6 +5,7 @@
 
 mod alarm;
 mod errors;
+mod one_line;
 #[cfg(feature = "serde")]
 mod serialize;
 mod stats;
@@ -27,6 +28,8 @@ use crate::config::Config;
 
 pub(crate) use errors::DELETED_KIND;
 pub use errors::{CommandError, JoinFailure};
+#[doc(hidden)] // for the errors of the library
+pub use one_line::one_line;
 pub use stats::Stats;
 
 #[doc(hidden)] // their names in 0.1
@@ -58,7 +61,8 @@ pub enum Input<'a> {
     Persisted { upto: u64 },
     /// The transaction `seq` and all later ones did not reach the disk.
     PersistFailed { seq: u64 },
-    /// A datagram to this address was refused (ICMP unreachable).
+    /// A datagram to this address was refused (ICMP port unreachable). This is only a hint: it
+    /// never makes a member fail.
     Unreachable { to: SocketAddr },
     /// A command of a user.
     Command { id: CommandId, command: Command },
@@ -832,11 +836,40 @@ pub enum Alarm {
         /// Their number.
         records: usize,
     },
+    /// This node had no data and has started a cluster without a majority of its seeds. If the
+    /// others run, there are two clusters until they meet. [`Config::seed_majority`] prevents this.
+    StartedAlone {
+        /// The seeds that have answered, including this node if it is one.
+        answered: usize,
+        /// The number of seeds.
+        seeds: usize,
+    },
+    /// This node has no data and is not ready, because of [`Config::seed_majority`].
+    TooFewSeeds {
+        /// The seeds that have answered, including this node if it is one.
+        answered: usize,
+        /// The number of seeds.
+        seeds: usize,
+    },
+    /// This member is heard, but never answers at the address that it advertises.
+    UnreachableAddress {
+        /// The name of the member.
+        name: String,
+        /// The address in its record.
+        addr: SocketAddr,
+    },
+    /// A node of another cluster runs at the address of a lost member. The clusters stay apart.
+    Stranger {
+        /// The name of that node.
+        name: String,
+        /// The address.
+        addr: SocketAddr,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 28;
+    pub const KINDS: usize = 32;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -870,6 +903,10 @@ impl Alarm {
             Alarm::UnprovenConnection { .. } => 25,
             Alarm::OlderRelease { .. } => 26,
             Alarm::Unreadable { .. } => 27,
+            Alarm::StartedAlone { .. } => 28,
+            Alarm::TooFewSeeds { .. } => 29,
+            Alarm::UnreachableAddress { .. } => 30,
+            Alarm::Stranger { .. } => 31,
         }
     }
 }

@@ -1,5 +1,8 @@
 //! When a node has found its cluster, and what it may do before that.
 
+#[path = "joining/addresses.rs"]
+mod addresses;
+
 use std::time::Duration;
 
 use tidings_proto::Config;

@@ -344,6 +344,12 @@ const ROWS: &[Row] = &[
         measure: seed_contacts,
     },
     Row {
+        setting: "seed_majority",
+        low: |c| c.seed_majority = true,
+        high: |_| {},
+        measure: ready_without_the_other_seed,
+    },
+    Row {
         setting: "recontacts",
         low: |c| c.recontacts = 0,
         high: |_| {},
@@ -784,6 +790,14 @@ fn owners_of_a_split(config: &Config) -> f64 {
     world.split_off([4, 5]);
     world.run_for(secs(60));
     (0..6).filter(|&h| world.view(h).owning() == Ownership::Yes).count() as f64
+}
+
+fn ready_without_the_other_seed(config: &Config) -> f64 {
+    let mut world = World::new(7, WorldConfig::default());
+    let seeds = [world.add_node("here", config.clone()), world.place("away", config.clone())];
+    world.join(0, &seeds);
+    world.run_for(secs(60));
+    f64::from(world.view(0).synced())
 }
 
 fn seed_contacts(config: &Config) -> f64 {

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use super::Alarm;
 use super::errors::put_attempt;
+use super::one_line;
 use crate::base::id::NodeId;
 
 impl Alarm {
@@ -40,6 +41,10 @@ impl Alarm {
         "unproven_connection",
         "older_release",
         "unreadable",
+        "started_alone",
+        "too_few_seeds",
+        "unreachable_address",
+        "stranger",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -66,7 +71,12 @@ impl Alarm {
 
 impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |bytes| String::from_utf8_lossy(bytes);
+        f.write_str(&one_line(fmt::from_fn(|f| self.describe(f))))
+    }
+}
+
+impl Alarm {
+    fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Alarm::NameConflict { name, holder, loser } => put_conflict(f, name, [*holder, *loser]),
             Alarm::NoSeed { addr, reason } => {
@@ -106,10 +116,10 @@ impl fmt::Display for Alarm {
                 write!(f, "keyspace {keyspace:?} has two declarations: {stands} applies")
             }
             Alarm::BitRot { keyspace, key } => {
-                write!(f, "{keyspace}/{} is corrupt in memory: fetching it again", text(key))
+                write!(f, "{} is corrupt in memory: fetching it again", quoted(keyspace, key))
             }
             Alarm::BitRotMended { keyspace, key } => {
-                write!(f, "{keyspace}/{} was repaired", text(key))
+                write!(f, "{} was repaired", quoted(keyspace, key))
             }
             Alarm::ForgedAccusation { name, from } => {
                 write!(f, "a packet from {from} says that this node accused {name}, which is false")
@@ -124,15 +134,43 @@ impl fmt::Display for Alarm {
             }
             Alarm::StreamsBlocked { name } => put_streams_blocked(f, name),
             Alarm::TwoValues { keyspace, key, writer } => {
-                write!(f, "a write of {writer} to {keyspace}/{} has two values", text(key))
+                write!(f, "a write of {writer} to {} has two values", quoted(keyspace, key))
             }
             Alarm::Flood { from } => put_flood(f, *from),
             Alarm::StreamsRestored { name } => write!(f, "{name} answers over TCP again"),
             Alarm::MergeHook { keyspace, key, reason } => {
-                write!(f, "merging {keyspace}/{}: {reason}", text(key))
+                write!(f, "merging {}: {reason}", quoted(keyspace, key))
             }
+            Alarm::StartedAlone { answered, seeds } => put_started_alone(f, *answered, *seeds),
+            Alarm::TooFewSeeds { answered, seeds } => put_too_few_seeds(f, *answered, *seeds),
+            Alarm::UnreachableAddress { name, addr } => put_unreachable(f, name, *addr),
+            Alarm::Stranger { name, addr } => put_stranger(f, name, *addr),
         }
     }
+}
+
+fn quoted(keyspace: &str, key: &[u8]) -> String {
+    format!("{:?}", format!("{keyspace}/{}", String::from_utf8_lossy(key)))
+}
+
+fn put_started_alone(f: &mut fmt::Formatter<'_>, answered: usize, seeds: usize) -> fmt::Result {
+    write!(f, "this node starts an empty cluster with only {answered} of {seeds} seeds: ")?;
+    f.write_str("if the others run, it lacks their data; seed_majority makes it wait")
+}
+
+fn put_too_few_seeds(f: &mut fmt::Formatter<'_>, answered: usize, seeds: usize) -> fmt::Result {
+    write!(f, "this node has no data and reaches only {answered} of {seeds} seeds: ")?;
+    f.write_str("it waits for more than half of them (seed_majority)")
+}
+
+fn put_unreachable(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> fmt::Result {
+    write!(f, "{name:?} is heard but never answers at {addr}: ")?;
+    f.write_str("check its --advertise and the firewalls on the way")
+}
+
+fn put_stranger(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> fmt::Result {
+    write!(f, "{name:?} of another cluster runs at {addr}, where a member was: ")?;
+    f.write_str("give each cluster its own name (--cluster)")
 }
 
 fn put_conflict(

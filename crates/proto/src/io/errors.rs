@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Receipted;
+use super::one_line;
 use crate::base::clocks::Dot;
 use crate::base::flag::FlagRefused;
 use crate::base::operation::OperationError;
@@ -242,6 +243,12 @@ const OUTCOME_UNKNOWN: &str = "outcome unknown: the data directory does not acce
 
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&one_line(fmt::from_fn(|f| self.describe(f))))
+    }
+}
+
+impl CommandError {
+    fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             CommandError::KeyLength { bytes } => {
                 write!(f, "key of {bytes} bytes: expected 1 to {KEY_BYTES_MAX}")
@@ -281,7 +288,7 @@ impl fmt::Display for CommandError {
             CommandError::Reserved { keyspace } => {
                 write!(f, "keyspace {keyspace:?} is reserved: its own commands write there")
             }
-            CommandError::Operation(refused) => refused.fmt(f),
+            CommandError::Operation(refused) => write!(f, "{refused}"),
             CommandError::UnknownKeyspace { name } => {
                 write!(f, "unknown keyspace {name:?}: it was never declared or written to")
             }
@@ -307,7 +314,7 @@ impl fmt::Display for CommandError {
             CommandError::NotHandedOver { entries } => put_not_handed_over(f, *entries),
             CommandError::NotEnough(receipt) => receipt.fmt_short(f),
             CommandError::NoReceipt { value } => put_receipts(f, value),
-            CommandError::Setting(error) => error.fmt(f),
+            CommandError::Setting(error) => write!(f, "{error}"),
             CommandError::UnknownKey { keyspace } => write!(f, "no such key in {keyspace:?}"),
         }
     }

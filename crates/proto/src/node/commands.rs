@@ -83,6 +83,10 @@ impl Node {
                 self.search(&addrs, false);
                 return reply(&mut self.env.out, id, Ok(Reply::Joined { contacted: 0 }));
             }
+            if let Command::SetSeeds { addrs } = command {
+                let set = self.set_seeds(addrs);
+                return reply(&mut self.env.out, id, set);
+            }
             if command == Command::AwaitSeeds {
                 let awaited = self.await_seeds();
                 return reply(&mut self.env.out, id, awaited);

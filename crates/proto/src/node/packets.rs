@@ -239,6 +239,10 @@ impl Node {
         from: SocketAddr,
     ) -> Result<(), DecodeError> {
         let from = match self.swim.address_of(sender) {
+            None if adds_state(kind) && !self.swim.knows(sender) => {
+                self.env.stats.drop_unproven += 1;
+                return Ok(());
+            }
             _ if !needs_member(kind) => from,
             Some(address) => address,
             None => {
@@ -253,7 +257,7 @@ impl Node {
             kind::PING_REQ => self.swim().on_ping_req(&PingReq::decode(body)?, from),
             kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?),
             kind::NACK => self.swim().on_nack(decode_answer(body)?),
-            kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, from),
+            kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
             kind::BRANCH => {
                 self.replica.branches.handed = Some((MemberRange::decode(body)?, from));
                 return Ok(());
@@ -349,4 +353,10 @@ fn can_amplify(frame: u8) -> bool {
 fn needs_member(frame: u8) -> bool {
     !matches!(frame, kind::PING | kind::SHORT_PING) && can_amplify(frame)
         || matches!(frame, kind::AGGREGATE | kind::ADVERT | kind::BRANCH)
+}
+
+/// Whether a frame can bring in members or data. From an unknown sender it is dropped: it may be
+/// meant for a member of another cluster that had this address before.
+fn adds_state(frame: u8) -> bool {
+    matches!(frame, kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT)
 }

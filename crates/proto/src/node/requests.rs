@@ -54,6 +54,8 @@ pub(super) enum RequestKind {
         sent: BTreeMap<NodeId, Precedence>,
     },
     Push,
+    /// Requests the members of an unknown node at a member's address.
+    Occupant,
     Sync(SyncRequest),
     /// This node is leaving: it sends its version vectors, so that the peer fetches what it lacks.
     Handover,
@@ -73,7 +75,9 @@ impl RequestKind {
     pub(super) fn byte_category(&self) -> BytesFor {
         match self {
             RequestKind::StreamProbe => BytesFor::Probe,
-            RequestKind::Join { .. } | RequestKind::Newcomers { .. } => BytesFor::Join,
+            RequestKind::Join { .. } | RequestKind::Newcomers { .. } | RequestKind::Occupant => {
+                BytesFor::Join
+            }
             RequestKind::Push => BytesFor::Delta,
             RequestKind::Sync(request) if request.is_comparison() => BytesFor::Sketch,
             RequestKind::Members { .. }
@@ -177,6 +181,7 @@ impl Node {
             RequestKind::Members { cursor, fingerprints, sent } => {
                 self.swim().on_sync_page(peer, asked.addr, cursor, fingerprints, sent, body)
             }
+            RequestKind::Occupant => self.swim().on_occupant_members(peer, asked.addr, body),
             RequestKind::Push => self.swim().on_push_response(body),
             RequestKind::Sync(request) => {
                 self.replica().on_response(request, peer, asked.addr, body)
@@ -255,6 +260,7 @@ impl Node {
             }
             RequestKind::Members { .. }
             | RequestKind::Push
+            | RequestKind::Occupant
             | RequestKind::Sync(_)
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => {}

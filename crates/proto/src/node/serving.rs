@@ -14,7 +14,7 @@ use crate::detection::message::Ping;
 use crate::io::{Alarm, RequestId};
 use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::record::Record;
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
 
 impl Node {
@@ -121,6 +121,7 @@ impl Node {
         response: &mut Vec<u8>,
     ) -> Result<(), DecodeError> {
         let (mut joining, mut records) = (false, Vec::new());
+        let mut meant_for = None;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
@@ -128,11 +129,14 @@ impl Node {
                 kind::ACCUSATION | kind::VERDICT => {
                     self.on_update_frame(kind, body, Source::Gossip(sender), from)?;
                 }
-                kind::JOIN => joining = true,
+                kind::JOIN if body.is_empty() => joining = true,
+                kind::JOIN => {
+                    (joining, meant_for) = (true, Some(Reader::new(body).id("meant for")?));
+                }
                 kind::MEMBER if joining => {
                     joining = false;
                     let record = Record::decode(body)?;
-                    let refusal = self.swim().serve_join(&record, sender, response)?;
+                    let refusal = self.swim().serve_join(&record, sender, meant_for, response)?;
                     if refusal == Some(Refusal::NameTaken) {
                         self.replica().take_over_writes(&record);
                     }

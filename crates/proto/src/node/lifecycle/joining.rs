@@ -2,6 +2,7 @@
 //! members, and then the state. `searching` picks the addresses and decides when the cluster is
 //! found.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,16 +11,18 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
 use crate::limits::SEEDS_MAX;
-use crate::membership::table::ME;
+use crate::membership::facts::Facts;
+use crate::membership::table::{ME, name_hash};
 use crate::node::lifecycle::arriving::Arrival;
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::packets::Source;
 use crate::node::replica::requests::SyncPurpose;
 use crate::node::requests::{PendingRequest, RequestKind};
 use crate::node::swim::joiners::Refusal;
+use crate::node::swim::strangers::Belongs;
 use crate::node::{Node, Phase, Seed, reply};
 use crate::state::disk;
-use crate::wire::codec::{DecodeError, Reader};
+use crate::wire::codec::{DecodeError, Reader, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
 
 /// A join command without `retry` is answered within this time.
@@ -49,6 +52,10 @@ pub(crate) struct Joins {
     pub arrival: Option<Arrival>,
     /// The members found on disk at the start, and since when this process has tried to reach them.
     remembered: (Time, Vec<NodeId>),
+    /// The hashes of their names, with their addresses.
+    remembered_places: BTreeSet<(u64, SocketAddr)>,
+    /// The number of seeds whose names have no address.
+    pub unresolved_seeds: usize,
     /// Since when another live member has held this node's name, and which one.
     pub name_conflict: Option<(Time, NodeId)>,
 }
@@ -68,8 +75,18 @@ struct PendingJoin {
 
 impl Joins {
     /// Stores the members that were known before a restart.
-    pub(crate) fn remember(&mut self, others: impl Iterator<Item = NodeId>, now: Time) {
-        self.remembered = (now, others.collect());
+    pub(crate) fn remember(&mut self, others: &[Facts], now: Time) {
+        self.remembered = (now, others.iter().map(|facts| facts.id).collect());
+        self.remembered.1.sort_unstable();
+        self.remembered_places = others.iter().map(|it| (name_hash(&it.name), it.addr)).collect();
+    }
+
+    pub(crate) fn remembers(&self, id: NodeId) -> bool {
+        self.remembered.1.binary_search(&id).is_ok()
+    }
+
+    pub(crate) fn remembers_namesake(&self, facts: &Facts) -> bool {
+        self.remembered_places.contains(&(name_hash(&facts.name), facts.addr))
     }
 
     pub(crate) fn remembers_members(&self) -> bool {
@@ -195,6 +212,7 @@ impl Node {
         {
             return;
         }
+        self.swim.joins.remembered_places.clear();
         for id in std::mem::take(&mut self.swim.joins.remembered.1) {
             if self.swim.table.find(id).is_none() {
                 self.swim.unmet.remove(id);
@@ -205,8 +223,15 @@ impl Node {
     }
 
     pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
+        // A seed may lead to any cluster, but an address from the disk only to this node's own.
+        let search = self.swim.joins.search.as_ref().filter(|_| id == SEARCH);
+        let remembered = search.is_some_and(|search| search.is_remembered(addr));
         let start = self.env.begin();
-        put_frame(&mut self.env.out.bytes, kind::JOIN, |_| {});
+        put_frame(&mut self.env.out.bytes, kind::JOIN, |out| {
+            if remembered {
+                put_id(out, self.swim.occupants.recognised_at(addr).unwrap_or_default());
+            }
+        });
         self.swim.put_member(ME, &mut self.env.out.bytes);
         let asked =
             PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };
@@ -328,6 +353,14 @@ impl Node {
         if reason == Refusal::OwnRequest as u8 {
             self.swim.joins.search.iter_mut().for_each(|search| search.remove(addr));
             self.on_join_failed(attempt, addr, JoinFailure::NoAddress);
+            return Ok(());
+        }
+        if reason == Refusal::Unknown as u8 {
+            if attempt != SEARCH || self.swim().recognise(holder, addr) == Belongs::Elsewhere {
+                self.on_join_failed(attempt, addr, JoinFailure::Foreign);
+            } else if let Some(search) = &mut self.swim.joins.search {
+                search.ask_again(addr);
+            }
             return Ok(());
         }
         if reason == Refusal::Replaces as u8 && !self.swim.is_live_elsewhere(holder, me.addr) {

@@ -3,7 +3,8 @@
 //! started, the one with the lowest id starts the cluster and the others sync with it.
 //!
 //! A new node that reaches no seed does not start a cluster, unless it is a seed itself. Otherwise a
-//! wrong address would create a cluster of one node that looks healthy.
+//! wrong address would create a cluster of one node that looks healthy. With
+//! `seed_majority`, a node without state also needs an answer from most of its seeds.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -106,11 +107,36 @@ impl SeedSearch {
         self.candidates.iter_mut().find(|candidate| candidate.addr == addr)
     }
 
-    /// Drops the seeds that have not admitted this node.
+    pub(crate) fn is_remembered(&self, addr: SocketAddr) -> bool {
+        self.candidates.iter().any(|candidate| candidate.addr == addr && candidate.remembered)
+    }
+
+    /// The answer from this address decided nothing.
+    pub(crate) fn ask_again(&mut self, addr: SocketAddr) {
+        if let Some(candidate) = self.candidate(addr) {
+            (candidate.pending, candidate.last_result) = (false, SeedState::Nothing);
+        }
+    }
+
+    /// The number of seeds that have admitted this node or are this node, and the number of the
+    /// others. A node that answers at several addresses counts once.
+    fn count_seeds(&self) -> (usize, usize) {
+        let (mut met, mut others) = (BTreeSet::new(), 0);
+        for candidate in self.candidates.iter().filter(|candidate| !candidate.remembered) {
+            match candidate.last_result {
+                SeedState::Member { id, .. } => drop(met.insert(id)),
+                SeedState::Nothing | SeedState::Failure(_) => others += 1,
+            }
+        }
+        (met.len() + usize::from(self.is_seed), others)
+    }
+
+    /// Drops the seeds. Those that have admitted this node stay as known members.
     fn drop_seeds(&mut self) {
         let is_member = |c: &Candidate| matches!(c.last_result, SeedState::Member { .. });
         self.candidates.retain(|candidate| candidate.remembered || is_member(candidate));
-        (self.is_seed, self.unresolved) = (false, false);
+        self.candidates.iter_mut().for_each(|candidate| candidate.remembered = true);
+        self.is_seed = false;
     }
 
     /// Drops an address that turned out to be our own.
@@ -273,12 +299,22 @@ impl Node {
 
     /// Replaces the seeds. A node that is still looking for its cluster looks there from now on.
     pub(crate) fn set_seeds(&mut self, addrs: Vec<SocketAddr>) -> Result<Reply, CommandError> {
-        let synced = self.swim.synced;
-        if let Some(search) = self.swim.joins.search.as_mut().filter(|_| !synced) {
+        self.swim().set_seeds(addrs.clone())?;
+        if let Some(search) = &mut self.swim.joins.search {
             search.drop_seeds();
+            search.unresolved = self.swim.joins.unresolved_seeds > 0;
+            // A node that is ready stays ready while it looks for more members.
+            let synced = self.swim.synced;
             self.search(&addrs, false);
+            self.swim.synced = synced;
         }
-        self.swim().set_seeds(addrs)
+        Ok(Reply::Done)
+    }
+
+    /// Sets how many seeds are names without an address. They count as seeds that do not answer.
+    /// Call this before [`Command::SetSeeds`](crate::io::Command::SetSeeds) gives the others.
+    pub fn set_unresolved_seeds(&mut self, names: usize) {
+        self.swim.joins.unresolved_seeds = names;
     }
 
     /// Begins the search before the names of the seeds have addresses.
@@ -305,8 +341,12 @@ impl Node {
         }
         let nobody_to_ask = search.candidates.is_empty() && (search.is_seed || !search.unresolved);
         if found || nobody_to_ask {
-            self.swim.joins.search = None;
+            search.at = now + LATER_ROUND;
             self.start_cluster();
+            if !self.swim.synced {
+                return;
+            }
+            self.swim.joins.search = None;
             // Contact a seed soon: a node that has only just started may have found another part of
             // the cluster.
             self.swim.seed_turn.countdown = 1;
@@ -374,12 +414,30 @@ impl Node {
         is_seed || was_member || !self.swim.table.live().is_empty()
     }
 
-    /// Declares this node synced: its own state is the state of the cluster.
+    /// Declares this node synced: its own state is the state of the cluster. With `seed_majority`,
+    /// it may have to wait instead.
     fn start_cluster(&mut self) {
-        if !self.swim.synced {
-            self.replica.store.assume_causes_complete();
-            self.swim.synced = true;
+        if self.swim.synced {
+            return;
         }
+        if let Some((answered, seeds)) = self.minority_of_seeds() {
+            if self.env.config.seed_majority {
+                return self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
+            }
+            self.env.alarm(Alarm::StartedAlone { answered, seeds });
+        }
+        self.replica.store.assume_causes_complete();
+        self.swim.synced = true;
+    }
+
+    /// How many of its seeds have answered a node without state, and how many there are, unless
+    /// most have. The others may be a running cluster behind a partition.
+    fn minority_of_seeds(&self) -> Option<(usize, usize)> {
+        let search = self.swim.joins.search.as_ref()?;
+        let (answered, silent) = search.count_seeds();
+        let missing = silent + self.swim.joins.unresolved_seeds.max(search.unresolved.into());
+        let is_empty = self.replica.store.vector().is_empty();
+        (is_empty && missing > 0 && answered <= missing).then_some((answered, answered + missing))
     }
 
     /// What this node reports about its own progress to a peer that syncs with it.

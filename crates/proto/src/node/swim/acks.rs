@@ -78,13 +78,13 @@ impl SwimCx<'_> {
         result: Result<&[u8], RequestError>,
     ) -> Option<(Probe, Ack)> {
         let seq = self.swim.probes.by_stream(id)?;
-        let addr = self.swim.probes.get_mut(seq)?.addr;
         if result == Err(RequestError::Refused) {
             self.on_target_gone(seq, Cause::Refused);
         }
         for (kind, body) in Frames::new(result.ok()?).flatten() {
             if kind == kind::NOT_ME {
-                self.on_not_me(seq, addr);
+                self.env.stats.not_me_received += 1;
+                self.on_target_gone(seq, Cause::Replaced);
             } else if kind == kind::ACK
                 && let Ok(ack) = Ack::decode(body)
             {
@@ -104,12 +104,5 @@ impl SwimCx<'_> {
         }
         self.probe_succeeded(&probe);
         Some(probe)
-    }
-
-    /// No process listens at this address, so a probe of it will get no ack.
-    pub(crate) fn on_unreachable(&mut self, to: SocketAddr) {
-        if let Some(seq) = self.swim.probes.by_addr(to) {
-            self.on_target_gone(seq, Cause::Refused);
-        }
     }
 }

@@ -27,16 +27,21 @@ pub(crate) enum Refusal {
     Identity = 3,
     /// The request was sent by this very process.
     OwnRequest = 4,
+    /// The node looks for the members that it remembers, and this one does not know it.
+    Unknown = 5,
 }
 
 impl SwimCx<'_> {
     /// Handles a join request. If the node is admitted, its record is broadcast and the response
     /// contains the first page of members. A node that is itself refused is no member, so it admits
     /// nobody: the joiner gets an empty response and tries again later.
+    ///
+    /// With `meant_for`, only that node and those that know the joiner admit it.
     pub(crate) fn serve_join(
         &mut self,
         record: &Record<'_>,
         joiner: NodeId,
+        meant_for: Option<NodeId>,
         response: &mut Vec<u8>,
     ) -> Result<Option<Refusal>, DecodeError> {
         if record.id != joiner {
@@ -44,6 +49,13 @@ impl SwimCx<'_> {
         }
         if self.swim.joins.refused().is_some() || self.is_too_old(record) {
             return Ok(None);
+        }
+        if meant_for.is_some_and(|id| id != self.env.id) {
+            let facts = self.swim.facts.decode(record.facts)?;
+            if !self.swim.knows_node(&facts) {
+                put_refusal(Refusal::Unknown, self.env.id, response);
+                return Ok(Some(Refusal::Unknown));
+            }
         }
         if let Some((refusal, holder)) = self.refusal(record) {
             put_refusal(refusal, holder, response);
@@ -185,7 +197,7 @@ mod tests {
         let (_, record) = Frames::new(&request).next().unwrap().unwrap();
         let record = Record::decode(record).unwrap();
         let before = seed.swim.table.fingerprint();
-        let refusal = seed.swim().serve_join(&record, joiner.id, &mut response).unwrap();
+        let refusal = seed.swim().serve_join(&record, joiner.id, None, &mut response).unwrap();
         let expected = if refusal.is_some() { kind::JOIN_REFUSED } else { kind::MEMBER };
         assert_eq!(response[0], expected);
         assert_eq!(seed.swim.table.fingerprint() == before, refusal.is_some());

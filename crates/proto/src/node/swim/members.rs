@@ -446,6 +446,21 @@ impl SwimCx<'_> {
     ) -> Result<(), CommandError> {
         let me = self.swim.me().clone();
         let facts = own_facts(me.id, &me.name, me.addr, me.boot, me.accepted, replaces, tags)?;
+        self.announce_facts(facts)
+    }
+
+    pub(crate) fn set_address(&mut self, addr: SocketAddr) -> Result<(), CommandError> {
+        let me = self.swim.me().clone();
+        if addr == me.addr {
+            return Ok(());
+        }
+        let facts = own_facts(me.id, &me.name, addr, me.boot, me.accepted, me.replaces, &me.tags)?;
+        self.announce_facts(facts)?;
+        self.member_event(MemberChange::Update, ME);
+        Ok(())
+    }
+
+    fn announce_facts(&mut self, facts: Facts) -> Result<(), CommandError> {
         if self.env.incarnations_after(self.swim.incarnation) == 0 {
             return Err(CommandError::DiskFailed);
         }
@@ -482,7 +497,8 @@ impl SwimCx<'_> {
         if addrs.len() > SEEDS_MAX {
             return Err(CommandError::Full { what: "seeds", max: SEEDS_MAX });
         }
-        self.swim.seeds = addrs.into_iter().map(|addr| Seed { addr, id: None }).collect();
+        let id_at = |addr| self.swim.seeds.iter().find(|seed| seed.addr == addr)?.id;
+        self.swim.seeds = addrs.into_iter().map(|addr| Seed { addr, id: id_at(addr) }).collect();
         Ok(Reply::Done)
     }
 
@@ -571,6 +587,7 @@ impl SwimCx<'_> {
         self.gossip.queue.remove(Topic::Member, u64::from(slot));
         self.gossip.queue.remove(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         self.swim.cases.remove(&id);
+        self.swim.misses.forget(id);
         self.swim.failure_order.retain(|&other| other != id);
         self.swim.notices.push(MemberNotice::Removed(id));
         self.swim.table.remove(slot);

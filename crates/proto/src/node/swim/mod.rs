@@ -7,6 +7,8 @@
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
 //! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members and seeds |
+//! | `strangers` | decides whether another node at a member's address belongs to this cluster |
+//! | `unreachable` | finds members that advertise a wrong address |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
 //! | `flapping` | announces members less often if they restart again and again |
@@ -21,7 +23,9 @@ pub(crate) mod naming;
 pub(crate) mod partitions;
 pub(crate) mod probing;
 pub(crate) mod roster;
+pub(crate) mod strangers;
 pub(crate) mod sync;
+mod unreachable;
 pub(crate) mod verdicts;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -54,7 +58,9 @@ use crate::node::packets::{BytesFor, Source};
 use crate::node::replica::Replica;
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::partitions::Partitions;
+use crate::node::swim::strangers::Occupants;
 use crate::node::swim::sync::DISPUTE_DURATION;
+use crate::node::swim::unreachable::Misses;
 use crate::node::swim::verdicts::FailureRecord;
 use crate::node::{RetiredIds, Seed, SeedTurn};
 use crate::wire::packet::HEADER_BYTES;
@@ -89,6 +95,8 @@ pub(crate) struct Swim {
     pub seed_turn: SeedTurn,
     pub joins: Joins,
     pub unmet: roster::Unmet,
+    pub occupants: Occupants,
+    misses: Misses,
     pub members_mismatch: Mismatch,
     /// The smoothed round trip over all peers, used for peers without a measurement.
     pub mean_rtt: Duration,
@@ -144,6 +152,8 @@ impl Swim {
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
             unmet: roster::Unmet::default(),
             joins: Joins::default(),
+            occupants: Occupants::default(),
+            misses: Misses::default(),
             members_mismatch: Mismatch::default(),
             mean_rtt: Duration::ZERO,
             synced: true,

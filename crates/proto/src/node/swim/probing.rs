@@ -14,6 +14,7 @@ use crate::membership::table::{ME, Slot};
 use crate::node::packets::BytesFor;
 use crate::node::requests::{PendingRequest, RequestKind};
 use crate::node::swim::SwimCx;
+use crate::node::swim::strangers::Belongs;
 use crate::peers;
 use crate::wire::codec::Decoded;
 use crate::wire::frame::kind;
@@ -104,14 +105,14 @@ impl SwimCx<'_> {
             if !live && seed.addr != own {
                 let addr = seed.addr;
                 self.env.stats.seed_contacts += 1;
-                return self.send_ping(
-                    NodeId::default(),
-                    addr,
-                    Purpose::Recontact,
-                    self.env.config.probe_period,
-                );
+                return self.contact(NodeId::default(), addr);
             }
         }
+    }
+
+    /// Pings a node that may not be a member. If it answers, the two sync their members.
+    pub(crate) fn contact(&mut self, target: NodeId, addr: SocketAddr) {
+        self.send_ping(target, addr, Purpose::Recontact, self.env.config.probe_period);
     }
 
     /// Probes a member out of turn because the program could not reach it. A program may report
@@ -131,8 +132,10 @@ impl SwimCx<'_> {
     pub(crate) fn probe(&mut self, slot: Slot, purpose: Purpose, given: Duration) {
         let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
         if addr != self.swim.me().addr {
-            self.send_ping(id, addr, purpose, given);
-        } else if purpose == Purpose::Round {
+            return self.send_ping(id, addr, purpose, given);
+        }
+        self.on_missed(id, addr);
+        if purpose == Purpose::Round {
             // This node uses the member's address now, so the member is gone.
             self.accuse(id, Cause::Replaced);
         }
@@ -275,7 +278,7 @@ impl SwimCx<'_> {
     }
 
     fn probe_by_stream(&mut self, seq: u16, probe: &Probe) {
-        if !self.env.config.stream_probe {
+        if !self.env.config.stream_probe || probe.stream.is_some() {
             return;
         }
         let ping = Ping { seq, target: probe.target.short(), fingerprints: self.fingerprints() };
@@ -297,7 +300,7 @@ impl SwimCx<'_> {
 
     /// Handles the end of a probe that nothing answered.
     fn probe_ended(&mut self, seq: u16) {
-        let Some(probe) = self.swim.probes.end(seq) else { return };
+        let Some(probe) = self.end_as_missed(seq) else { return };
         match probe.purpose {
             _ if self.has_moved(&probe) => {}
             Purpose::Round => {
@@ -338,6 +341,7 @@ impl SwimCx<'_> {
             }
             Purpose::Witness | Purpose::Datagrams | Purpose::Recontact | Purpose::Retired => {}
         }
+        self.swim.misses.forget(probe.target);
         self.reached(probe.target, probe.sent);
     }
 
@@ -356,16 +360,47 @@ impl SwimCx<'_> {
     }
 
     /// Another node answers at the member's address, so the member is gone.
-    pub(crate) fn on_not_me(&mut self, seq: u16, from: SocketAddr) {
+    pub(crate) fn on_not_me(&mut self, seq: u16, sender: NodeId, from: SocketAddr) {
         self.env.stats.not_me_received += 1;
-        if self.swim.probes.get_mut(seq).is_some_and(|probe| probe.addr == from) {
-            self.on_target_gone(seq, Cause::Replaced);
+        let Some(probe) = self.swim.probes.get_mut(seq).filter(|it| it.addr == from) else {
+            return;
+        };
+        let searches = probe.purpose == Purpose::Recontact && probe.target != sender;
+        self.on_target_gone(seq, Cause::Replaced);
+        // The other node may be in a part of the cluster that this one has lost.
+        if searches && self.recognise(sender, from) == Belongs::Here {
+            self.contact(sender, from);
         }
+    }
+
+    /// A datagram to this address was refused. A firewall may have done that, and anybody can forge
+    /// the error, so it accuses nobody. It only starts the probe over a stream early.
+    pub(crate) fn on_unreachable(&mut self, to: SocketAddr) {
+        let Some(seq) = self.swim.probes.by_addr(to) else { return };
+        let Some(probe) = self.swim.probes.get_mut(seq).cloned() else { return };
+        match probe.purpose {
+            Purpose::Round | Purpose::Witness => self.probe_by_stream(seq, &probe),
+            // These end without a judgement.
+            Purpose::Helper { .. } | Purpose::Recontact => self.on_target_gone(seq, Cause::Refused),
+            Purpose::Datagrams | Purpose::Retired => {}
+        }
+    }
+
+    /// Ends a probe that did not find its target.
+    fn end_as_missed(&mut self, seq: u16) -> Option<Probe> {
+        let probe = self.swim.probes.end(seq)?;
+        let table = &self.swim.table;
+        let is_lost = || table.find(probe.target).is_some_and(|slot| !table.is_live(slot));
+        // The other probes of a live member try only datagrams.
+        if matches!(probe.purpose, Purpose::Round | Purpose::Witness) || is_lost() {
+            self.on_missed(probe.target, probe.addr);
+        }
+        Some(probe)
     }
 
     /// The address answers but the process is gone, so the probe ends at once.
     pub(crate) fn on_target_gone(&mut self, seq: u16, cause: Cause) {
-        let Some(probe) = self.swim.probes.end(seq) else { return };
+        let Some(probe) = self.end_as_missed(seq) else { return };
         match probe.purpose {
             Purpose::Round | Purpose::Witness | Purpose::Datagrams | Purpose::Retired
                 if self.has_moved(&probe) => {}
@@ -375,11 +410,6 @@ impl SwimCx<'_> {
             Purpose::Retired => self.retire(probe.target),
             Purpose::Helper { asker, asker_seq } if !probe.escalated => {
                 self.send_answer(asker, kind::NACK, asker_seq);
-            }
-            Purpose::Recontact if cause == Cause::Replaced => {
-                // Another node lives there now, perhaps in a part of the cluster that this node lost.
-                let period = self.env.config.probe_period;
-                self.send_ping(NodeId::default(), probe.addr, Purpose::Recontact, period);
             }
             Purpose::Helper { .. } | Purpose::Recontact => {}
         }
@@ -482,6 +512,20 @@ mod tests {
     fn a_ping_is_short_only_at_first_and_only_if_the_member_reads_it() {
         assert_eq!(pings(2), [kind::SHORT_PING, kind::PING]);
         assert_eq!(pings(1), [kind::PING, kind::PING]);
+    }
+
+    #[test]
+    fn a_refused_datagram_starts_one_stream_probe_and_accuses_nobody() {
+        for purpose in [Purpose::Round, Purpose::Witness, Purpose::Datagrams, Purpose::Retired] {
+            let mut node = Alone::new(Config::lan());
+            let member = node.add_member(2);
+            let addr = node.swim.table.addr(member);
+            node.swim().probe(member, purpose, Config::lan().probe_period);
+            (0..3).for_each(|_| node.swim().on_unreachable(addr));
+            assert_eq!(node.swim.status_of(member), Status::Alive, "{purpose:?}");
+            let judges = matches!(purpose, Purpose::Round | Purpose::Witness);
+            assert_eq!(node.env.stats.stream_probes_sent, u64::from(judges), "{purpose:?}");
+        }
     }
 
     #[test]
