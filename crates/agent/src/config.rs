@@ -30,7 +30,8 @@ const DNS_PORT_DEFAULT: u16 = 8600;
 pub(crate) struct Settings {
     pub(crate) name: String,
     pub(crate) bind: SocketAddr,
-    pub(crate) advertise: Option<SocketAddr>,
+    /// Without a port, that of `bind` applies.
+    pub(crate) advertise: Option<(IpAddr, Option<u16>)>,
     pub(crate) http: SocketAddr,
     /// Tokens for HTTP. Without them, only programs on this host may use it.
     pub(crate) http_tokens: Option<PathBuf>,
@@ -219,16 +220,11 @@ impl Settings {
         }
     }
 
-    /// The address that other nodes use for this one.
-    pub(crate) fn advertised(&self) -> SocketAddr {
+    /// The address that other nodes use for this one; `None`: it follows the routes of the host.
+    pub(crate) fn advertised(&self) -> Option<SocketAddr> {
         match self.advertise {
-            Some(addr) => addr,
-            None if self.bind.ip().is_unspecified() => {
-                let seeds = self.join.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok());
-                let ip = os::outbound_address(seeds.map(|seed| seed.ip()), self.bind.is_ipv6());
-                SocketAddr::new(ip, self.bind.port())
-            }
-            None => self.bind,
+            Some((ip, port)) => Some(SocketAddr::new(ip, port.unwrap_or(self.bind.port()))),
+            None => Some(self.bind).filter(|bind| !bind.ip().is_unspecified()),
         }
     }
 }
@@ -364,13 +360,18 @@ fn refuse(origin: &Origin, key: &str, value: &str, expected: &str) -> Failure {
     })
 }
 
+/// Reads an IP address without a port, which may be in brackets.
+fn bare_ip(text: &str) -> Option<IpAddr> {
+    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    inner.unwrap_or(text).parse().ok()
+}
+
 /// Reads an address to contact. The port is optional.
 pub(crate) fn contact(text: &str) -> Option<String> {
     if let Ok(addr) = text.parse::<SocketAddr>() {
         return (addr.port() != 0).then(|| text.to_owned());
     }
-    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    if let Ok(ip) = bare.unwrap_or(text).parse::<IpAddr>() {
+    if let Some(ip) = bare_ip(text) {
         return Some(SocketAddr::new(ip, GOSSIP_PORT_DEFAULT).to_string());
     }
     let (host, port) = match text.rsplit_once(':') {
@@ -411,7 +412,7 @@ mod tests {
         for setting in settings() {
             let mut settings = loaded.settings.clone();
             let text = setting.show(&settings);
-            let empty = ["keyring", "data_dir", "http_tokens", "advertise", "services"];
+            let empty = ["keyring", "data_dir", "http_tokens", "services"];
             if empty.contains(&setting.key) {
                 continue;
             }
@@ -445,6 +446,22 @@ mod tests {
         let empty = refused(given("gossip.zones", "eu,,us"), "eu");
         assert!(empty.contains("\"eu,,us\": expected names of zones"), "{empty}");
         assert!(assemble(&[given("gossip.zones", "eu,us"), given("tags.zone", "us")]).is_ok());
+    }
+
+    #[test]
+    fn an_advertised_address_without_a_port_takes_that_of_bind() {
+        let advertised = |text| {
+            let loaded = assemble(&[given("advertise", text), given("bind", "[::]:9")]).ok()?;
+            Some(loaded.settings.advertised()?.to_string())
+        };
+        assert_eq!(advertised("10.9.0.1").as_deref(), Some("10.9.0.1:9"));
+        assert_eq!(advertised("10.9.0.1:5").as_deref(), Some("10.9.0.1:5"));
+        for text in ["fd00::1", "[fd00::1]"] {
+            assert_eq!(advertised(text).as_deref(), Some("[fd00::1]:9"));
+        }
+        for bad in ["0.0.0.0", "::", "224.0.0.1", "10.9.0.1:0", "10.9.0.1:", "host"] {
+            assert_eq!(advertised(bad), None, "{bad}");
+        }
     }
 
     #[test]

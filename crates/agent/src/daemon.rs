@@ -2,7 +2,6 @@
 //! at the end.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -161,9 +160,9 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
 
 /// Logs what an operator may not have meant.
 fn warn_about(settings: &Settings, node: &Node) {
-    if settings.bind.ip().is_unspecified() && node.addr().ip().is_loopback() {
+    if settings.advertised().is_none() && node.addr().ip().is_loopback() {
         tracing::warn!(
-            "this host has no route to others, so they cannot reach it: set --advertise"
+            "this host has no route to others yet: it takes an address once it has one, or from --advertise"
         );
     }
     if settings.plaintext && settings.keyring.is_none() {
@@ -183,8 +182,8 @@ async fn start(settings: &Settings) -> Result<Node, Failure> {
         .config(settings.gossip.clone())
         .cluster(settings.gossip.cluster.clone())
         .join(settings.join.clone());
-    if settings.advertise.is_some() || settings.bind.ip().is_unspecified() {
-        builder = builder.advertise(settings.advertised().to_string());
+    if let Some(addr) = settings.advertised() {
+        builder = builder.advertise(addr);
     }
     if let Some(dir) = &settings.data_dir {
         builder = builder.data_dir(dir.clone());
@@ -274,11 +273,7 @@ async fn reload_settings(
     let guard = Guard::new(&newer, running.settings.http)?;
     let services = service_files(&newer.settings)?;
     let (mut changed, restart) = running.differing(&newer);
-    let seeds = match newer.settings.join == running.settings.join {
-        true => None,
-        false => Some(addresses(&newer.settings.join).await?),
-    };
-    apply_settings(&running.settings, &newer.settings, &app.node, seeds).await.map_err(
+    apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
         |error| match error {
             tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
                 Failure::Misuse(error.to_string())
@@ -299,12 +294,7 @@ async fn reload_settings(
 }
 
 /// Tags may be refused for their size, so they come first.
-async fn apply_settings(
-    old: &Settings,
-    new: &Settings,
-    node: &Node,
-    seeds: Option<Vec<SocketAddr>>,
-) -> Result<(), tidings::Error> {
+async fn apply_settings(old: &Settings, new: &Settings, node: &Node) -> Result<(), tidings::Error> {
     let differs = |(key, value): &(&String, &String)| old.tags.get(*key) != Some(*value);
     let set: Vec<(String, String)> =
         new.tags.iter().filter(differs).map(|(key, value)| (key.clone(), value.clone())).collect();
@@ -321,19 +311,7 @@ async fn apply_settings(
     }
     let cluster = old.gossip.cluster.clone();
     node.reconfigure(Config { cluster, ..new.gossip.clone() }).await?;
-    match seeds {
-        Some(addrs) => node.set_seeds(addrs).await,
-        None => Ok(()),
-    }
-}
-
-async fn addresses(seeds: &[String]) -> Result<Vec<SocketAddr>, Failure> {
-    let mut addrs = Vec::new();
-    for seed in seeds {
-        let found = tokio::net::lookup_host(seed).await;
-        addrs.extend(found.map_err(|error| Failure::Misuse(format!("join {seed}: {error}")))?);
-    }
-    Ok(addrs)
+    node.set_seed_names(new.join.clone()).await
 }
 
 /// Says in the log what a reload came to.

@@ -118,8 +118,30 @@ impl Write for Line<'_> {
 
 impl Drop for Line<'_> {
     fn drop(&mut self) {
-        if self.queue.try_send(Item::Line(std::mem::take(&mut self.bytes))).is_err() {
+        if self.queue.try_send(Item::Line(one_line(&self.bytes))).is_err() {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
+    }
+}
+
+/// Escapes the line breaks within a message, so that text of users or peers cannot forge a line.
+/// The formatter has escaped the characters that control a terminal.
+fn one_line(message: &[u8]) -> Vec<u8> {
+    let mut line = Vec::with_capacity(message.len());
+    for &byte in message.strip_suffix(b"\n").unwrap_or(message) {
+        match byte {
+            b'\n'..=b'\r' => line.extend(byte.escape_ascii()),
+            _ => line.push(byte),
+        }
+    }
+    line.push(b'\n');
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_message_is_one_line_whatever_it_quotes() {
+        assert_eq!(super::one_line(b"check a\r\nWARN b\n\n"), b"check a\\r\\nWARN b\\n\n");
     }
 }

@@ -1,7 +1,6 @@
 //! Calls to the operating system that std and tokio do not offer.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -33,26 +32,6 @@ pub(crate) fn host_name() -> Option<String> {
     let system = rustix::system::uname();
     let name = system.nodename().to_str().ok()?.trim();
     (!name.is_empty()).then(|| name.to_owned())
-}
-
-/// The address that this host uses to reach one of `peers` or, without a route to any of them, the
-/// Internet: IPv4, or IPv6 if `ipv6` is set. Loopback if it has no route at all.
-pub(crate) fn outbound_address(peers: impl Iterator<Item = IpAddr>, ipv6: bool) -> IpAddr {
-    let from = |to: IpAddr| {
-        let any: IpAddr = match to {
-            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect((to, 9)).ok()?; // selects a route, sends nothing
-        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
-    };
-    // Addresses for documentation stand for the Internet.
-    let internet: [IpAddr; 2] =
-        [Ipv4Addr::new(192, 0, 2, 1).into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into()];
-    let reachable = peers.filter(|ip| !ip.is_loopback()).chain(internet);
-    let mut usable = reachable.filter(|ip| ip.is_ipv4() || ipv6);
-    usable.find_map(from).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
 /// Raises the soft limit of open files to the hard limit, because each connection needs a file.

@@ -14,17 +14,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::departure::{Departure, DepartureWatch};
 use crate::disk::{Disk, Recovered};
+use crate::driver::addresses::OwnAddress;
 use crate::driver::{Driver, DriverRequest, Parts};
 use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
-use crate::laws;
 use crate::merge::{Hook, Hooks};
 use crate::net::{self, Losses};
 use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
 use crate::secure::keyring::Keyring;
 use crate::secure::{self, LastKey};
-use crate::seeds;
+use crate::seeds::{self, Seeds};
 use crate::services::{Catalog, Follower, Link, Publisher};
 #[cfg(feature = "testing")]
 use crate::testing::Network;
@@ -103,14 +103,16 @@ impl Builder {
     }
 
     /// The address that other nodes use, as `IP:PORT` or `IP`. Default: the bound address; for a
-    /// wildcard, the address of the default route.
+    /// wildcard, the address towards the seeds or else that of the default route. In that case the
+    /// node announces a new address when the host's changes.
     pub fn advertise(mut self, addr: impl ToString) -> Builder {
         self.advertise = Some(addr.to_string());
         self
     }
 
     /// Nodes to join, as `HOST:PORT` or as a [`SocketAddr`]. They are retried forever. All nodes
-    /// can have the same list, including their own address.
+    /// can have the same list, including their own address; see [`Config::seed_majority`]. Names
+    /// are resolved again every 15 seconds.
     pub fn join(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Builder {
         self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
         self
@@ -199,9 +201,10 @@ impl Builder {
         let (bound, fresh_id) = (host.bind(bind)?, NodeId(random(&host)?));
         let (disk, recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
         let (ready, starting) = oneshot::channel();
-        let addr = advertised(advertise.filter(|_| host.is_real()), bound.addr);
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
-        let identity = self.identity(&host, &keyring, addr, &recovered, fresh_id)?;
+        let address = advertised(&host, advertise, bound.addr, &seeds);
+        let addr = address.shown.subscribe();
+        let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
         let Recovered { pairs, last_key, .. } = recovered;
         let (driver_requests, orders_in) = mpsc::channel(REQUESTS_WAITING_MAX);
         let (registry, wakeup) = Registry::new();
@@ -222,6 +225,8 @@ impl Builder {
             seed: random(&host)?,
             host: host.clone(),
             bound,
+            address,
+            seeds,
             ready: disk.is_some().then_some(ready),
             disk,
             driver_requests: orders_in,
@@ -236,7 +241,7 @@ impl Builder {
         })
         .map_err(StartError::Refused)?;
         driver.expect(self.keyspaces.clone());
-        self.find_cluster(&host, &mut driver, seeds, &driver_requests);
+        driver.join();
         let publisher = self.publisher(links, leaving.subscribe(), &driver_requests, &id);
         let (services, mirror) = (publisher.start(driver.offers()), driver.mirror());
         host.runs(tokio::spawn(driver.run(ended_out)).abort_handle(), driver_requests.downgrade());
@@ -311,31 +316,12 @@ impl Builder {
         Host::real(bind.ip())
     }
 
-    /// The addresses of the seeds, and whether these are all.
-    async fn find_seeds(&self, host: &Host) -> (Vec<SocketAddr>, bool) {
+    async fn find_seeds(&self, host: &Host) -> Seeds {
         #[cfg(feature = "testing")]
         if let (true, Host::Virtual(machine)) = (self.seeds.is_empty(), host) {
-            return (machine.neighbours(), true);
+            return Seeds::fixed(machine.neighbours());
         }
-        seeds::resolve(host, &self.seeds).await
-    }
-
-    /// `complete` means that the names of all seeds have been resolved.
-    fn find_cluster(
-        &self,
-        host: &Host,
-        driver: &mut Driver,
-        (addrs, complete): (Vec<SocketAddr>, bool),
-        driver_requests: &mpsc::Sender<DriverRequest>,
-    ) {
-        if self.seeds.iter().any(|seed| seeds::is_name(seed)) {
-            let known = (addrs.clone(), complete);
-            let (host, seeds, driver_requests) =
-                (host.clone(), self.seeds.clone(), driver_requests.downgrade());
-            let resolving = seeds::keep_resolving(host, seeds, known, driver_requests);
-            driver.adopt_seed_task(tokio::spawn(resolving).abort_handle());
-        }
-        driver.join(addrs, complete);
+        Seeds::resolve(host, self.seeds.clone()).await
     }
 
     /// Without a keyring, other hosts may reach this node only if `plaintext` is set.
@@ -413,7 +399,7 @@ impl Builder {
         self.seeds.iter().try_for_each(|seed| seeds::check(seed))?;
         self.keyspaces.iter().try_for_each(|(name, _)| check_keyspace(name))?;
         for (keyspace, (rule, samples)) in &self.merges {
-            laws::check(|a, b| rule(a, b), samples)
+            crate::merge::check(|a, b| rule(a, b), samples)
                 .map_err(|broken| StartError::Merge { keyspace: keyspace.clone(), broken })?;
         }
         Ok((config, bind, advertise))
@@ -452,14 +438,22 @@ impl Advertised {
     }
 }
 
-fn advertised(wanted: Option<Advertised>, bound: SocketAddr) -> SocketAddr {
+fn advertised(
+    host: &Host,
+    wanted: Option<Advertised>,
+    bound: SocketAddr,
+    seeds: &Seeds,
+) -> OwnAddress {
     match wanted {
-        Some(a) => SocketAddr::new(a.ip, a.port.unwrap_or(bound.port())),
+        _ if !host.is_real() => OwnAddress::following_routes(bound),
+        Some(a) => OwnAddress::fixed(SocketAddr::new(a.ip, a.port.unwrap_or(bound.port()))),
         None if bound.ip().is_unspecified() => {
-            let ip = net::outbound_ip(bound).unwrap_or(Ipv4Addr::LOCALHOST.into());
-            SocketAddr::new(ip, bound.port())
+            let seeds = seeds.found.addrs.iter().map(SocketAddr::ip);
+            let ip = net::route::choose(|to| host.source_towards(to), None, seeds, []);
+            let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
+            OwnAddress::following_routes(SocketAddr::new(ip, bound.port()))
         }
-        None => bound,
+        None => OwnAddress::fixed(bound),
     }
 }
 

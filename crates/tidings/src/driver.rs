@@ -1,6 +1,8 @@
 //! The loop that runs the core. It checks the sockets, the disk, the users and the clock in turn,
 //! and limits the work for each, so that none delays the timers. It never blocks.
 
+pub(crate) mod addresses;
+mod clock;
 mod connections;
 pub(crate) mod keys;
 mod renewal;
@@ -16,14 +18,17 @@ use std::time::Duration;
 use tidings_proto::base::policy::Policy;
 use tidings_proto::io::{
     Alarm, Command, CommandError, CommandId, Event, Input, Outbox, Output, Persist, Reply,
-    RequestId, Stats,
+    RequestError, RequestId, Stats,
 };
+use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::membership::facts::FactStore;
-use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Time, Tuner, View};
+use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Tuner, View};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::addresses::OwnAddress;
+use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
 use self::renewal::Renewal;
@@ -40,6 +45,7 @@ use crate::questions::{self, Question};
 use crate::secure::keyring::Keyring;
 use crate::secure::packet::Dropped;
 use crate::secure::{LastKey, Security};
+use crate::seeds::Seeds;
 use crate::services::{Follower, Offers};
 use crate::timer::Timer;
 use crate::watch::{Indexes, Subscribers};
@@ -61,6 +67,8 @@ pub(crate) enum DriverRequest {
     /// Reports an alarm from outside the core.
     Report(Alarm),
     Keys(KeyRequest),
+    /// Replaces the seeds.
+    Seeds(Box<Seeds>),
     /// Asks the program on another node. Without an answer, `reply` is dropped.
     Ask {
         to: SocketAddr,
@@ -90,6 +98,8 @@ pub(crate) struct Parts {
     pub(crate) last_key: Option<LastKey>,
     pub(crate) host: Host,
     pub(crate) bound: Bound,
+    pub(crate) address: OwnAddress,
+    pub(crate) seeds: Seeds,
     pub(crate) disk: Option<Box<dyn Disk>>,
     /// Signalled when the first reserved numbers are on disk, or with the error.
     pub(crate) ready: Option<oneshot::Sender<Result<(), DataDirFault>>>,
@@ -138,12 +148,14 @@ pub(crate) struct Driver {
     overran: bool,
     replies: BTreeMap<CommandId, Waiting>,
     next_number: u64,
-    seeds: Vec<SocketAddr>,
+    seeds: Seeds,
+    address: OwnAddress,
+    /// Requests that were not sent, because they would give a loopback address to another host.
+    withheld: Vec<(RequestId, SocketAddr)>,
     /// The last user event of each sender that watchers got before the node took a new identity.
     delivered_before: BTreeMap<NodeId, u64>,
     /// Declarations of keyspaces, which a core with a new identity needs too.
     expected: Vec<Command>,
-    seed_task: Option<AbortHandle>,
     /// The result of leaving. A node that has left sends nothing.
     left: Option<Result<Reply, CommandError>>,
 
@@ -170,7 +182,7 @@ struct Waiting {
 impl Driver {
     pub(crate) fn new(parts: Parts) -> Result<Driver, CommandError> {
         let (host, bound) = (parts.host, parts.bound);
-        let clock = Clock { origin: Instant::now(), host: host.clone() };
+        let clock = Clock::new(host.clone());
         let now = clock.now();
         let snapshot = Snapshot { pairs: parts.pairs, members: None };
         let core = tidings_proto::Node::new(
@@ -211,10 +223,11 @@ impl Driver {
             overran: false,
             replies: BTreeMap::new(),
             next_number: 0,
-            seeds: Vec::new(),
+            seeds: parts.seeds,
+            address: parts.address,
+            withheld: Vec::new(),
             delivered_before: BTreeMap::new(),
             expected: Vec::new(),
-            seed_task: None,
             left: None,
             alarms: AlarmLog::default(),
             subscribers: parts.subscribers,
@@ -244,26 +257,11 @@ impl Driver {
         Offers::recover(&self.core.view())
     }
 
-    /// Contacts seeds until one has answered. Without seeds, this node starts a cluster of its own.
-    /// `complete`: the names of all seeds have addresses.
-    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>, complete: bool) {
-        self.submit(Command::SetSeeds { addrs: seeds.clone() }, None);
-        if !complete {
-            self.submit(Command::AwaitSeeds, None);
-        }
-        self.submit(Command::Join { addrs: seeds, retry: true }, None);
-    }
-
     /// Declares keyspaces once this node is synced, unless they are declared already.
     pub(crate) fn expect(&mut self, keyspaces: Vec<(String, Policy)>) {
         for (keyspace, policy) in keyspaces {
             self.submit(Command::Expect { keyspace, policy }, None);
         }
-    }
-
-    /// Makes the task that resolves seed names end with the node.
-    pub(crate) fn adopt_seed_task(&mut self, task: AbortHandle) {
-        self.seed_task = Some(task);
     }
 
     /// Runs until the node is stopped or all handles are dropped, then frees all resources.
@@ -284,9 +282,6 @@ impl Driver {
     async fn release(mut self) {
         self.subscribers.close();
         self.driver_requests.close();
-        if let Some(task) = self.seed_task.take() {
-            task.abort();
-        }
         self.connections.shutdown().await;
         self.requests.shutdown().await;
         self.asking.shutdown().await;
@@ -300,14 +295,17 @@ impl Driver {
     /// Checks every source once. Returns `Ready` if there was work, so that the loop continues.
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         ready!(self.host.poll_running(cx));
+        self.clock.catch_up(self.host.time_suspended());
         self.remember_key();
         let mut busy = self.poll_disk(cx);
         if self.renewal != Renewal::Storing {
             busy |= self.poll_datagrams(cx);
+            busy |= self.poll_refused(cx);
             busy |= self.tick();
             busy |= self.poll_responses(cx);
             busy |= self.poll_incoming(cx);
             busy |= self.poll_accept(cx);
+            busy |= self.poll_seeds(cx);
             busy |= self.choose_key();
         }
         busy |= self.poll_driver_requests(cx);
@@ -343,6 +341,18 @@ impl Driver {
         busy
     }
 
+    fn poll_refused(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut busy = false;
+        for _ in 0..DATAGRAMS_PER_TURN {
+            let Poll::Ready(refused) = self.datagrams.poll_refused(cx) else { break };
+            busy = true;
+            if let Some(to) = refused {
+                self.feed(Input::Unreachable { to });
+            }
+        }
+        busy
+    }
+
     fn tick(&mut self) -> bool {
         if let Renewal::Due(at) = self.renewal
             && at <= Instant::now()
@@ -354,11 +364,16 @@ impl Driver {
             return false;
         }
         self.feed(Input::Tick);
+        self.check_address_if_due();
         true
     }
 
     fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut busy = false;
+        let mut busy = !self.withheld.is_empty();
+        for (id, to) in std::mem::take(&mut self.withheld) {
+            self.find_address_for(to);
+            self.feed(Input::Response { id, result: Err(RequestError::Broken) });
+        }
         for _ in 0..STREAMS_PER_TURN {
             let Poll::Ready(Some(done)) = self.requests.poll_join_next(cx) else { break };
             busy = true;
@@ -393,6 +408,7 @@ impl Driver {
             if let Some(fresh) = fresh {
                 self.security.correct(fresh);
             }
+            self.find_address_for(from);
             self.feed(Input::Request { from, sender: None, id, bytes: &bytes });
         }
         busy
@@ -527,6 +543,13 @@ impl Driver {
                     self.publish(Event::Alarm(alarm), now);
                 }
                 Some(DriverRequest::Keys(request)) => self.answer_keys(request),
+                Some(DriverRequest::Seeds(seeds)) => {
+                    let before = std::mem::replace(&mut self.seeds, *seeds);
+                    // Otherwise the next core gets them.
+                    if self.renewal != Renewal::Storing {
+                        self.on_seeds_resolved(&before.found);
+                    }
+                }
                 Some(DriverRequest::Ask { to, text, limit, reply }) => {
                     self.ask(to, &text, limit, reply);
                 }
@@ -620,6 +643,9 @@ impl Driver {
         if self.left.is_some() {
             return;
         }
+        if self.address.would_mislead(to) {
+            return self.withheld.push((id, to));
+        }
         let (message, host) = (bytes[range].to_vec(), self.host.clone());
         let keys = self.security.streams.clone();
         self.requests
@@ -706,11 +732,16 @@ impl Driver {
             }
             return;
         }
-        if let Command::SetSeeds { addrs } = &command {
-            self.seeds = addrs.clone();
-        }
-        if let Command::Expect { .. } = &command {
-            self.expected.push(command.clone());
+        match &command {
+            Command::SetSeeds { addrs } if addrs.len() <= SEEDS_MAX => {
+                self.seeds = Seeds::fixed(addrs.clone());
+                self.core.set_unresolved_seeds(0);
+            }
+            Command::Join { addrs, retry: false } => {
+                addrs.iter().take(SEEDS_MAX).for_each(|&to| self.find_address_for(to));
+            }
+            Command::Expect { .. } => self.expected.push(command.clone()),
+            _ => {}
         }
         let (id, leaving) = (CommandId(self.number()), command == Command::Leave);
         if let Some(reply) = reply {
@@ -775,30 +806,6 @@ impl Driver {
     }
 }
 
-/// The core's time: nanoseconds since the start of the node, never 0.
-struct Clock {
-    origin: Instant,
-    host: Host,
-}
-
-impl Clock {
-    fn now(&self) -> Now {
-        Now { mono: self.mono(), wall_ms: self.host.wall_ms() }
-    }
-
-    fn mono(&self) -> Time {
-        ORIGIN + self.origin.elapsed()
-    }
-
-    /// `None`: never.
-    fn instant(&self, time: Time) -> Option<Instant> {
-        (time < Time::NEVER).then(|| self.origin + time.since(ORIGIN).min(FAR))
-    }
-}
-
-const ORIGIN: Time = Time::from_secs(1);
-/// The maximum for deadlines. The loop checks a later timer again at this time.
-const FAR: Duration = Duration::from_secs(365 * 86_400);
 const DATAGRAMS_PER_TURN: usize = 64;
 const STREAMS_PER_TURN: usize = 16;
 const REQUESTS_PER_TURN: usize = 32;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tidings_proto::config::ConfigError;
+use tidings_proto::io::one_line;
 pub use tidings_proto::io::{CommandError, JoinFailure};
 
 use crate::secure::keyring::KeyringFault;
@@ -185,7 +186,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(#[from] CommandError),
     /// The program's own merge function failed; nothing was stored.
-    #[error("{keyspace}/{}: {reason}", key.escape_ascii())]
+    #[error("{}/{}: {}", one_line(keyspace), key.escape_ascii(), one_line(reason))]
     Merge {
         /// The name of the keyspace.
         keyspace: String,
@@ -195,7 +196,7 @@ pub enum Error {
         reason: String,
     },
     /// A value does not have the type that the program expects.
-    #[error("{keyspace}/{}: {reason}", key.escape_ascii())]
+    #[error("{}/{}: {}", one_line(keyspace), key.escape_ascii(), one_line(reason))]
     Value {
         /// The name of the keyspace.
         keyspace: String,
@@ -205,7 +206,7 @@ pub enum Error {
         reason: String,
     },
     /// The program on another node did not answer a question.
-    #[error("no answer from {name}")]
+    #[error("no answer from {}", one_line(name))]
     NoAnswer {
         /// The name of the member.
         name: String,

@@ -34,8 +34,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 #[derive(Clone, Debug)]
 pub(crate) enum Host {
     Real {
-        /// The local address of outgoing connections; `None`: the system chooses.
-        leave_from: Option<IpAddr>,
+        /// The address that the node binds, which may be a wildcard.
+        bind: IpAddr,
     },
     #[cfg(feature = "testing")]
     Virtual(Machine),
@@ -58,7 +58,7 @@ impl Host {
         if Instant::now() == before {
             return Err(StartError::ClockPaused);
         }
-        Ok(Host::Real { leave_from: Some(bind).filter(|ip| !ip.is_unspecified()) })
+        Ok(Host::Real { bind })
     }
 
     pub(crate) fn is_real(&self) -> bool {
@@ -80,10 +80,35 @@ impl Host {
 
     pub(crate) async fn connect(&self, to: SocketAddr) -> io::Result<Connection> {
         match self {
-            Host::Real { leave_from } => Ok(Box::new(stream::connect(to, *leave_from).await?)),
+            Host::Real { bind } => {
+                let leave_from = Some(*bind).filter(|ip| !ip.is_unspecified());
+                Ok(Box::new(stream::connect(to, leave_from).await?))
+            }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => Ok(Box::new(machine.connect(to).await?)),
         }
+    }
+
+    /// The local address towards `to`, if there is a route.
+    pub(crate) fn source_towards(&self, to: IpAddr) -> Option<IpAddr> {
+        match self {
+            Host::Real { bind } if !reaches(*bind, to) => None,
+            Host::Real { .. } => net::route::source_towards(to),
+            #[cfg(feature = "testing")]
+            Host::Virtual(machine) => Some(machine.ip().into()),
+        }
+    }
+
+    /// How long the machine has been suspended since it booted. Only Linux tells.
+    pub(crate) fn time_suspended(&self) -> Duration {
+        #[cfg(target_os = "linux")]
+        if self.is_real() {
+            use rustix::time::{ClockId, clock_gettime};
+            let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+            // In this order, a delay between the two readings never looks like a suspend.
+            return read(ClockId::Boottime).saturating_sub(read(ClockId::Monotonic));
+        }
+        Duration::ZERO
     }
 
     /// Unix time in milliseconds.
@@ -113,7 +138,14 @@ impl Host {
     /// The addresses of a seed in the form `HOST:PORT`.
     pub(crate) async fn resolve(&self, seed: &str) -> io::Result<Vec<SocketAddr>> {
         match self {
-            Host::Real { .. } => Ok(tokio::net::lookup_host(seed).await?.collect()),
+            Host::Real { bind } => {
+                let mut addrs: Vec<SocketAddr> = tokio::net::lookup_host(seed).await?.collect();
+                // Addresses of the other family would count as seeds that never answer.
+                if addrs.iter().any(|addr| reaches(*bind, addr.ip())) {
+                    addrs.retain(|addr| reaches(*bind, addr.ip()));
+                }
+                Ok(addrs)
+            }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => machine.resolve(seed),
         }
@@ -165,6 +197,11 @@ impl Host {
     }
 }
 
+/// Whether a socket at `bind` can send to the family of `to`.
+fn reaches(bind: IpAddr, to: IpAddr) -> bool {
+    bind.is_ipv4() == to.is_ipv4() || bind.is_ipv6() && bind.is_unspecified()
+}
+
 fn bind_sockets(addr: SocketAddr) -> Result<Bound, StartError> {
     let (listener, socket) = net::bind(addr).map_err(|source| StartError::Bind { addr, source })?;
     let register = |source| StartError::System { what: "a socket", source };
@@ -194,6 +231,15 @@ impl Datagrams {
             Datagrams::Socket(socket) => socket.poll_receive(cx, buffer),
             #[cfg(feature = "testing")]
             Datagrams::Virtual(datagrams) => datagrams.poll_receive(cx, buffer).map(Ok),
+        }
+    }
+
+    /// Takes one ICMP error. Returns the destination of its datagram if the port was closed.
+    pub(crate) fn poll_refused(&mut self, cx: &mut Context<'_>) -> Poll<Option<SocketAddr>> {
+        match self {
+            Datagrams::Socket(socket) => socket.poll_refused(cx),
+            #[cfg(feature = "testing")]
+            Datagrams::Virtual(_) => Poll::Pending,
         }
     }
 

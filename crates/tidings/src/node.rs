@@ -65,7 +65,7 @@ pub struct Node {
 
 pub(crate) struct Shared {
     pub(crate) name: String,
-    pub(crate) addr: SocketAddr,
+    pub(crate) addr: watch::Receiver<SocketAddr>,
     pub(crate) host: Host,
     pub(crate) id: watch::Receiver<NodeId>,
     pub(crate) driver_requests: mpsc::Sender<DriverRequest>,
@@ -119,8 +119,9 @@ impl Node {
     }
 
     /// The address at which other nodes reach this one, with the real port if port 0 was bound.
+    /// It follows the host's address if a wildcard was bound and no address is advertised.
     pub fn addr(&self) -> SocketAddr {
-        self.shared.addr
+        *self.shared.addr.borrow()
     }
 
     /// Runs a function on the node's own task, so it sees a consistent state. Keep it short,

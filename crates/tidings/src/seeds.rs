@@ -1,17 +1,92 @@
-//! Resolves the names of seeds: briefly at the start, then in the background until the node has
-//! joined.
+//! Resolves the names of seeds: briefly at the start, then in the background for as long as the
+//! node runs, because a seed may come back at another address.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tidings_proto::View;
-use tidings_proto::io::{Command, Stats};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tidings_proto::io::CommandError;
+use tidings_proto::limits::SEEDS_MAX;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::driver::DriverRequest;
-use crate::errors::StartError;
+use crate::errors::{Error, StartError};
 use crate::host::Host;
+use crate::node::Node;
+
+impl Node {
+    /// Replaces the list of seeds by these, in the form `HOST:PORT`. As with
+    /// [`Builder::join`](crate::Builder::join), names are resolved for as long as the node runs. A
+    /// seed that does not resolve is logged and tried again.
+    pub async fn set_seed_names(&self, seeds: Vec<String>) -> Result<(), Error> {
+        if seeds.len() > SEEDS_MAX {
+            return Err(Error::Refused(CommandError::Full { what: "seeds", max: SEEDS_MAX }));
+        }
+        let seeds = Seeds::resolve(&self.shared().host, seeds).await;
+        Ok(self.send_request(DriverRequest::Seeds(Box::new(seeds))).await?)
+    }
+}
+
+/// The seeds of a node, with their present addresses.
+#[derive(Default)]
+pub(crate) struct Seeds {
+    list: Vec<String>,
+    pub(crate) found: Found,
+    pause: Duration,
+    /// The next lookup; `None` if no seed is a name.
+    lookup: Option<Pin<Box<dyn Future<Output = Found> + Send>>>,
+}
+
+/// The result of resolving all seeds.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// In the order of the seeds.
+    pub(crate) addrs: Vec<SocketAddr>,
+    /// The names without an address, with the reason. Their old addresses are not kept, because
+    /// another cluster may get them.
+    pub(crate) unresolved: BTreeMap<String, String>,
+}
+
+impl Seeds {
+    pub(crate) fn fixed(addrs: Vec<SocketAddr>) -> Seeds {
+        Seeds { found: Found { addrs, ..Found::default() }, ..Seeds::default() }
+    }
+
+    pub(crate) async fn resolve(host: &Host, list: Vec<String>) -> Seeds {
+        let found = look_up(host, &list, FIRST_LOOKUP_LIMIT).await;
+        let mut seeds = Seeds { list, ..Seeds::default() };
+        seeds.update(host, found);
+        seeds
+    }
+
+    /// Ready after each lookup, with the result of the one before.
+    pub(crate) fn poll_lookup(&mut self, cx: &mut Context<'_>, host: &Host) -> Poll<Found> {
+        let Some(lookup) = &mut self.lookup else { return Poll::Pending };
+        let found = ready!(lookup.as_mut().poll(cx));
+        Poll::Ready(self.update(host, found))
+    }
+
+    /// Takes a result, plans the next lookup, and returns the previous result.
+    fn update(&mut self, host: &Host, found: Found) -> Found {
+        for (seed, reason) in &found.unresolved {
+            if !self.found.unresolved.contains_key(seed) {
+                tracing::warn!(seed, "cannot resolve: {reason}");
+            }
+        }
+        if self.list.iter().any(|seed| seed.parse::<SocketAddr>().is_err()) {
+            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+            let (host, list, pause) = (host.clone(), self.list.clone(), self.pause);
+            self.lookup = Some(Box::pin(async move {
+                sleep(pause).await;
+                look_up(&host, &list, LOOKUP_LIMIT).await
+            }));
+        }
+        std::mem::replace(&mut self.found, found)
+    }
+}
 
 /// Checks the form `HOST:PORT`. The host may be a name that cannot be resolved yet.
 pub(crate) fn check(seed: &str) -> Result<(), StartError> {
@@ -30,82 +105,40 @@ pub(crate) fn check(seed: &str) -> Result<(), StartError> {
     })
 }
 
-/// The addresses of the seeds that can be resolved, and whether these are all.
-pub(crate) async fn resolve(host: &Host, seeds: &[String]) -> (Vec<SocketAddr>, bool) {
-    let (mut addrs, mut complete) = (Vec::new(), true);
-    let deadline = Instant::now() + LOOKUP_LIMIT;
-    for seed in seeds {
+/// Resolves all names at the same time, so that a slow one does not cost the others their time.
+async fn look_up(host: &Host, seeds: &[String], limit: Duration) -> Found {
+    let (mut results, mut lookups) = (BTreeMap::new(), JoinSet::new());
+    for (at, seed) in seeds.iter().cloned().enumerate() {
         if let Ok(addr) = seed.parse() {
-            addrs.push(addr);
+            results.insert(at, Ok(vec![addr]));
             continue;
         }
-        match timeout_at(deadline, host.resolve(seed)).await {
-            Ok(Ok(found)) => addrs.extend(found),
-            Ok(Err(e)) => {
-                complete = false;
-                tracing::warn!(seed, "cannot resolve: {e}");
+        let host = host.clone();
+        lookups.spawn(async move {
+            let result = timeout(limit, host.resolve(&seed)).await;
+            (at, result.unwrap_or_else(|late| Err(late.into())))
+        });
+    }
+    // A lookup is only cancelled when the runtime shuts down.
+    while let Some(Ok((at, result))) = lookups.join_next().await {
+        results.insert(at, result);
+    }
+    let (mut found, mut seen) = (Found::default(), BTreeSet::new());
+    for (at, result) in results {
+        match result {
+            Ok(mut addrs) => {
+                addrs.sort_unstable(); // name servers rotate them
+                found.addrs.extend(addrs.into_iter().filter(|&addr| seen.insert(addr)));
             }
-            Err(_) => {
-                complete = false;
-                tracing::warn!(seed, "cannot resolve within {LOOKUP_LIMIT:?}");
-            }
+            Err(error) => drop(found.unresolved.insert(seeds[at].clone(), error.to_string())),
         }
     }
-    addrs.sort_unstable();
-    addrs.dedup();
-    (addrs, complete)
+    found
 }
 
-/// Whether this seed has to be resolved.
-pub(crate) fn is_name(seed: &str) -> bool {
-    seed.parse::<SocketAddr>().is_err()
-}
-
-/// Resolves again, with growing pauses, until all names have an address and the node has a peer.
-/// A seed that restarts may come back with another address.
-pub(crate) async fn keep_resolving(
-    host: Host,
-    seeds: Vec<String>,
-    (mut known, mut complete): (Vec<SocketAddr>, bool),
-    driver_requests: mpsc::WeakSender<DriverRequest>,
-) {
-    let mut pause = PAUSE_MIN;
-    loop {
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
-        let Some((synced, has_peers)) = progress(&driver_requests).await else { return };
-        if has_peers && complete {
-            return;
-        }
-        let addrs;
-        (addrs, complete) = resolve(&host, &seeds).await;
-        if addrs.is_empty() || addrs == known {
-            continue;
-        }
-        known.clone_from(&addrs);
-        // A node that is ready stays ready while it looks for more members.
-        let join = Command::Join { addrs: addrs.clone(), retry: !synced };
-        for command in [Command::SetSeeds { addrs }, join] {
-            let (reply, replied) = oneshot::channel();
-            let Some(driver_requests) = driver_requests.upgrade() else { return };
-            if driver_requests.send(DriverRequest::Command { command, reply }).await.is_err() {
-                return;
-            }
-            let _ = replied.await; // the core contacts the seeds again by itself
-        }
-    }
-}
-
-/// Whether the node is synced and has live peers; `None`: it has ended.
-async fn progress(driver_requests: &mpsc::WeakSender<DriverRequest>) -> Option<(bool, bool)> {
-    let (reply, replied) = oneshot::channel();
-    let look = move |view: &View<'_>, _: &Stats| {
-        let _ = reply.send((view.synced(), view.counts().0 > 1));
-    };
-    driver_requests.upgrade()?.send(DriverRequest::Query(Box::new(look))).await.ok()?;
-    replied.await.ok()
-}
-
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+/// Somebody waits for the first lookup.
+const FIRST_LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+/// Enough for the resolver to give up on two name servers and ask a third.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(12);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_secs(15);

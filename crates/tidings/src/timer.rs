@@ -65,7 +65,7 @@ mod file {
     impl Timer {
         pub(crate) fn new() -> io::Result<Timer> {
             let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-            let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
+            let timer = timerfd_create(TimerfdClockId::Boottime, flags)?;
             // The newer function is `unsafe` because the descriptor must stay open, which an owned
             // one does.
             #[allow(deprecated)]
@@ -86,7 +86,9 @@ mod file {
                     Ok(mut fired) => fired.clear_ready(),
                     Err(_) => return Poll::Pending, // the runtime is shutting down
                 }
-                if due.is_some_and(|due| due <= Instant::now()) {
+                // The timer also counts the time of a suspend, which `Instant` does not.
+                let expired = || rustix::io::read(&self.timer, &mut [0; 8]).is_ok();
+                if due.is_some_and(|due| due <= Instant::now() || expired()) {
                     self.set_to = None;
                     return Poll::Ready(());
                 }

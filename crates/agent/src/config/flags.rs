@@ -14,8 +14,8 @@ pub(crate) struct Agent {
     /// Address for gossip, UDP and TCP [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) bind: Option<String>,
-    /// Address at which other nodes reach this one [default: the address of --bind].
-    #[arg(long, value_name = "IP:PORT")]
+    /// Address at which other nodes reach this one [default: that of --bind, or towards --join].
+    #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) advertise: Option<String>,
     /// Address for HTTP [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP:PORT")]
@@ -29,6 +29,9 @@ pub(crate) struct Agent {
     /// A node to join through, retried forever; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
+    /// Without data, start a cluster only if more than half of the nodes in --join answer.
+    #[arg(long)]
+    pub(crate) seed_majority: bool,
     /// Set of defaults: local, lan or wan [default: lan].
     #[arg(long, value_name = "PROFILE")]
     pub(crate) profile: Option<String>,

@@ -38,6 +38,10 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         let (key, text) = ("plaintext".to_owned(), true.to_string());
         given.push(SourcedValue { key, text, origin: Origin::Flag("--plaintext") });
     }
+    if flags.seed_majority {
+        let (key, text) = ("seed_majority".to_owned(), true.to_string());
+        given.push(SourcedValue { key, text, origin: Origin::Flag("--seed-majority") });
+    }
     if !flags.join.is_empty() {
         let (key, text) = ("join".to_owned(), flags.join.join(","));
         given.push(SourcedValue { key, text, origin: Origin::Flag("--join") });

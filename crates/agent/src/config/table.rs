@@ -9,7 +9,7 @@ use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, profile};
 
-use super::{Settings, contact, existing_path, is_key};
+use super::{Settings, bare_ip, contact, existing_path, is_key};
 
 /// How to read and show one setting, whatever its source.
 pub(super) struct Setting {
@@ -50,12 +50,12 @@ impl Setting {
 
 /// Whether a setting can change at runtime.
 pub(super) fn is_live(key: &str) -> bool {
-    let name = key.strip_prefix("gossip.");
+    let name = key.strip_prefix("gossip.").unwrap_or(key);
     let of_core =
         |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
     ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
         .contains(&key)
-        || name.is_some_and(of_core)
+        || of_core(name)
 }
 
 /// All settings, except `Config::durable`, which depends on the data directory.
@@ -83,7 +83,7 @@ fn own_settings() -> Vec<Setting> {
         setting("name", Some("--name"), NAME_EXPECTED, read_name, |s| s.name.clone()),
         setting("bind", Some("--bind"), ADDRESS_EXPECTED, read_bind, |s| s.bind.to_string()),
         setting("advertise", Some("--advertise"), ADVERTISE_EXPECTED, read_advertise, |s| {
-            s.advertised().to_string()
+            s.advertised().map_or_else(|| "auto".to_owned(), |addr| addr.to_string())
         }),
         setting("http", Some("--http"), ADDRESS_EXPECTED, read_http, |s| s.http.to_string()),
         setting(
@@ -102,6 +102,13 @@ fn own_settings() -> Vec<Setting> {
         }),
         setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
         setting("join", Some("--join"), JOIN_EXPECTED, read_join, |s| s.join.join(",")),
+        setting(
+            "seed_majority",
+            Some("--seed-majority"),
+            BOOLEAN_EXPECTED,
+            read_seed_majority,
+            |s| s.gossip.seed_majority.to_string(),
+        ),
         setting("profile", Some("--profile"), "local, lan or wan", read_profile, |s| {
             s.profile.clone()
         }),
@@ -133,7 +140,8 @@ fn own_settings() -> Vec<Setting> {
 
 const NAME_EXPECTED: &str = "1 to 128 bytes without control characters";
 const ADDRESS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:7946";
-const ADVERTISE_EXPECTED: &str = "IP:PORT that others can reach, such as 10.0.0.7:7946";
+const ADVERTISE_EXPECTED: &str =
+    "IP:PORT that others can reach, such as 10.0.0.7:7946, or only the IP";
 const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
@@ -203,9 +211,21 @@ fn listens(text: &str) -> Option<SocketAddr> {
 }
 
 fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr: SocketAddr = text.parse().ok()?;
-    let reachable = !addr.ip().is_unspecified() && !addr.ip().is_multicast() && addr.port() != 0;
-    settings.advertise = Some(reachable.then_some(addr)?);
+    if text == "auto" {
+        settings.advertise = None;
+        return Some(());
+    }
+    let (ip, port) = match text.parse::<SocketAddr>() {
+        Ok(addr) => (addr.ip(), Some(addr.port())),
+        Err(_) => (bare_ip(text)?, None),
+    };
+    let reachable = !ip.is_unspecified() && !ip.is_multicast() && port != Some(0);
+    settings.advertise = Some(reachable.then_some((ip, port))?);
+    Some(())
+}
+
+fn read_seed_majority(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.gossip.seed_majority = text.parse().ok()?;
     Some(())
 }
 

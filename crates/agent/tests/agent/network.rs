@@ -2,6 +2,8 @@
 //! test has its own network namespace, so it affects nothing else on the host. The tests need root,
 //! `ip`, `nft` and `unshare`, and print a line when they are skipped.
 
+mod addresses;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -349,6 +351,22 @@ fn an_agent_whose_datagrams_are_blocked_is_not_declared_failed() {
         rules(&[]);
         eventually("all are alive", || cluster.all_alive().then_some(()));
         cluster.nobody_failed("when the block was over");
+    });
+}
+
+/// The ICMP errors are those of a closed port.
+#[test]
+fn a_firewall_that_rejects_datagrams_fails_no_member() {
+    in_a_network(|| {
+        let cluster = Cluster::start(4);
+        rules(&[&format!("ip daddr {} udp dport 7946 reject", host(3))]);
+        let sum = |name| (0..3).map(|index| cluster.metric(index, name)).sum::<u64>();
+        eventually("gossip avoids the member, and probes find it over TCP", || {
+            cluster.write(&[0, 1, 2], "rejected", 1);
+            let avoided = sum("tidings_peers_replaced_total") > 0;
+            (avoided && sum("tidings_datagrams_blocked_total") >= 6).then_some(())
+        });
+        cluster.nobody_failed("while datagrams to n3 were rejected");
     });
 }
 

@@ -93,8 +93,9 @@ impl Driver {
         self.subscribers.restart();
         self.send_member_snapshots();
         self.requests = JoinSet::new();
+        self.withheld.clear();
         self.feed(Input::Tick);
-        self.join(self.seeds.clone(), true);
+        self.join();
         for command in std::mem::take(&mut self.expected) {
             self.submit(command, None);
         }

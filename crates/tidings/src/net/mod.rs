@@ -1,5 +1,8 @@
 //! The address of a node: one port for TCP and UDP.
 
+#[cfg(target_os = "linux")]
+mod refusals;
+pub(crate) mod route;
 pub(crate) mod stream;
 pub(crate) mod udp;
 
@@ -93,18 +96,6 @@ fn both_families(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
         socket.set_only_v6(false)?;
     }
     Ok(())
-}
-
-/// The address that other hosts would see, from the routing table. Sends nothing.
-pub(crate) fn outbound_ip(bound: SocketAddr) -> Option<std::net::IpAddr> {
-    let (any, probe) = match bound {
-        SocketAddr::V4(_) => ("0.0.0.0:0", "192.0.2.1:9"),
-        SocketAddr::V6(_) => ("[::]:0", "[2001:db8::1]:9"),
-    };
-    let socket = UdpSocket::bind(any).ok()?;
-    socket.connect(probe).ok()?;
-    let ip = socket.local_addr().ok()?.ip();
-    (!ip.is_unspecified()).then_some(ip)
 }
 
 const PORT_TRIES: usize = 32;

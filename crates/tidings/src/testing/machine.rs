@@ -3,7 +3,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use super::disk::open;
 use super::pipe::{Pipe, connect};
-use super::{MachineState, Network, address};
+use super::{MachineState, Network};
 use crate::disk::Recovered;
 use crate::driver::DriverRequest;
 use crate::errors::StartError;
@@ -59,13 +59,17 @@ struct Packet {
 }
 
 impl Machine {
+    pub(crate) fn ip(&self) -> Ipv4Addr {
+        self.network.lock().machines[self.at].ip
+    }
+
     /// Only the port of the address counts.
     pub(crate) fn bind(
         &self,
         wanted: SocketAddr,
     ) -> Result<(SocketAddr, Datagrams, Listener), StartError> {
         let port = if wanted.port() == 0 { DEFAULT_PORT } else { wanted.port() };
-        let addr = SocketAddr::from((address(self.at), port));
+        let addr = SocketAddr::from((self.ip(), port));
         let mut state = self.network.lock();
         let start = state.next_number();
         let (machine, never) = (&mut state.machines[self.at], Instant::now() + NEVER);
@@ -82,7 +86,7 @@ impl Machine {
             waker: None,
             task: None,
         });
-        let datagrams = Datagrams { machine: self.clone(), start, addr };
+        let datagrams = Datagrams { machine: self.clone(), start, port };
         Ok((addr, datagrams, Listener { machine: self.clone(), start }))
     }
 
@@ -108,10 +112,11 @@ impl Machine {
         if !state.connects(self.at, at) {
             return None;
         }
+        let from = SocketAddr::from((state.machines[self.at].ip, CLIENT_PORT));
         let listening = state.machines[at].running.as_mut().filter(|r| r.port == to.port());
         Some(listening.map(|running| {
             let (near, far) = connect(&self.network, self.at, at);
-            running.backlog.push_back((far, SocketAddr::from((address(self.at), CLIENT_PORT))));
+            running.backlog.push_back((far, from));
             running.wake();
             near
         }))
@@ -134,9 +139,9 @@ impl Machine {
         let state = self.network.lock();
         let (name, port) = seed.rsplit_once(':').unwrap_or((seed, ""));
         let port = port.parse().unwrap_or(DEFAULT_PORT);
-        let named = state.machines.iter().enumerate().filter(|(_, machine)| machine.name == name);
+        let named = state.machines.iter().filter(|machine| machine.name == name);
         let found: Vec<SocketAddr> =
-            named.map(|(at, _)| SocketAddr::from((address(at), port))).collect();
+            named.map(|machine| SocketAddr::from((machine.ip, port))).collect();
         if found.is_empty() {
             return Err(io::Error::other("no node of this name on the test network"));
         }
@@ -147,8 +152,8 @@ impl Machine {
     pub(crate) fn neighbours(&self) -> Vec<SocketAddr> {
         let state = self.network.lock();
         let others = state.machines.iter().enumerate().filter(|(at, _)| *at != self.at);
-        let addr = |(at, machine): (usize, &MachineState)| {
-            machine.running.as_ref().map(|running| SocketAddr::from((address(at), running.port)))
+        let addr = |(_, machine): (usize, &MachineState)| {
+            machine.running.as_ref().map(|running| SocketAddr::from((machine.ip, running.port)))
         };
         others.filter_map(addr).collect()
     }
@@ -228,7 +233,7 @@ impl Running {
 pub(crate) struct Datagrams {
     machine: Machine,
     start: u64,
-    addr: SocketAddr,
+    port: u16,
 }
 
 impl Datagrams {
@@ -245,7 +250,8 @@ impl Datagrams {
     }
 
     pub(crate) fn send(&self, bytes: &[u8], to: SocketAddr) {
-        let (mut state, from) = (self.machine.network.lock(), self.addr);
+        let mut state = self.machine.network.lock();
+        let from = SocketAddr::from((state.machines[self.machine.at].ip, self.port));
         let Some(at) = state.at(to).filter(|&at| state.connects(self.machine.at, at)) else {
             return;
         };

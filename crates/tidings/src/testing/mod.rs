@@ -65,10 +65,13 @@ struct State {
     began: Option<Instant>,
     /// Numbers packets, partitions and starts.
     number: u64,
+    /// How many addresses were given out.
+    addresses: u32,
 }
 
 struct MachineState {
     name: String,
+    ip: Ipv4Addr,
     /// Random numbers for the programs on this machine.
     rng: Rng,
     /// Machines reach each other if they are on the same side.
@@ -91,6 +94,7 @@ impl Network {
             machines: Vec::new(),
             began: None,
             number: 0,
+            addresses: 0,
         };
         Network { state: Arc::new(Mutex::new(state)) }
     }
@@ -99,7 +103,7 @@ impl Network {
     ///
     /// It joins the nodes that are running then, unless [`Builder::join`] names others, such as
     /// `"a:7946"` for the node `a`. Data directories are in memory, and belong to the machine. The
-    /// address of a machine is fixed, so only the port of [`Builder::bind`] counts, and
+    /// network chooses the addresses, so only the port of [`Builder::bind`] counts, and
     /// [`Builder::advertise`] has no effect. All other settings work as in production.
     pub fn node(&self, name: impl Into<String>) -> Builder {
         let (name, mut state) = (name.into(), self.lock());
@@ -123,6 +127,16 @@ impl Network {
     /// Ends all partitions.
     pub fn heal(&self) {
         self.lock().machines.iter_mut().for_each(|machine| machine.side = 0);
+    }
+
+    /// Gives this machine a new IP address, to which its name resolves from now on. A node on it
+    /// keeps running, and announces the address within a few seconds.
+    #[track_caller]
+    pub fn change_address(&self, machine: &str) {
+        let mut state = self.lock();
+        let count = state.named(machine).count();
+        let new: Vec<Ipv4Addr> = (0..count).map(|_| state.next_address()).collect();
+        state.named(machine).zip(new).for_each(|(machine, ip)| machine.ip = ip);
     }
 
     /// Loses this share of all datagrams, from 0 to 1. Connections repeat what is lost, so they
@@ -246,9 +260,10 @@ impl MachineState {
 
 impl State {
     fn add(&mut self, name: &str) -> usize {
-        let at = self.machines.len();
+        let (at, ip) = (self.machines.len(), self.next_address());
         self.machines.push(MachineState {
             name: name.to_owned(),
+            ip,
             rng: Rng::fork(&self.seed, &format!("machine {at}")),
             side: 0,
             paused: false,
@@ -257,6 +272,11 @@ impl State {
             disk_condition: Arc::default(),
         });
         at
+    }
+
+    fn next_address(&mut self) -> Ipv4Addr {
+        self.addresses += 1;
+        Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 0, 0).to_bits() + self.addresses)
     }
 
     fn next_number(&mut self) -> u64 {
@@ -297,13 +317,8 @@ impl State {
 
     /// The machine with this address.
     fn at(&self, addr: SocketAddr) -> Option<usize> {
-        (0..self.machines.len()).find(|&at| addr.ip() == address(at))
+        self.machines.iter().position(|machine| machine.ip == addr.ip())
     }
-}
-
-/// The address of a machine.
-fn address(at: usize) -> Ipv4Addr {
-    Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 0, 1).to_bits() + at as u32)
 }
 
 /// Time after which a connection repeats what was lost.
