@@ -22,6 +22,7 @@ use tidings_proto::io::{
 };
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::membership::facts::FactStore;
+use tidings_proto::node::renewal::Renewal;
 use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Tuner, View};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -31,7 +32,6 @@ use self::addresses::OwnAddress;
 use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
-use self::renewal::Renewal;
 use crate::alarms::AlarmLog;
 use crate::disk::{Disk, DiskEvent};
 use crate::errors::DataDirFault;
@@ -218,7 +218,7 @@ impl Driver {
             disk: parts.disk,
             ready: parts.ready,
             forgotten: None,
-            renewal: Renewal::None { last: None },
+            renewal: Renewal::default(),
             driver_requests: parts.driver_requests,
             overran: false,
             replies: BTreeMap::new(),
@@ -298,7 +298,7 @@ impl Driver {
         self.clock.catch_up(self.host.time_suspended());
         self.remember_key();
         let mut busy = self.poll_disk(cx);
-        if self.renewal != Renewal::Storing {
+        if !self.renewal.is_storing() {
             busy |= self.poll_datagrams(cx);
             busy |= self.poll_refused(cx);
             busy |= self.tick();
@@ -354,9 +354,7 @@ impl Driver {
     }
 
     fn tick(&mut self) -> bool {
-        if let Renewal::Due(at) = self.renewal
-            && at <= Instant::now()
-        {
+        if self.renewal.begin(self.clock.mono()) {
             self.renew();
             return true;
         }
@@ -490,9 +488,9 @@ impl Driver {
         let Some(disk) = &mut self.disk else { return false };
         let Poll::Ready(event) = disk.poll_event(cx) else { return false };
         match event {
-            Some(DiskEvent::Renewed(recovered)) => self.restart(recovered),
+            Some(DiskEvent::Renewed(new)) => self.restart(new.id, Some(new.pairs)),
             // Results for the old identity do not matter to the new one.
-            Some(_) if self.renewal == Renewal::Storing => {}
+            Some(_) if self.renewal.is_storing() => {}
             Some(DiskEvent::Persisted { upto }) => {
                 self.feed(Input::Persisted { upto });
                 self.report_ready(Ok(()));
@@ -525,7 +523,7 @@ impl Driver {
             match request {
                 Some(
                     DriverRequest::Command { reply, .. } | DriverRequest::CommandIf { reply, .. },
-                ) if self.renewal == Renewal::Storing => {
+                ) if self.renewal.is_storing() => {
                     let _ = reply.send(Err(CommandError::NotSynced));
                 }
                 Some(DriverRequest::Command { command, reply }) => {
@@ -546,7 +544,7 @@ impl Driver {
                 Some(DriverRequest::Seeds(seeds)) => {
                     let before = std::mem::replace(&mut self.seeds, *seeds);
                     // Otherwise the next core gets them.
-                    if self.renewal != Renewal::Storing {
+                    if !self.renewal.is_storing() {
                         self.on_seeds_resolved(&before.found);
                     }
                 }
@@ -571,16 +569,9 @@ impl Driver {
     }
 
     fn due(&self) -> Option<Instant> {
-        let core = match self.renewal {
-            Renewal::Storing => None,
-            _ => self.clock.instant(self.core.next_deadline()),
-        };
-        let renewal = match self.renewal {
-            Renewal::Due(at) => Some(at),
-            _ => None,
-        };
+        let core = self.clock.instant(self.renewal.next_deadline(&self.core));
         let keys = self.key_watch.due();
-        [core, renewal, keys, self.accept_after].into_iter().flatten().min()
+        [core, keys, self.accept_after].into_iter().flatten().min()
     }
 
     // ---- the core ----
@@ -654,7 +645,7 @@ impl Driver {
 
     fn persist(&mut self, persist: Persist) {
         match &mut self.disk {
-            Some(_) if self.renewal == Renewal::Storing => {}
+            Some(_) if self.renewal.is_storing() => {}
             Some(disk) => disk.persist(persist),
             None => self.forgotten = Some(persist.seq),
         }
@@ -692,11 +683,8 @@ impl Driver {
     /// Handles alarms that need an action outside the core.
     fn react_to(&mut self, alarm: &Alarm) {
         let me = self.identity.id;
+        self.renewal.on_alarm(alarm, &self.core, self.clock.mono());
         match alarm {
-            // The core would be paused until the disk works. It keeps searching instead, and repeats
-            // the alarm.
-            Alarm::Alone { .. } if self.core.view().writes_refused() => {}
-            Alarm::IdentityTaken { id } | Alarm::Alone { id } if *id == me => self.plan_renewal(),
             Alarm::NameConflict { name, holder, loser } if *loser == me => {
                 let view = self.core.view();
                 if view.left() {
