@@ -203,9 +203,7 @@ impl Builder {
         let (ready, starting) = oneshot::channel();
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let address = advertised(&host, advertise, bound.addr, &seeds);
-        let addr = address.shown.subscribe();
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
-        let Recovered { pairs, last_key, .. } = recovered;
         let (driver_requests, orders_in) = mpsc::channel(REQUESTS_WAITING_MAX);
         let (registry, wakeup) = Registry::new();
         let (indexes_out, indexes) = watch::channel(Indexes { members: 1, entries: 1, events: 1 });
@@ -214,14 +212,14 @@ impl Builder {
         let (synced_out, synced) = watch::channel(false);
         let keyring_file = self.keyring.clone().map(|file| (file, config.cluster.clone()));
         let (leaving, services) = (Departure::default(), Follower::default());
-        let links = services.links();
+        let (links, addr) = (services.links(), address.shown.subscribe());
         let (questions_out, questions) = mpsc::channel(questions::WAITING_MAX);
         let mut driver = Driver::new(Parts {
             config,
             keyring,
-            last_key,
+            last_key: recovered.last_key,
             identity,
-            pairs,
+            pairs: recovered.pairs,
             seed: random(&host)?,
             host: host.clone(),
             bound,

@@ -109,9 +109,7 @@ impl Alarm {
                 f.write_str("the data directory refused a write: writes are refused")
             }
             Alarm::DiskRecovered => f.write_str("the data directory accepts writes again"),
-            Alarm::ForeignCluster { from } => {
-                write!(f, "packets of another cluster arrive from {from}")
-            }
+            Alarm::ForeignCluster { from } => put_foreign(f, *from),
             Alarm::PolicyConflict { keyspace, stands } => {
                 write!(f, "keyspace {keyspace:?} has two declarations: {stands} applies")
             }
@@ -213,6 +211,10 @@ fn put_unknown_key(
 
 fn put_broken(f: &mut fmt::Formatter<'_>, from: SocketAddr, packets: u64) -> fmt::Result {
     write!(f, "forged or damaged packets arrive from {from} ({packets}; the address may be forged)")
+}
+
+fn put_foreign(f: &mut fmt::Formatter<'_>, from: SocketAddr) -> fmt::Result {
+    write!(f, "packets of another cluster arrive from {from}")
 }
 
 fn put_flood(f: &mut fmt::Formatter<'_>, from: SocketAddr) -> fmt::Result {

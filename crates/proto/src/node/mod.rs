@@ -181,12 +181,13 @@ impl Node {
     fn restore_members(mut self, rejoin: Vec<Facts>, live: Option<&Known>, now: Time) -> Node {
         self.replica().recover_flags();
         self.replica().read_modes();
-        let others: Vec<Facts> = rejoin.into_iter().filter(|f| f.id != self.env.id).collect();
+        let others: Vec<(NodeId, SocketAddr)> =
+            rejoin.iter().filter(|f| f.id != self.env.id).map(|f| (f.id, f.addr)).collect();
         if !others.is_empty() {
             // If the disk was rolled back, these members may know writes of ours that it lacks.
             // Sync with them before this node writes again.
-            let addrs: Vec<SocketAddr> = others.iter().map(|facts| facts.addr).collect();
-            self.swim.joins.remember(&others, now);
+            let addrs: Vec<SocketAddr> = others.iter().map(|&(_, addr)| addr).collect();
+            self.swim.joins.remember(others.into_iter().map(|(id, _)| id), now);
             self.search(&addrs, true);
         }
         if let Some(known) = live {

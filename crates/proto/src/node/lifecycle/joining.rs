@@ -2,7 +2,6 @@
 //! members, and then the state. `searching` picks the addresses and decides when the cluster is
 //! found.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,8 +10,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
 use crate::limits::SEEDS_MAX;
-use crate::membership::facts::Facts;
-use crate::membership::table::{ME, name_hash};
+use crate::membership::table::ME;
 use crate::node::lifecycle::arriving::Arrival;
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::packets::Source;
@@ -52,8 +50,6 @@ pub(crate) struct Joins {
     pub arrival: Option<Arrival>,
     /// The members found on disk at the start, and since when this process has tried to reach them.
     remembered: (Time, Vec<NodeId>),
-    /// The hashes of their names, with their addresses.
-    remembered_places: BTreeSet<(u64, SocketAddr)>,
     /// The number of seeds whose names have no address.
     pub unresolved_seeds: usize,
     /// Since when another live member has held this node's name, and which one.
@@ -75,18 +71,8 @@ struct PendingJoin {
 
 impl Joins {
     /// Stores the members that were known before a restart.
-    pub(crate) fn remember(&mut self, others: &[Facts], now: Time) {
-        self.remembered = (now, others.iter().map(|facts| facts.id).collect());
-        self.remembered.1.sort_unstable();
-        self.remembered_places = others.iter().map(|it| (name_hash(&it.name), it.addr)).collect();
-    }
-
-    pub(crate) fn remembers(&self, id: NodeId) -> bool {
-        self.remembered.1.binary_search(&id).is_ok()
-    }
-
-    pub(crate) fn remembers_namesake(&self, facts: &Facts) -> bool {
-        self.remembered_places.contains(&(name_hash(&facts.name), facts.addr))
+    pub(crate) fn remember(&mut self, others: impl Iterator<Item = NodeId>, now: Time) {
+        self.remembered = (now, others.collect());
     }
 
     pub(crate) fn remembers_members(&self) -> bool {
@@ -212,7 +198,6 @@ impl Node {
         {
             return;
         }
-        self.swim.joins.remembered_places.clear();
         for id in std::mem::take(&mut self.swim.joins.remembered.1) {
             if self.swim.table.find(id).is_none() {
                 self.swim.unmet.remove(id);

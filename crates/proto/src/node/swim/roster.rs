@@ -24,6 +24,14 @@ impl Unmet {
         Unmet { since, members: members.iter().map(|it| (it.id.short(), it.clone())).collect() }
     }
 
+    pub(super) fn contains(&self, id: NodeId) -> bool {
+        self.members.contains_key(&id.short())
+    }
+
+    pub(super) fn has_namesake(&self, facts: &Facts) -> bool {
+        self.members.values().any(|it| it.addr == facts.addr && it.name == facts.name)
+    }
+
     pub(crate) fn remove(&mut self, id: NodeId) {
         self.members.remove(&id.short());
     }

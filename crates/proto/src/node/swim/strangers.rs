@@ -62,7 +62,7 @@ impl Swim {
     pub(crate) fn knows(&self, id: NodeId) -> bool {
         self.slot_of(id).is_some()
             || self.removed.incarnations.contains_key(&id)
-            || self.joins.remembers(id)
+            || self.unmet.contains(id)
             || self.me().replaces == Some(id)
     }
 
@@ -73,7 +73,7 @@ impl Swim {
 
     /// Whether a member had this name and address. A restart without a disk keeps nothing else.
     fn knows_namesake(&self, facts: &Facts) -> bool {
-        let mut found = self.joins.remembers_namesake(facts);
+        let mut found = self.unmet.has_namesake(facts);
         self.table.each_named(&facts.name, |slot| found |= self.table.addr(slot) == facts.addr);
         found
     }
