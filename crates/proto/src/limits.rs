@@ -16,9 +16,14 @@ pub struct Limits {
     pub writers: usize,
 }
 
+impl Limits {
+    pub(crate) const DEFAULT: Limits =
+        Limits { keyspaces: KEYSPACES_MAX, entries: ENTRIES_MAX, writers: VECTOR_ORIGINS_MAX };
+}
+
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { keyspaces: KEYSPACES_MAX, entries: ENTRIES_MAX, writers: VECTOR_ORIGINS_MAX }
+        Limits::DEFAULT
     }
 }
 
