@@ -512,7 +512,7 @@ fn expectations_pass_and_fail_by_what_was_found() {
         assert_eq!((passed, line), (pass, 11), "{expect}: found {found}");
     }
     let split = twelve(
-        "[[at]]\nt = \"5s\"\nsplit = \"n0..n5\"\n[[at]]\nt = \"28s\"\nwrite = \"k\"\n[[at]]\nt = \"29s\"\ncrash = \"n1\"\n[expect]\nunreached = 0\nundetected = 0\n",
+        "[[at]]\nt = \"5s\"\nsplit = \"n0..n5\"\n[[at]]\nt = \"28s\"\nwrite = \"k\"\n[[at]]\nt = \"29990ms\"\ncrash = \"n1\"\n[expect]\nunreached = 0\nundetected = 0\n",
     );
     assert!(split.summary.expectations.iter().all(|e| !e.pass), "{:?}", split.summary.expectations);
     let mut found = split.summary.clone();

@@ -41,15 +41,18 @@ async fn a_restart_keeps_identity_and_entries_and_raises_the_incarnation() {
 
 /// A node without peers cannot rule out that its directory is an older copy.
 #[tokio::test]
-async fn a_lone_node_keeps_its_entries_under_a_new_identity() {
+async fn a_lone_node_keeps_its_identity_and_writes_under_a_new_writer() {
     let dir = tempfile::tempdir().unwrap();
     let a = started(node("a").data_dir(dir.path())).await;
     a.keyspace("kv").set("k", "v").await.unwrap();
     a.stop().await;
     let again = started(node("a").data_dir(dir.path())).await;
-    until("it has a new identity", || async { again.id() != a.id() }).await;
-    until("it takes writes", || async { again.keyspace("kv").set("l", "w").await.is_ok() }).await;
-    assert_eq!(again.keyspace("kv").get("k").await.unwrap(), Some(b"v".to_vec()));
+    let kv = again.keyspace("kv");
+    until("it takes writes", || async { kv.set("l", "w").await.is_ok() }).await;
+    assert_eq!(again.id(), a.id());
+    assert_eq!(kv.get("k").await.unwrap(), Some(b"v".to_vec()));
+    let (old, new) = (kv.entry("k").await.unwrap().unwrap(), kv.entry("l").await.unwrap().unwrap());
+    assert_ne!(old.dot.origin, new.dot.origin);
     again.stop().await;
 }
 
