@@ -8,7 +8,7 @@ use toml::de::{DeTable, DeValue};
 use super::flags::Agent;
 use super::table::{BOOLEAN_EXPECTED, settings};
 use super::{Origin, SourcedValue, refuse};
-use crate::Failure;
+use crate::failure::Failure;
 
 pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let single = [

@@ -17,15 +17,15 @@ use serde_json::json as value_of;
 use tidings::Error;
 use tidings::kv::{EntryView, Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
-
 use tidings_settings::duration;
 
-use super::blocking::{self, IndexKind, ReadResult, Wait};
-use super::budget::Footprint;
-use super::listing::{Entries, InUse};
-use super::query::{Query, path_bytes};
-use super::receipt::ReceiptRequest;
-use super::{ApiError, App, body_within, chunks, json, session, value};
+use super::server::blocking::{self, IndexKind, ReadResult, Wait};
+use super::server::budget::Footprint;
+use super::server::listing::{Entries, InUse};
+use super::server::query::{Query, path_bytes};
+use super::server::receipt::ReceiptRequest;
+use super::server::{ApiError, App, body_within, chunks, json, session, value};
+use crate::api::conflict::conflict_record;
 
 /// The keyspace that `/v1/kv` uses.
 const CONSUL_KEYSPACE: &str = "kv";
@@ -198,47 +198,6 @@ pub(super) async fn conflicts(
     let conflicts = app.node.conflicts().await?;
     let records: Vec<_> = conflicts.iter().map(|lost| conflict_record(lost)).collect();
     json(&records, query.pretty())
-}
-
-/// The write that lost, and the one that won.
-pub(super) fn conflict_record(lost: &tidings::kv::Conflict) -> ConflictRecord<'_> {
-    let write = |(dot, stamp): (tidings::kv::Dot, tidings::kv::Hlc)| WriteRecord {
-        node: dot.origin.to_string(),
-        seq: dot.seq,
-        stamp: stamp.0,
-    };
-    let text = std::str::from_utf8(&lost.key).ok();
-    ConflictRecord {
-        keyspace: &lost.keyspace,
-        key: text,
-        key_b64: text.is_none().then(|| BASE64_STANDARD.encode(&lost.key)),
-        kept: lost.kept.map(write),
-        discarded: write(lost.discarded),
-        value: lost.value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
-        value_bytes: lost.value_len,
-    }
-}
-
-#[derive(Serialize)]
-pub(super) struct ConflictRecord<'a> {
-    keyspace: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<&'a str>,
-    #[serde(rename = "KeyB64", skip_serializing_if = "Option::is_none")]
-    key_b64: Option<String>,
-    /// `null`: unknown, for example a delete that was garbage-collected.
-    kept: Option<WriteRecord>,
-    discarded: WriteRecord,
-    /// The value that was lost, up to 4,096 bytes; `null`: a delete.
-    value: Option<String>,
-    value_bytes: usize,
-}
-
-#[derive(Serialize)]
-struct WriteRecord {
-    node: String,
-    seq: u64,
-    stamp: u64,
 }
 
 /// The names of all keyspaces.

@@ -245,3 +245,11 @@ fn a_blocking_read_wakes_on_its_change_and_ends_in_time() {
     assert_eq!(agent.get("/v1/kv/k?stale&consistent").status, 400);
     assert_eq!(agent.get("/v1/kv/k?dc=elsewhere").status, 500);
 }
+
+#[test]
+fn joining_the_agents_own_address_gives_a_specific_error() {
+    let agent = Agent::start("a", &[]);
+    let answer = agent.put(&format!("/v1/agent/join/{}", agent.gossip), b"");
+    assert_eq!(answer.status, 500);
+    assert!(answer.text().contains("this agent itself"), "{}", answer.text());
+}

@@ -188,3 +188,11 @@ fn the_memory_of_deleted_values_is_given_back() {
     }
     eventually("the memory is given back", || (resident() < before + 8_000_000).then_some(()));
 }
+
+#[test]
+fn keys_have_one_root_with_and_without_a_slash() {
+    let agent = Agent::start("a", &[]);
+    agent.put("/v1/kv/k", b"v");
+    assert_eq!(agent.get("/v1/kv?keys").json(), json!(["k"]));
+    assert_eq!(agent.put("/v1/kv", b"v").status, 400);
+}

@@ -4,12 +4,14 @@ mod advise;
 mod aggregates;
 mod attacks;
 mod backup;
+mod blocking;
 #[cfg(target_os = "linux")]
 mod bounds;
 #[cfg(target_os = "linux")]
 mod chaos;
 mod cli;
 mod cluster;
+mod connections;
 mod coordinates;
 #[cfg(target_os = "linux")]
 mod disk;
@@ -32,7 +34,6 @@ mod overload;
 mod plan;
 mod receipts;
 mod releases;
-mod review;
 #[cfg(target_os = "linux")]
 mod rollback;
 mod services;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{one_line_failure, run, tidings};
+use crate::support::{Agent, one_line_failure, run, tidings};
 
 #[test]
 fn bad_flags_give_a_one_line_error_and_exit_2() {
@@ -132,4 +132,62 @@ fn help_and_version_exit_successfully() {
     assert_eq!(version.status.code(), Some(0));
     assert!(String::from_utf8_lossy(&version.stdout).starts_with("tidings "));
     assert_eq!(run(&[]).status.code(), Some(2));
+}
+
+#[test]
+fn exceeding_a_limit_is_a_usage_error_with_and_without_an_agent() {
+    let agent = Agent::start("a", &[]);
+    let long = "k".repeat(513);
+    for addr in [agent.http.as_str(), "127.0.0.1:1"] {
+        for args in
+            [["kv", "put", &long, "v"].as_slice(), &["kv", "get", &long], &["kv", "get", ""]]
+        {
+            let line = one_line_failure(&run(&[args, &["--http-addr", addr]].concat()), 2);
+            assert!(line.contains("expected 1 to 512 bytes"), "{line}");
+        }
+        let endless = ["kv", "put", "k", "--file", "/dev/zero", "--http-addr", addr];
+        let line = one_line_failure(&run(&endless), 2);
+        assert!(line.contains("expected at most 524288 bytes"), "{line}");
+    }
+    let at = |args: &[&str]| run(&[args, &["--http-addr", &agent.http]].concat());
+    let payload = "p".repeat(800);
+    one_line_failure(&at(&["event", "send", "e", &payload]), 2);
+    one_line_failure(&at(&["monitor", "--types", "nonsense"]), 2);
+    one_line_failure(&at(&["tags", "set", &format!("t={}", "v".repeat(5000))]), 2);
+    one_line_failure(&at(&["join", "127.0.0.1:0"]), 2);
+    one_line_failure(&at(&["why", "nobody"]), 1);
+}
+
+#[test]
+fn invalid_settings_are_refused() {
+    for (flag, value) in [
+        ("--join", "[::1"),
+        ("--join", "127.0.0.1:0"),
+        ("--bind", "224.0.0.1:1"),
+        ("--bind", "255.255.255.255:1"),
+        ("--http", "[ff02::1]:1"),
+    ] {
+        let line = one_line_failure(&run(&["agent", flag, value]), 2);
+        assert!(line.contains(flag) && line.contains(value) && line.contains("expected"), "{line}");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("t.toml");
+    for (text, expected) in [
+        (
+            "data_dir = true\n",
+            ":1: data_dir = \"true\": expected the path of a directory, in quotes",
+        ),
+        ("\nname = 5\n", ":2: name = \"5\": expected 1 to 128 bytes"),
+        ("[tags]\n\"\" = \"x\"\n", ":2: tags = \"\": expected a KEY"),
+    ] {
+        fs::write(&path, text).unwrap();
+        let output = run(&["agent", "--config", path.to_str().unwrap()]);
+        let line = one_line_failure(&output, 2);
+        assert!(line.contains(expected), "{line}");
+    }
+    use std::os::unix::ffi::OsStrExt;
+    let value = std::ffi::OsStr::from_bytes(b"/tmp/\xff");
+    let output = tidings().arg("agent").env("TIDINGS_DATA_DIR", value).output().unwrap();
+    let line = one_line_failure(&output, 2);
+    assert!(line.contains("TIDINGS_DATA_DIR") && line.contains("UTF-8"), "{line}");
 }

@@ -1,0 +1,129 @@
+//! `tidings snapshot`, `kv export` and `kv import`: their flags, and where their data comes from.
+
+mod restore;
+mod save;
+
+use std::ffi::OsString;
+use std::io::BufReader;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::backup::capture::Capture;
+use crate::backup::file::Reader;
+use crate::backup::record::{Record, Selection};
+use crate::cli::client::{Client, segment, segment_of_bytes};
+use crate::failure::Failure;
+
+pub(super) use self::restore::import;
+pub(super) use self::save::export;
+
+const ROUTE: &str = "/v1/tidings/snapshot";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Snapshot {
+    /// Save keys, flags and the policies of keyspaces to a file.
+    Save {
+        /// The file, which is replaced only by a complete snapshot; "-" is standard output.
+        file: PathBuf,
+        #[command(flatten)]
+        part: Part,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Write the content of a snapshot to the running cluster. Other keys stay as they are.
+    Restore {
+        /// The file; "-" reads standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        part: Part,
+        /// Check the file and list what would be restored. This needs no agent.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Export {
+    #[arg(default_value = "")]
+    prefix: OsString,
+    #[arg(long, default_value = "kv", value_name = "NAME")]
+    keyspace: String,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Import {
+    /// FILE, @FILE, "-" for standard input, or the JSON itself.
+    data: OsString,
+    /// Put the keys below PREFIX/.
+    #[arg(long)]
+    prefix: Option<OsString>,
+    #[arg(long, default_value = "kv", value_name = "NAME")]
+    keyspace: String,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Part {
+    /// Only this keyspace; "flags" holds the flags [default: all, with --prefix kv].
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// Only the keys that start with PREFIX, and no policy.
+    #[arg(long)]
+    prefix: Option<OsString>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Source {
+    /// Read the directory of a stopped agent, without changing it.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Name of its cluster [default: the name in the directory, or else tidings].
+    #[arg(long, value_name = "NAME", requires = "data_dir")]
+    cluster: Option<String>,
+}
+
+pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
+    match command {
+        Snapshot::Save { file, part, source } => {
+            save::save(agent, &file, &part.selection()?, &source)
+        }
+        Snapshot::Restore { file, part, dry_run } => {
+            restore::restore(agent, &file, &part.selection()?, dry_run)
+        }
+    }
+}
+
+impl Part {
+    fn selection(self) -> Result<Selection, Failure> {
+        // A variable that is not set must not turn the restore of a few keys into that of all.
+        if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
+            return Err(Failure::Misuse("--prefix is empty: leave it out for all keys".to_owned()));
+        }
+        Ok(Selection::new(self.keyspace, self.prefix.map(OsString::into_vec)))
+    }
+}
+
+type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
+
+impl Source {
+    fn records(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+        let Some(dir) = &self.data_dir else { return download(agent, selection) };
+        let node = tidings::kv::read_directory(dir, self.cluster.as_deref());
+        let node = node.map_err(|error| Failure::Failed(error.to_string()))?;
+        let view = node.view();
+        let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
+        let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;
+        Ok(Box::new(capture.records().map(Ok)))
+    }
+}
+
+fn download(agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+    let query = selection.keyspace.as_ref().map_or(String::new(), |name| {
+        format!("?keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
+    });
+    let (body, agent) = (agent.download(&format!("{ROUTE}{query}"))?, agent.clone());
+    let reader = Reader::new(BufReader::new(body)).map_err(|error| agent.failed(&error))?;
+    Ok(Box::new(reader.map(move |record| record.map_err(|error| agent.failed(&error)))))
+}

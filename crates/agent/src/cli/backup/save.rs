@@ -1,0 +1,106 @@
+//! `tidings snapshot save` and `tidings kv export`.
+
+use std::fs::File;
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+use serde::Serializer;
+use serde::ser::SerializeSeq;
+use serde_json::ser::PrettyFormatter;
+
+use super::{Export, Records, Source};
+use crate::backup::consul::Exported;
+use crate::backup::file::Writer;
+use crate::backup::record::{PlainRecord, Record, Selection};
+use crate::cli::client::Client;
+use crate::cli::progress::Progress;
+use crate::cli::{confirm, counted, output_failure};
+use crate::failure::{Failure, print_error};
+
+pub(super) fn save(
+    agent: &Client,
+    file: &Path,
+    selection: &Selection,
+    source: &Source,
+) -> Result<(), Failure> {
+    if file == "-" {
+        let records = source.records(agent, selection)?;
+        return write(records, io::stdout().lock(), beside_output(), output_failure).map(|_| ());
+    }
+    let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
+    let (folder, target) = destination(file).map_err(failed)?;
+    if source.data_dir.as_ref().is_some_and(|dir| dir.canonicalize().is_ok_and(|it| it == folder)) {
+        return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
+    }
+    let records = source.records(agent, selection)?;
+    // Only its owner can read this file, and it is removed after an error.
+    let partial = tempfile::NamedTempFile::with_prefix_in(".tidings-", &folder).map_err(failed)?;
+    let keys = write(records, partial.as_file(), Progress::new(), failed)?;
+    partial.as_file().sync_all().map_err(failed)?;
+    partial.persist(target).map_err(|error| failed(error.error))?;
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+    confirm(&format!("saved {} to {}", counted(keys, "key"), file.display()))
+}
+
+pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
+    let selection = Selection::new(Some(flags.keyspace), Some(flags.prefix.into_vec()));
+    let records = flags.source.records(agent, &selection)?;
+    let failed = |error: serde_json::Error| output_failure(error.into());
+    let (mut out, mut progress) = (BufWriter::new(io::stdout().lock()), beside_output());
+    let mut json =
+        serde_json::Serializer::with_formatter(&mut out, PrettyFormatter::with_indent(b"\t"));
+    let (mut list, mut simplified) = (json.serialize_seq(None).map_err(failed)?, 0);
+    for (keys, record) in records.enumerate() {
+        let record = record?;
+        let Some(entry) = Exported::of(&record) else { continue };
+        simplified +=
+            u64::from(!matches!(record, Record::Plain(PlainRecord { expires_ms: None, .. })));
+        list.serialize_element(&entry).map_err(failed)?;
+        progress.show(format_args!("exported {keys} keys"));
+    }
+    list.end().map_err(failed)?;
+    writeln!(out).and_then(|()| out.flush()).map_err(output_failure)?;
+    progress.erase();
+    if simplified > 0 {
+        print_error(&format!(
+            "the export lacks the expiry or the kind of {}: `tidings snapshot save` keeps both",
+            counted(simplified, "key")
+        ));
+    }
+    Ok(())
+}
+
+/// Writes a snapshot, and returns the number of keys in it.
+fn write(
+    records: Records,
+    out: impl Write,
+    mut progress: Progress,
+    failed: impl Fn(io::Error) -> Failure,
+) -> Result<u64, Failure> {
+    let (mut out, mut writer, mut keys) = (BufWriter::new(out), Writer::default(), 0);
+    for record in records {
+        let record = record?;
+        writer.record(&record, &mut out).map_err(&failed)?;
+        keys += u64::from(!matches!(record, Record::Keyspace(_)));
+        progress.show(format_args!("saved {keys} keys"));
+    }
+    writer.finish(&mut out).and_then(|()| out.flush()).map_err(failed)?;
+    Ok(keys)
+}
+
+/// The folder and the path of the file to replace. A rename would destroy a link or a device.
+fn destination(file: &Path) -> io::Result<(PathBuf, PathBuf)> {
+    let target = match file.symlink_metadata() {
+        Ok(_) if file.is_file() => file.canonicalize()?,
+        Ok(_) => return Err(io::Error::other("expected a regular file, or - for standard output")),
+        Err(error) if error.kind() == ErrorKind::NotFound => std::path::absolute(file)?,
+        Err(error) => return Err(error),
+    };
+    Ok((target.parent().ok_or(ErrorKind::NotFound)?.canonicalize()?, target))
+}
+
+/// Progress that does not mix with data on the same terminal.
+fn beside_output() -> Progress {
+    if io::stdout().is_terminal() { Progress::default() } else { Progress::new() }
+}

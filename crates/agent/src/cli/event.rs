@@ -1,0 +1,61 @@
+//! `tidings event`: sends and lists user events.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+
+use clap::Subcommand;
+use serde_json::Value;
+
+use super::client::{Client, segment};
+use super::monitor::{clock, decoded};
+use super::{block_on, confirm, plain, print_json, print_line, read_json, read_stdin, table};
+use crate::failure::Failure;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Event {
+    /// Send an event to all nodes.
+    Send {
+        name: String,
+        /// At most 700 bytes; "-" reads standard input.
+        #[arg(default_value = "")]
+        payload: OsString,
+    },
+    /// List the recent events, oldest first. The agent keeps them for five minutes by default.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+pub(crate) fn run(agent: &Client, command: Event) -> Result<(), Failure> {
+    match command {
+        Event::Send { name, payload } => send(agent, &name, &payload),
+        Event::List { json } => list(agent, json),
+    }
+}
+
+fn send(agent: &Client, name: &str, payload: &OsStr) -> Result<(), Failure> {
+    if name.is_empty() {
+        return Err(Failure::Misuse("NAME \"\": expected the name of an event".to_owned()));
+    }
+    let payload = match payload.as_bytes() {
+        b"-" => read_stdin()?,
+        bytes => bytes.to_vec(),
+    };
+    block_on(agent.put(&format!("/v1/event/fire/{}", segment(name)), payload))?;
+    confirm("sent to all members")
+}
+
+fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get("/v1/tidings/events"))?;
+    if json {
+        return print_json(&answer);
+    }
+    let events: Vec<Value> = read_json(&answer)?;
+    let rows = events.iter().map(|event| {
+        let text = |name: &str| plain(event[name].as_str().unwrap_or(""));
+        vec![clock(event), text("from"), text("name"), decoded(&event["payload"])]
+    });
+    print_line(&table(&["TIME", "FROM", "NAME", "PAYLOAD"], rows.collect()))
+}

@@ -1,0 +1,228 @@
+//! `tidings flag`: changes and shows flags.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use hyper::Method;
+use hyper::body::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::client::{Client, segment};
+use super::flags::{how_many, timeout};
+use super::{block_on, follow, plain, print_json, print_line, read_json, table};
+use crate::failure::{Failure, print_error};
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Flag {
+    /// Print the flag's value at the agent's node.
+    Get {
+        name: String,
+        /// Print the type, the base value and the stage too, as JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// List all flags.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Give a flag one value on all nodes at once. This cancels any rollout.
+    Set {
+        name: String,
+        #[arg(allow_hyphen_values = true)]
+        value: String,
+        /// bool, integer, number, text or json [default: the flag's type, text for a new flag].
+        #[arg(long = "type", value_name = "TYPE")]
+        kind: Option<String>,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Roll out a new value to a percentage of the nodes. Run it again to change the percentage.
+    ///
+    /// The stage stops by itself when a node that has the new value fails.
+    Stage {
+        name: String,
+        #[arg(allow_hyphen_values = true)]
+        value: String,
+        /// Share of the nodes, which are selected by name.
+        #[arg(long, value_name = "PERCENT", default_value_t = 100.0)]
+        percent: f64,
+        /// Only nodes whose tag "zone" has this value.
+        #[arg(long, value_name = "ZONE")]
+        zone: Option<String>,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Give all nodes the staged value.
+    Promote {
+        name: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// End the stage: all nodes return to the old value.
+    Rollback {
+        name: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Stop the stage because something is wrong: all nodes return to the old value.
+    Alarm { name: String, reason: String },
+    /// Delete a flag.
+    Delete {
+        name: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Print each change of a flag's value at the agent's node.
+    Watch {
+        /// Print one JSON object per line.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+/// How long a change waits for other members.
+#[derive(clap::Args, Debug, Default)]
+pub(crate) struct Wait {
+    /// Wait until this many members have the change: all, certified, quorum, a share such as 0.9,
+    /// or a count.
+    #[arg(long, value_name = "HOW_MANY", value_parser = how_many)]
+    receipt: Option<String>,
+    /// How long to wait for them, such as 5s [default: three times what an update takes to reach
+    /// all nodes].
+    #[arg(long, value_name = "DURATION", requires = "receipt", value_parser = timeout)]
+    timeout: Option<Duration>,
+}
+
+pub(crate) fn run(agent: &Client, command: Flag) -> Result<(), Failure> {
+    match command {
+        Flag::Get { name, json } => get(agent, &name, json),
+        Flag::List { json } => list(agent, json),
+        Flag::Watch { json } => follow(watch(agent, json)),
+        Flag::Set { name, value, kind, wait } => {
+            let asked = json!({ "value": value, "type": kind });
+            send_change(agent, (Method::PUT, &path(&name, "")), &asked, &wait)
+        }
+        Flag::Stage { name, value, percent, zone, wait } => {
+            if !(0.01..=100.0).contains(&percent) {
+                let text = format!("--percent {percent}: expected 0.01 to 100");
+                return Err(Failure::Misuse(text));
+            }
+            let asked = json!({ "value": value, "percent": percent, "zone": zone });
+            send_change(agent, (Method::PUT, &path(&name, "/stage")), &asked, &wait)
+        }
+        Flag::Promote { name, wait } => {
+            send_change(agent, (Method::PUT, &path(&name, "/promote")), &Value::Null, &wait)
+        }
+        Flag::Rollback { name, wait } => {
+            send_change(agent, (Method::PUT, &path(&name, "/rollback")), &Value::Null, &wait)
+        }
+        Flag::Alarm { name, reason } => {
+            let asked = json!({ "reason": reason });
+            send_change(agent, (Method::PUT, &path(&name, "/alarm")), &asked, &Wait::default())
+        }
+        Flag::Delete { name, wait } => {
+            send_change(agent, (Method::DELETE, &path(&name, "")), &Value::Null, &wait)
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Record {
+    name: String,
+    r#type: String,
+    value: Value,
+    stage: Option<Stage>,
+}
+
+#[derive(Deserialize)]
+struct Stage {
+    value: Value,
+    percent: f64,
+    zone: Option<String>,
+    stopped: Option<Vec<String>>,
+}
+
+fn send_change(
+    agent: &Client,
+    (method, path): (Method, &str),
+    asked: &Value,
+    wait: &Wait,
+) -> Result<(), Failure> {
+    let body: Bytes = if asked.is_null() { Bytes::new() } else { asked.to_string().into() };
+    match &wait.receipt {
+        None => block_on(agent.call(method, path, body)).map(|_| ()),
+        Some(receipt) => {
+            let wanted = (receipt.as_str(), wait.timeout, false);
+            super::receipt::write(agent, (method, path), body, wanted, false)
+        }
+    }
+}
+
+fn get(agent: &Client, name: &str, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get(&path(name, "")))?;
+    if json {
+        return print_json(&answer);
+    }
+    let record: Record = read_json(&answer)?;
+    print_line(&shown(&record.value))
+}
+
+fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get("/v1/tidings/flags"))?;
+    if json {
+        return print_json(&answer);
+    }
+    let records: Vec<Record> = read_json(&answer)?;
+    let rows = records.iter().map(|record| {
+        let stage = record.stage.as_ref().map_or(String::new(), describe_stage);
+        vec![plain(&record.name), record.r#type.clone(), shown(&record.value), stage]
+    });
+    print_line(&table(&["NAME", "TYPE", "VALUE HERE", "STAGE"], rows.collect()))
+}
+
+async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
+    #[derive(Deserialize)]
+    struct Change {
+        name: String,
+        value: Option<String>,
+    }
+    let mut events = agent.events("/v1/tidings/watch?types=flag").await?;
+    loop {
+        let line = events.next().await?;
+        if line.starts_with(b"{\"type\":\"lagged\"") {
+            print_error("some changes were lost: list the flags again");
+        }
+        if !line.starts_with(b"{\"type\":\"flag\"") {
+            continue;
+        }
+        if json {
+            print_json(&line)?;
+            continue;
+        }
+        let change: Change = read_json(&line)?;
+        match change.value {
+            Some(value) => print_line(&plain(&format!("{} = {value}", change.name)))?,
+            None => print_line(&plain(&format!("{} deleted", change.name)))?,
+        }
+    }
+}
+
+fn describe_stage(stage: &Stage) -> String {
+    let zone = stage.zone.as_ref().map_or(String::new(), |zone| format!(" of zone {zone}"));
+    let text = format!("{} at {} %{zone}", shown(&stage.value), stage.percent);
+    match &stage.stopped {
+        Some(reasons) => plain(&format!("stopped ({}): {text}", reasons.join("; "))),
+        None => plain(&text),
+    }
+}
+
+fn shown(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), plain)
+}
+
+fn path(name: &str, end: &str) -> String {
+    format!("/v1/tidings/flags/{}{end}", segment(name))
+}

@@ -1,0 +1,35 @@
+//! `tidings join`: succeeds after one complete sync with any of the addresses.
+
+use super::client::{Client, segment};
+use super::{block_on, print_line};
+use crate::config;
+use crate::failure::{Failure, print_error};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    /// Addresses of nodes, HOST:PORT [default port: 7946].
+    #[arg(required = true, value_name = "ADDR")]
+    addrs: Vec<String>,
+}
+
+pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    for addr in &flags.addrs {
+        if config::contact(addr).is_none() {
+            let text = format!("address {addr:?}: expected HOST:PORT such as 10.0.0.7:7946");
+            return Err(Failure::Misuse(text));
+        }
+    }
+    let (mut joined, mut failed) = (Vec::new(), Vec::new());
+    for addr in &flags.addrs {
+        match block_on(agent.put(&format!("/v1/agent/join/{}", segment(addr)), "")) {
+            Ok(_) => joined.push(addr.as_str()),
+            Err(Failure::Failed(text)) => failed.push(text),
+            Err(other) => return Err(other),
+        }
+    }
+    if joined.is_empty() {
+        return Err(Failure::Failed(failed.join("\n")));
+    }
+    failed.iter().for_each(|text| print_error(text));
+    print_line(&format!("joined through {}", joined.join(", ")))
+}

@@ -1,0 +1,101 @@
+//! `tidings keyspace`: declares and lists keyspaces.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::json;
+use tidings_settings::duration;
+
+use super::client::{Client, refused, segment};
+use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::failure::Failure;
+
+const PATH: &str = "/v1/tidings/keyspace";
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Keyspace {
+    /// Declare a keyspace for all nodes. Options that you omit keep their value.
+    Set {
+        name: String,
+        /// any, lww, register, counter, set, flag, map, max or min.
+        #[arg(long, value_name = "KIND")]
+        kind: Option<String>,
+        /// eventual or causal. Stronger guarantees need consensus, see `tidings advise`.
+        #[arg(long, value_name = "PROMISE")]
+        consistency: Option<String>,
+        /// How long plain values live unless a write sets another lifetime, such as 60s; 0s: forever.
+        #[arg(long, value_name = "TIME")]
+        lifetime: Option<String>,
+        /// How updates travel: push, pull (for updates that can wait) or push-pull.
+        #[arg(long, value_name = "MODE")]
+        mode: Option<String>,
+        /// on: members that read a key often receive its updates first.
+        #[arg(long, value_name = "on|off")]
+        hot: Option<String>,
+    },
+    /// List the keyspaces with their declarations.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Deserialize)]
+struct Record {
+    name: String,
+    kind: String,
+    consistency: String,
+    lifetime_ms: Option<u64>,
+    mode: String,
+    hot: bool,
+    declared: bool,
+}
+
+pub(crate) fn run(agent: &Client, command: &Keyspace) -> Result<(), Failure> {
+    match command {
+        Keyspace::List { json } => list(agent, *json),
+        Keyspace::Set { name, kind, consistency, lifetime, mode, hot } => {
+            let declaration = json!({
+                "kind": kind, "consistency": consistency, "lifetime": lifetime, "mode": mode,
+                "hot": hot,
+            });
+            let (url, body) = (format!("{PATH}/{}", segment(name)), declaration.to_string());
+            let answer = block_on(agent.answer(Method::PUT, &url, body.into()))?;
+            match answer.status.is_success() {
+                true => Ok(()),
+                false => {
+                    let text = String::from_utf8_lossy(&answer.body).into_owned();
+                    // A consistency that Tidings cannot give is misuse, like a misspelt one.
+                    if answer.status == hyper::StatusCode::NOT_IMPLEMENTED {
+                        return Err(Failure::Misuse(text));
+                    }
+                    Err(refused(answer.status, text))
+                }
+            }
+        }
+    }
+}
+
+fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get(PATH))?;
+    if json {
+        return print_json(&answer);
+    }
+    let records: Vec<Record> = read_json(&answer)?;
+    let shown = |ms| duration::show(Duration::from_millis(ms));
+    let lifetime = |r: &Record| r.lifetime_ms.map_or("-".to_owned(), shown);
+    let rows = records.iter().map(|r| {
+        let declared = if r.declared { "yes" } else { "no" }.to_owned();
+        let hot = if r.hot { "on" } else { "off" }.to_owned();
+        let words =
+            [r.kind.clone(), r.consistency.clone(), r.mode.clone(), hot, lifetime(r), declared];
+        [vec![plain(&r.name)], words.to_vec()].concat()
+    });
+    print_line(&table(
+        &["NAME", "KIND", "CONSISTENCY", "MODE", "HOT", "LIFETIME", "DECLARED"],
+        rows.collect(),
+    ))
+}

@@ -1,0 +1,43 @@
+//! `tidings completions` and `tidings man`: files that packages install beside the program.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap_mangen::Man;
+
+use super::args;
+use crate::failure::Failure;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Completions {
+    shell: clap_complete::Shell,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Pages {
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+}
+
+pub(crate) fn completions(flags: &Completions) -> Result<(), Failure> {
+    let mut script = Vec::new();
+    clap_complete::generate(flags.shell, &mut args::definition(), "tidings", &mut script);
+    super::print(&script)
+}
+
+/// Writes `tidings.1`, and a page such as `tidings-kv-get.1` for each command.
+pub(crate) fn pages(flags: &Pages) -> Result<(), Failure> {
+    let mut definition = args::definition();
+    definition.build();
+    let cannot = |error| Failure::Failed(format!("{}: {error}", flags.dir.display()));
+    write_pages(&definition, &flags.dir).map_err(cannot)
+}
+
+fn write_pages(command: &clap::Command, dir: &std::path::Path) -> std::io::Result<()> {
+    let page = Man::new(command.clone().disable_help_subcommand(true));
+    let mut file = std::fs::File::create(dir.join(page.get_filename()))?;
+    page.render(&mut file)?;
+    file.flush()?;
+    let shown = |command: &&clap::Command| !command.is_hide_set() && command.get_name() != "help";
+    command.get_subcommands().filter(shown).try_for_each(|command| write_pages(command, dir))
+}

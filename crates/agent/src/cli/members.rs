@@ -1,0 +1,90 @@
+//! `tidings members`: lists the members.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::client::Client;
+use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::failure::{Failure, print_error};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    /// Only members with this status: alive, suspect, failed, leaving or left.
+    #[arg(long, value_name = "STATUS")]
+    #[arg(value_parser = ["alive", "suspect", "failed", "leaving", "left"])]
+    status: Option<String>,
+    /// Only members with this tag. Repeat it to require several.
+    #[arg(long, short = 'l', value_name = "KEY[=VALUE]")]
+    tag: Vec<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Deserialize)]
+struct Member {
+    name: String,
+    addr: String,
+    status: String,
+    confirmed: bool,
+    #[serde(default)]
+    suppressed: bool,
+    id: String,
+    tags: BTreeMap<String, String>,
+}
+
+impl Member {
+    fn is_wanted(&self, flags: &Flags) -> bool {
+        let has = |wanted: &String| match wanted.split_once('=') {
+            Some((key, value)) => self.tags.get(key).is_some_and(|own| own == value),
+            None => self.tags.contains_key(wanted),
+        };
+        flags.status.as_ref().is_none_or(|status| *status == self.status)
+            && flags.tag.iter().all(has)
+    }
+}
+
+pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    let json = block_on(agent.get("/v1/tidings/members"))?;
+    if flags.json && flags.status.is_none() && flags.tag.is_empty() {
+        return print_json(&json);
+    }
+    if flags.json {
+        let mut members: Vec<Value> = read_json(&json)?;
+        members.retain(|member| Member::deserialize(member).is_ok_and(|m| m.is_wanted(flags)));
+        return print_json(Value::from(members).to_string().as_bytes());
+    }
+    let members: Vec<Member> = read_json(&json)?;
+    // An agent that cannot join looks like a healthy cluster of one.
+    if members.len() == 1
+        && let Err(Failure::Failed(why)) = block_on(agent.get("/readyz"))
+    {
+        print_error(&format!("this agent is not ready: {}", plain(&why)));
+    }
+    let members: Vec<Member> = members.into_iter().filter(|m| m.is_wanted(flags)).collect();
+    let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let mut red = vec![false]; // the header
+    red.extend(members.iter().map(|member| colours && member.status == "failed"));
+    let text =
+        table(&["NAME", "ADDRESS", "STATUS", "ID", "TAGS"], members.into_iter().map(row).collect());
+    text.lines().zip(red).try_for_each(|(line, red)| match red {
+        true => print_line(&format!("\x1b[31m{line}\x1b[0m")),
+        false => print_line(line),
+    })
+}
+
+fn row(member: Member) -> Vec<String> {
+    // Tags with a leading dot are for other agents.
+    let tags = member.tags.iter().filter(|(key, _)| !key.starts_with('.'));
+    let tags: Vec<String> = tags.map(|(key, value)| plain(&format!("{key}={value}"))).collect();
+    let status = match member.confirmed || member.status != "failed" {
+        true => member.status,
+        false => format!("{} (unconfirmed)", member.status),
+    };
+    let status = if member.suppressed { format!("{status} (flaps)") } else { status };
+    let id: String = member.id.chars().take(8).collect();
+    vec![plain(&member.name), member.addr, status, id, tags.join(" ")]
+}

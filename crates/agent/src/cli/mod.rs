@@ -1,0 +1,211 @@
+//! The commands, each with its flags in its own file, and what they share to run and to print.
+
+mod agent;
+mod aggregate;
+mod anomalies;
+pub(crate) mod args;
+mod backup;
+mod client;
+mod config;
+mod demo;
+mod event;
+mod flag;
+mod flags;
+mod force_leave;
+mod help;
+mod join;
+mod keygen;
+mod keys;
+mod keyspace;
+mod kv;
+#[cfg(feature = "lab")]
+mod lab;
+mod leave;
+mod manual;
+mod members;
+mod monitor;
+mod progress;
+mod receipt;
+mod reload;
+mod rtt;
+mod services;
+mod status;
+mod tags;
+mod why;
+
+use std::io::{ErrorKind, IsTerminal, Read, Write};
+
+use rustix::event::{PollFd, PollFlags};
+use rustix::io::Errno;
+use serde::de::DeserializeOwned;
+use tidings_proto::limits::VALUE_BYTES_MAX;
+use tokio::sync::oneshot;
+
+use self::args::Command;
+use self::client::Client;
+use crate::failure::Failure;
+use crate::name_service;
+
+/// Calls the function of each command.
+pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
+    name_service::use_built_in().map_err(Failure::Failed)?;
+    let agent = Client::new(&args.http_addr);
+    match args.command {
+        Command::Agent(flags) => agent::run(&flags),
+        Command::Demo(flags) => demo::run(&flags),
+        Command::Config(flags) => config::run(&flags),
+        Command::Members(flags) => members::run(&agent?, &flags),
+        Command::Services(flags) => services::run(&agent?, &flags),
+        Command::Status(flags) => status::run(&agent?, &flags),
+        Command::Trace(flags) => receipt::trace(&agent?, &flags),
+        Command::Anomalies(flags) => anomalies::run(&agent?, &flags),
+        Command::Why(flags) => why::run(&agent?, &flags),
+        Command::Rtt(flags) => rtt::run(&agent?, &flags),
+        Command::Join(flags) => join::run(&agent?, &flags),
+        Command::Leave => leave::run(&agent?),
+        Command::ForceLeave(flags) => force_leave::run(&agent?, &flags),
+        Command::Reload(flags) => reload::run(&agent?, &flags),
+        Command::Keygen(flags) => keygen::run(&flags),
+        Command::Keys(flags) => keys::run(&agent?, &flags),
+        Command::Keyspace(command) => keyspace::run(&agent?, &command),
+        Command::Kv(flags) => kv::run(&agent?, flags),
+        Command::Snapshot(command) => backup::run(&agent?, command),
+        Command::Aggregate(command) => aggregate::run(&agent?, command),
+        Command::Flag(command) => flag::run(&agent?, command),
+        Command::Tags(flags) => tags::run(&agent?, &flags),
+        Command::Event(command) => event::run(&agent?, command),
+        Command::Monitor(flags) => monitor::run(&agent?, &flags),
+        Command::Completions(flags) => manual::completions(&flags),
+        Command::Version => help::version(),
+        Command::Man(flags) => manual::pages(&flags),
+        #[cfg(feature = "lab")]
+        Command::Plan(flags) => lab::plan::run(agent, &flags),
+        #[cfg(feature = "lab")]
+        Command::Advise(flags) => lab::advise::run(&flags),
+        #[cfg(feature = "lab")]
+        Command::Sim(command) => lab::sim::run(command),
+        #[cfg(not(feature = "lab"))]
+        Command::WithoutLab { .. } => Err(Failure::Misuse(
+            "`sim`, `plan` and `advise` are not in this build: run `make build`, then use \
+             target/release/tidings"
+                .to_owned(),
+        )),
+    }
+}
+
+/// Runs a future to its end on this thread.
+fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    client::runtime()?.block_on(work)
+}
+
+/// Runs a command that follows events until its reader closes the output.
+fn follow(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    block_on(async {
+        tokio::select! {
+            result = work => result,
+            () = reader_gone() => Err(Failure::PipeClosed),
+        }
+    })
+}
+
+/// Completes when the reader of standard output closes it. A failed write would show this too, but
+/// there may be nothing to write for a long time.
+async fn reader_gone() {
+    let (gone, closed) = oneshot::channel();
+    std::thread::spawn(move || {
+        let out = std::io::stdout();
+        let mut fds = [PollFd::new(&out, PollFlags::empty())];
+        while rustix::event::poll(&mut fds, None) == Err(Errno::INTR) {}
+        if !fds[0].revents().is_empty() {
+            let _ = gone.send(());
+        }
+    });
+    if closed.await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Writes to standard output without buffering.
+fn print(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(output_failure)
+}
+
+fn output_failure(error: std::io::Error) -> Failure {
+    match error.kind() {
+        ErrorKind::BrokenPipe => Failure::PipeClosed,
+        _ => Failure::Failed(format!("standard output: {error}")),
+    }
+}
+
+fn print_line(text: &str) -> Result<(), Failure> {
+    print(format!("{text}\n").as_bytes())
+}
+
+/// Says on a terminal what was done. Scripts see only the exit code.
+fn confirm(text: &str) -> Result<(), Failure> {
+    if std::io::stdout().is_terminal() { print_line(text) } else { Ok(()) }
+}
+
+/// Prints JSON as the agent sent it, and a line end.
+fn print_json(json: &[u8]) -> Result<(), Failure> {
+    print(&[json, b"\n"].concat())
+}
+
+fn read_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(json)
+        .map_err(|error| Failure::Failed(format!("cannot parse the agent's response: {error}")))
+}
+
+fn read_stdin() -> Result<Vec<u8>, Failure> {
+    read_some(std::io::stdin().lock())
+        .map_err(|error| Failure::Failed(format!("standard input: {error}")))
+}
+
+/// Reads everything, but not much more than a value may have, because some sources never end.
+fn read_some(source: impl Read) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    source.take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Formats a count with its noun: "1 update", "2 updates".
+fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    let plural = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{plural}")
+}
+
+/// Formats rows as columns under a header.
+fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
+    let mut table = comfy_table::Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_header(header.to_vec());
+    table.add_rows(rows);
+    // The first column begins at the margin, even if its header is empty.
+    let line = |line: String| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned();
+    table.lines().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Escapes control characters in text from other nodes, so they cannot change the terminal.
+fn plain(text: &str) -> String {
+    text.chars()
+        .flat_map(|c| {
+            let escaped: Vec<char> =
+                if c.is_control() { c.escape_default().collect() } else { vec![c] };
+            escaped
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_align_with_their_columns() {
+        let row = |cells: [&str; 3]| cells.map(str::to_owned).to_vec();
+        let text = table(&["", "rounds", "time"], vec![row(["p50", "4", "1 s"])]);
+        assert_eq!(text, "     rounds  time\np50  4       1 s");
+    }
+}

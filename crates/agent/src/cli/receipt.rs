@@ -1,0 +1,165 @@
+//! `tidings trace`, `status --wait` and writes with `--receipt`: show which members have the data.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use hyper::body::Bytes;
+use hyper::{Method, StatusCode};
+use serde::Deserialize;
+
+use super::client::{Answer, Client, refused, segment, segment_of_bytes};
+use super::flags::timeout;
+use super::{block_on, counted, plain, print_json, print_line, read_json, table};
+use crate::failure::Failure;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Trace {
+    key: OsString,
+    #[arg(long, default_value = "kv", value_name = "NAME")]
+    keyspace: String,
+    /// How long to wait for the members, such as 5s.
+    #[arg(long, value_name = "DURATION", value_parser = timeout)]
+    timeout: Option<Duration>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Which members applied a write, and why the others did not.
+#[derive(Deserialize)]
+struct Receipt {
+    applied: usize,
+    elapsed_ms: f64,
+    have: Vec<Holder>,
+    missing: Vec<Missing>,
+}
+
+#[derive(Deserialize)]
+struct Holder {
+    name: String,
+    path: Option<String>,
+    hops: Option<u8>,
+    delay_ms: Option<f64>,
+}
+
+#[derive(Deserialize)]
+struct Missing {
+    name: String,
+    why: String,
+}
+
+#[derive(Deserialize)]
+struct Written {
+    tokens: Vec<String>,
+    receipt: Receipt,
+}
+
+#[derive(Deserialize)]
+struct TimedOut {
+    error: String,
+}
+
+/// Waits until all live members have the same state.
+pub(super) fn agreement(agent: &Client, flags: &super::status::Flags) -> Result<(), Failure> {
+    let url = format!("/v1/tidings/agreement?{}", timeout_of(flags.timeout));
+    let answer = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+    if flags.json {
+        return Ok(());
+    }
+    let receipt: Receipt = read_json(&answer.body)?;
+    let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
+    print_line(&format!("{members} in sync after {took:.0} ms"))
+}
+
+pub(crate) fn trace(agent: &Client, flags: &Trace) -> Result<(), Failure> {
+    let key = segment_of_bytes(flags.key.as_bytes());
+    let keyspace = segment(&flags.keyspace);
+    let timeout = timeout_of(flags.timeout);
+    let url = format!("/v1/tidings/trace/{key}?keyspace={keyspace}&{timeout}");
+    let answer = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+    if flags.json {
+        return Ok(());
+    }
+    let receipt: Receipt = read_json(&answer.body)?;
+    let mut rows: Vec<Vec<String>> = receipt.have.iter().map(row).collect();
+    rows.sort();
+    let missing = receipt.missing.iter();
+    rows.extend(missing.map(|m| vec![plain(&m.name), m.why.clone(), dash(), dash(), dash()]));
+    print_line(&table(&["MEMBER", "APPLIED", "PATH", "HOPS", "AFTER"], rows))
+}
+
+/// Writes a key and waits for its receipt.
+pub(super) fn put(
+    agent: &Client,
+    path: &str,
+    value: Vec<u8>,
+    wanted: (&str, Option<Duration>, bool),
+    json: bool,
+) -> Result<(), Failure> {
+    write(agent, (Method::PUT, path), value.into(), wanted, json)
+}
+
+/// Sends any change and waits for its receipt.
+pub(super) fn write(
+    agent: &Client,
+    (method, path): (Method, &str),
+    body: Bytes,
+    (receipt, timeout, durable): (&str, Option<Duration>, bool),
+    json: bool,
+) -> Result<(), Failure> {
+    let durable = if durable { "&durable" } else { "" };
+    let next = if path.contains('?') { '&' } else { '?' };
+    let url = format!("{path}{next}receipt={}&{}{durable}", segment(receipt), timeout_of(timeout));
+    let answer = ask(agent, timeout, method, &url, body, json)?;
+    if json {
+        return Ok(());
+    }
+    let written: Written = read_json(&answer.body)?;
+    let (members, took) = (counted(written.receipt.applied, "member"), written.receipt.elapsed_ms);
+    let token = written.tokens.join(" ");
+    print_line(&format!("applied by {members} after {took:.0} ms: {token}"))
+}
+
+fn timeout_of(timeout: Option<Duration>) -> String {
+    timeout.map_or(String::new(), |t| format!("timeout={}", tidings_settings::duration::show(t)))
+}
+
+/// Sends a request and prints the answer if `json` is set. A timeout is a failure, with the agent's
+/// text about the missing members.
+fn ask(
+    agent: &Client,
+    timeout: Option<Duration>,
+    method: Method,
+    url: &str,
+    body: Bytes,
+    json: bool,
+) -> Result<Answer, Failure> {
+    let answer = block_on(agent.with_extra_timeout(timeout).answer(method, url, body))?;
+    let timed_out = answer.status == StatusCode::GATEWAY_TIMEOUT;
+    if !answer.status.is_success() && !timed_out {
+        return Err(refused(answer.status, String::from_utf8_lossy(&answer.body).into_owned()));
+    }
+    if json {
+        print_json(&answer.body)?;
+    }
+    if timed_out {
+        return Err(Failure::Failed(read_json::<TimedOut>(&answer.body)?.error));
+    }
+    Ok(answer)
+}
+
+fn row(holder: &Holder) -> Vec<String> {
+    vec![
+        plain(&holder.name),
+        "yes".to_owned(),
+        holder.path.clone().unwrap_or_else(dash),
+        holder.hops.map_or_else(dash, |hops| hops.to_string()),
+        holder.delay_ms.map_or_else(dash, |ms| format!("{ms:.1} ms")),
+    ]
+}
+
+/// Stands for a value that is not known.
+fn dash() -> String {
+    "-".to_owned()
+}

@@ -1,0 +1,44 @@
+//! `tidings reload`: prints the settings that changed and those that need a restart.
+
+use serde_json::Value;
+
+use super::client::Client;
+use super::{block_on, plain, print_json, print_line, read_json};
+use crate::daemon::systemd::reload;
+use crate::failure::Failure;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    /// Load the keyring even if this cuts off a live member.
+    #[arg(long)]
+    force: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    let path = if flags.force { "/v1/tidings/reload?force" } else { "/v1/tidings/reload" };
+    let json = match reload::socket() {
+        Some(socket) => block_on(reload::request(&socket, flags.force))?.into(),
+        None => block_on(agent.put(path, ""))?,
+    };
+    if flags.json {
+        return print_json(&json);
+    }
+    let reloaded: Value = read_json(&json)?;
+    let names = |name: &str| {
+        let keys = reloaded[name].as_array().into_iter().flatten().filter_map(Value::as_str);
+        keys.map(plain).collect::<Vec<_>>().join(", ")
+    };
+    let (changed, restart, cut_off) = (names("changed"), names("needs_restart"), names("cut_off"));
+    print_line(&format!("changed: {}", if changed.is_empty() { "nothing" } else { &changed }))?;
+    if !cut_off.is_empty() {
+        let todo = "copy this keyring to them, then run `tidings reload` there";
+        print_line(&format!("cut off because they have none of these keys: {cut_off}; {todo}"))?;
+    }
+    match restart.is_empty() {
+        true => Ok(()),
+        false => print_line(&format!("needs a restart: {restart}")),
+    }
+}

@@ -1,0 +1,121 @@
+//! `tidings services`: lists the services of the cluster, or the instances of one.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use super::client::{Client, segment};
+use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::api::services::ServiceSummary;
+use crate::failure::Failure;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    /// Name of a service [default: all].
+    #[arg(value_name = "SERVICE")]
+    name: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// An instance as `/v1/health/service` returns it.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    node: Node,
+    service: Service,
+    checks: Vec<Check>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    #[serde(rename = "Node")]
+    name: String,
+    address: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Service {
+    #[serde(rename = "ID")]
+    id: String,
+    address: String,
+    port: u16,
+    tags: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Check {
+    name: String,
+    status: String,
+}
+
+impl Entry {
+    /// The worst status of its checks.
+    fn status(&self) -> &str {
+        let has = |status: &&str| self.checks.iter().any(|check| check.status == *status);
+        ["critical", "warning"].into_iter().find(has).unwrap_or("passing")
+    }
+
+    fn target(&self) -> String {
+        let own = Some(&self.service.address).filter(|address| !address.is_empty());
+        let address = own.unwrap_or(&self.node.address);
+        match address.contains(':') {
+            true => format!("[{address}]:{}", self.service.port),
+            false => format!("{address}:{}", self.service.port),
+        }
+    }
+}
+
+pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    let Some(name) = &flags.name else { return list(agent, flags.json) };
+    let json = block_on(agent.get(&format!("/v1/health/service/{}", segment(name))))?;
+    let entries: Vec<Entry> = read_json(&json)?;
+    if entries.is_empty() {
+        let text = format!("no node offers the service {name:?}: `tidings services` lists all");
+        return Err(Failure::Failed(text));
+    }
+    if flags.json {
+        return print_json(&json);
+    }
+    print_line(&table(
+        &["NODE", "ID", "ADDRESS", "STATUS", "TAGS"],
+        entries.iter().map(row).collect(),
+    ))
+}
+
+fn row(entry: &Entry) -> Vec<String> {
+    let Service { id, tags, .. } = &entry.service;
+    let bad = |check: &&Check| check.status != "passing";
+    let bad: Vec<String> = entry.checks.iter().filter(bad).map(|c| plain(&c.name)).collect();
+    let status = match bad.is_empty() {
+        true => entry.status().to_owned(),
+        false => format!("{} ({})", entry.status(), bad.join(", ")),
+    };
+    vec![plain(&entry.node.name), plain(id), plain(&entry.target()), status, plain(&tags.join(" "))]
+}
+
+fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get("/v1/tidings/services"))?;
+    if json {
+        return print_json(&answer);
+    }
+    let services: Vec<ServiceSummary> = read_json(&answer)?;
+    if services.is_empty() {
+        return print_line(&format!(
+            "no services yet. To register one:\n  curl -X PUT http://{}/v1/agent/service/register -d \
+             '{{\"Name\": \"web\", \"Port\": 8080}}'",
+            agent.authority()
+        ));
+    }
+    let row = |service: ServiceSummary| {
+        let all = service.passing + service.warning + service.critical;
+        let tags: BTreeSet<String> = service.tags.iter().map(|tag| plain(tag)).collect();
+        let tags: Vec<String> = tags.into_iter().collect();
+        vec![plain(&service.name), format!("{} of {all}", service.passing), tags.join(" ")]
+    };
+    print_line(&table(&["SERVICE", "PASSING", "TAGS"], services.into_iter().map(row).collect()))
+}

@@ -1,0 +1,60 @@
+//! `tidings tags`: lists and changes the tags of the agent's node.
+
+use std::collections::BTreeMap;
+
+use clap::Subcommand;
+
+use super::client::Client;
+use super::{block_on, confirm, plain, print_json, print_line, read_json};
+use crate::failure::Failure;
+
+const PATH: &str = "/v1/tidings/tags";
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Tags {
+    /// Set tags.
+    Set {
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        tags: Vec<String>,
+    },
+    /// Remove tags.
+    Unset {
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
+    /// List the tags.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+pub(crate) fn run(agent: &Client, command: &Tags) -> Result<(), Failure> {
+    let changes: BTreeMap<&str, Option<&str>> = match command {
+        Tags::List { json } => return list(agent, *json),
+        Tags::Set { tags } => tags
+            .iter()
+            .map(|tag| match tag.split_once('=').filter(|(key, _)| !key.is_empty()) {
+                Some((key, value)) => Ok((key, Some(value))),
+                None => Err(Failure::Misuse(format!("tag {tag:?}: expected KEY=VALUE"))),
+            })
+            .collect::<Result<_, Failure>>()?,
+        Tags::Unset { keys } => keys.iter().map(|key| (key.as_str(), None)).collect(),
+    };
+    let body = serde_json::to_vec(&changes).map_err(|e| Failure::Failed(e.to_string()))?;
+    block_on(agent.put(PATH, body))?;
+    confirm("the tags have changed")
+}
+
+fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+    let answer = block_on(agent.get(PATH))?;
+    if json {
+        return print_json(&answer);
+    }
+    let tags: BTreeMap<String, String> = read_json(&answer)?;
+    for (key, value) in tags {
+        print_line(&plain(&format!("{key}={value}")))?;
+    }
+    Ok(())
+}

@@ -1,8 +1,0 @@
-//! `tidings agent`: runs the agent in the foreground.
-
-use crate::config::flags::Agent;
-use crate::{Failure, daemon};
-
-pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
-    daemon::run(flags)
-}

@@ -1,0 +1,361 @@
+//! Runs an agent: starts the node and its HTTP interface, reacts to signals, and leaves the cluster
+//! at the end.
+
+pub(crate) mod systemd;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings::config::Zones;
+use tidings::errors::CommandError;
+use tidings::keyring::Rekeyed;
+use tidings::{Config, Node, StartError};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
+
+use crate::checks::{self, Defined, Registrar, Saved};
+use crate::config::flags::Agent;
+use crate::config::{self, Loaded, Settings};
+#[cfg(feature = "dns")]
+use crate::dns::Dns;
+use crate::failure::Failure;
+use crate::http::{self, AgentInfo, App, Guard, ReloadRequest, Reloaded};
+use crate::log::{self, Log};
+use crate::os;
+
+/// How long a leaving agent waits for its peers to hear of it.
+const LEAVE_WAIT: Duration = Duration::from_secs(5);
+/// How long the answer to a leave over HTTP may take to reach its caller.
+const LAST_ANSWER_WAIT: Duration = Duration::from_millis(50);
+/// Between two samples of the counters, for rates.
+const SAMPLE_PERIOD: Duration = Duration::from_secs(10);
+
+/// Runs an agent in the foreground until it has left.
+pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
+    if let Some(parent) = flags.die_with_parent
+        && !os::die_with_parent(parent)
+    {
+        return Err(Failure::Failed(format!("--die-with-parent {parent}: that process is gone")));
+    }
+    let loaded = config::load(flags)?;
+    let log = log::start(loaded.settings.log_level);
+    os::set_mmap_threshold();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))?;
+    let result = runtime.block_on(run_until_stopped(flags, loaded, &log));
+    log.flush();
+    runtime.shutdown_background();
+    result
+}
+
+/// Reloads asked for over HTTP that wait; further callers wait for room.
+const RELOADS_WAITING_MAX: usize = 4;
+
+/// What a signal asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SignalAction {
+    End,
+    Reload,
+}
+
+/// The signals that an agent answers.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    fn install() -> io::Result<Signals> {
+        Ok(Signals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    /// SIGTERM or SIGINT; hangups meanwhile are forgotten.
+    async fn end(&mut self) {
+        while self.next().await == SignalAction::Reload {}
+    }
+
+    async fn next(&mut self) -> SignalAction {
+        tokio::select! {
+            _ = self.terminate.recv() => SignalAction::End,
+            _ = self.interrupt.recv() => SignalAction::End,
+            _ = self.hangup.recv() => SignalAction::Reload,
+        }
+    }
+}
+
+async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
+    let mut signals = Signals::install()
+        .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
+    let wanted = loaded.settings.http;
+    let guard = Guard::new(&loaded, wanted)?;
+    let services = service_files(&loaded.settings)?;
+    let data_dir = loaded.settings.data_dir.clone();
+    let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
+    let listener = http::listen(wanted).map_err(|error| {
+        Failure::Failed(format!("http {wanted}: {}", bind_reason(&error, "Consul", "--http")))
+    })?;
+    let http = listener.local_addr().unwrap_or(wanted);
+    #[cfg(feature = "dns")]
+    let dns = Dns::bind(&loaded)?;
+    let node = tokio::select! {
+        node = start(&loaded.settings) => node?,
+        () = signals.end() => return Ok(()),
+    };
+    let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
+    let (reload_orders, mut reloads) = mpsc::channel(RELOADS_WAITING_MAX);
+    systemd::reload::serve(reload_orders.clone())?;
+    let about = AgentInfo::new(&loaded.settings, http);
+    let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
+        .map_err(|error| Failure::Failed(format!("services: {error}")))?;
+    let app = App::new(node.clone(), about, registrar, guard, newest_ms, reload_orders);
+    let app = Arc::new(app);
+    let listener = listener.into_std();
+    listener
+        .and_then(|listener| http::start(listener, Arc::clone(&app), os::raise_file_limit()))
+        .map_err(|error| Failure::Failed(format!("http {http}: {error}")))?;
+    #[cfg(feature = "dns")]
+    if let Some(dns) = dns {
+        tracing::info!(dns = %dns.addr(), "answering DNS queries");
+        dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
+    }
+    tokio::spawn(sample(Arc::clone(&app)));
+    tokio::spawn(systemd::supervise(node.clone()));
+    tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
+    warn_about(&loaded.settings, &node);
+    loop {
+        tokio::select! {
+            action = signals.next() => match action {
+                SignalAction::Reload => note_reload(&reload(flags, &mut loaded, &app, log, false).await),
+                SignalAction::End => {
+                    tracing::info!("leaving");
+                    systemd::stopping();
+                    leave(&node, &mut signals).await;
+                    break;
+                }
+            },
+            Some(ReloadRequest { force, answer }) = reloads.recv() => {
+                let result = reload(flags, &mut loaded, &app, log, force).await;
+                note_reload(&result);
+                let _ = answer.send(result); // who asked may have gone
+            }
+            () = app.leaving.notified() => {
+                tokio::time::sleep(LAST_ANSWER_WAIT).await;
+                break;
+            }
+            reason = node.stopped() => match reason {
+                Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
+                None => break,
+            },
+        }
+    }
+    node.stop().await;
+    tracing::info!("agent ended");
+    Ok(())
+}
+
+/// Logs what an operator may not have meant.
+fn warn_about(settings: &Settings, node: &Node) {
+    if settings.advertised().is_none() && node.addr().ip().is_loopback() {
+        tracing::warn!(
+            "this host has no route to others yet: it takes an address once it has one, or from --advertise"
+        );
+    }
+    if settings.plaintext && settings.keyring.is_none() {
+        tracing::warn!("no encryption: anyone who can reach {} can write any data", node.addr());
+    }
+}
+
+/// The services and checks that are defined in files.
+fn service_files(settings: &Settings) -> Result<Defined, Failure> {
+    let Some(path) = &settings.services else { return Ok(Defined::default()) };
+    checks::read_files(path, settings.scripts).map_err(Failure::Misuse)
+}
+
+async fn start(settings: &Settings) -> Result<Node, Failure> {
+    let mut builder = Node::builder(settings.name.clone())
+        .bind(settings.bind.to_string())
+        .config(settings.gossip.clone())
+        .cluster(settings.gossip.cluster.clone())
+        .join(settings.join.clone());
+    if let Some(addr) = settings.advertised() {
+        builder = builder.advertise(addr);
+    }
+    if let Some(dir) = &settings.data_dir {
+        builder = builder.data_dir(dir.clone());
+    }
+    if let Some(file) = &settings.keyring {
+        builder = builder.keyring(file.clone());
+    }
+    if settings.plaintext {
+        builder = builder.plaintext();
+    }
+    for (key, value) in &settings.tags {
+        builder = builder.tag(key.clone(), value.clone());
+    }
+    for (name, policy) in &settings.keyspaces {
+        builder = builder.keyspace(name, *policy);
+    }
+    builder.start().await.map_err(|error: StartError| {
+        let text = match &error {
+            StartError::Bind { addr, source } => {
+                format!("gossip {addr}: {}", bind_reason(source, "Serf", "--bind"))
+            }
+            error => error.to_string(),
+        };
+        if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
+    })
+}
+
+/// The latest time that an entry bears.
+fn newest_ms(view: &tidings_proto::View<'_>) -> u64 {
+    let keyspaces = view.keyspaces();
+    let entries = keyspaces.iter().flat_map(|name| view.entries(name, b""));
+    entries.map(|entry| entry.timestamp.wall_ms()).max().unwrap_or(0)
+}
+
+/// Tells the cluster; a second signal ends the wait.
+async fn leave(node: &Node, signals: &mut Signals) {
+    tokio::select! {
+        result = tokio::time::timeout(LEAVE_WAIT, node.leave()) => match result {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!("cannot leave: {error}"),
+            Err(_) => tracing::warn!("leaving the cluster timed out: stopping anyway"),
+        },
+        () = signals.end() => tracing::warn!("stopping without waiting for the leave to finish"),
+    }
+}
+
+/// Takes over what can change while running. An error says what changed all the same.
+async fn reload(
+    flags: &Agent,
+    running: &mut Loaded,
+    app: &App,
+    log: &Log,
+    force: bool,
+) -> Result<Reloaded, Failure> {
+    let nothing = |failure: Failure| failure.after("nothing changed");
+    let newer = config::load(flags).map_err(nothing)?;
+    let rekeyed = reload_keyring(&running.settings, &app.node, force).await.map_err(nothing)?;
+    let reloaded = reload_settings(running, newer, app, log).await;
+    match reloaded {
+        Ok(mut reloaded) => {
+            reloaded.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
+            Ok(Reloaded { cut_off: rekeyed.cut_off, ..reloaded })
+        }
+        Err(failure) if rekeyed.changed => Err(failure.after("nothing changed but the keyring")),
+        Err(failure) => Err(nothing(failure)),
+    }
+}
+
+async fn reload_keyring(settings: &Settings, node: &Node, force: bool) -> Result<Rekeyed, Failure> {
+    if settings.keyring.is_none() {
+        return Ok(Rekeyed::default());
+    }
+    let rekeyed = node.reload_keyring(force).await;
+    let rekeyed = rekeyed.map_err(|error| Failure::Misuse(error.to_string()))?;
+    for name in &rekeyed.cut_off {
+        tracing::warn!("reload: {name} is cut off: it has no key in common with this node");
+    }
+    Ok(rekeyed)
+}
+
+async fn reload_settings(
+    running: &mut Loaded,
+    newer: Loaded,
+    app: &App,
+    log: &Log,
+) -> Result<Reloaded, Failure> {
+    let guard = Guard::new(&newer, running.settings.http)?;
+    let services = service_files(&newer.settings)?;
+    let (mut changed, restart) = running.differing(&newer);
+    apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
+        |error| match error {
+            tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
+                Failure::Misuse(error.to_string())
+            }
+            _ => Failure::Failed(error.to_string()),
+        },
+    )?;
+    log.set_level(newer.settings.log_level);
+    app.about.set_profile(&newer.settings.profile);
+    if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
+        changed.push("http_tokens".to_owned()); // the same file with other tokens
+    }
+    if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
+        changed.push("services".to_owned()); // the same path with other services
+    }
+    running.apply_reloadable(newer);
+    Ok(Reloaded { changed, restart, cut_off: Vec::new() })
+}
+
+/// Tags may be refused for their size, so they come first.
+async fn apply_settings(old: &Settings, new: &Settings, node: &Node) -> Result<(), tidings::Error> {
+    let differs = |(key, value): &(&String, &String)| old.tags.get(*key) != Some(*value);
+    let set: Vec<(String, String)> =
+        new.tags.iter().filter(differs).map(|(key, value)| (key.clone(), value.clone())).collect();
+    let unset: Vec<String> =
+        old.tags.keys().filter(|key| !new.tags.contains_key(*key)).cloned().collect();
+    if !set.is_empty() || !unset.is_empty() {
+        // The tag `zone` and the list of zones may change together: any zone will do meanwhile.
+        let any = Config { zones: Zones::default(), ..old.gossip.clone() };
+        node.reconfigure(any).await?;
+        if let Err(error) = node.set_tags(set, unset).await {
+            node.reconfigure(old.gossip.clone()).await?;
+            return Err(error);
+        }
+    }
+    let cluster = old.gossip.cluster.clone();
+    node.reconfigure(Config { cluster, ..new.gossip.clone() }).await?;
+    node.set_seed_names(new.join.clone()).await
+}
+
+/// Says in the log what a reload came to.
+fn note_reload(result: &Result<Reloaded, Failure>) {
+    match result {
+        Ok(Reloaded { changed, restart, .. }) => {
+            for key in restart {
+                tracing::warn!("reload: {key} changed in the settings, but needs a restart");
+            }
+            let changed =
+                if changed.is_empty() { "nothing".to_owned() } else { changed.join(", ") };
+            tracing::info!("reload done: changed {changed}");
+        }
+        Err(Failure::Misuse(text) | Failure::Failed(text)) => {
+            tracing::error!("reload refused, {text}");
+        }
+        Err(Failure::PipeClosed) => {}
+    }
+}
+
+/// Samples the counters now and then, so that rates need no second question.
+async fn sample(app: Arc<App>) {
+    loop {
+        let Ok(sent_received) =
+            app.node.query(|_, stats| (stats.datagrams_sent, stats.datagrams_received)).await
+        else {
+            return;
+        };
+        app.rates.note(sent_received);
+        tokio::time::sleep(SAMPLE_PERIOD).await;
+    }
+}
+
+/// `other` is the program that has the same default port, and `flag` sets another one.
+fn bind_reason(error: &io::Error, other: &str, flag: &str) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!(
+            "the port is taken, perhaps by another agent or by {other}; {flag} sets another one"
+        ),
+        io::ErrorKind::AddrNotAvailable => "this host does not have the address".to_owned(),
+        io::ErrorKind::PermissionDenied => "no permission for this port".to_owned(),
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,70 @@
+//! The API of Consul, with the fields that its clients expect.
+
+mod agent;
+mod catalog;
+mod coordinates;
+mod events;
+mod filter;
+mod health;
+mod services;
+mod shape;
+mod status;
+mod unimplemented;
+
+use std::sync::Arc;
+
+use axum::routing::{get, put};
+use axum::{Router, middleware};
+
+use super::kv;
+use super::server::{App, gzip};
+
+pub(super) use unimplemented::no_endpoint;
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    let kv_methods = || get(kv::consul_read).put(kv::consul_write).delete(kv::consul_delete);
+    Router::new()
+        .route("/v1/agent/members", get(agent::members))
+        .route("/v1/agent/self", get(agent::this_agent))
+        .route("/v1/agent/join/{addr}", put(agent::join))
+        .route("/v1/agent/leave", put(agent::leave))
+        .route("/v1/agent/reload", put(agent::reload))
+        .route("/v1/agent/force-leave/{node}", put(agent::force_leave))
+        .route("/v1/event/fire/{name}", put(events::fire))
+        .route("/v1/event/list", get(events::events))
+        .route("/v1/coordinate/nodes", get(coordinates::nodes))
+        .route("/v1/kv", kv_methods())
+        .route("/v1/kv/", kv_methods())
+        .route("/v1/kv/{*key}", kv_methods())
+        .merge(discovery())
+}
+
+/// Services, checks and nodes. Their long answers are compressed.
+fn discovery() -> Router<Arc<App>> {
+    Router::new()
+        .route("/v1/agent/services", get(services::services))
+        .route("/v1/agent/checks", get(services::checks))
+        .route("/v1/agent/maintenance", put(services::maintain_node))
+        .route("/v1/agent/service/register", put(services::register))
+        .route("/v1/agent/service/{id}", get(services::service))
+        .route("/v1/agent/service/deregister/{*id}", put(services::deregister))
+        .route("/v1/agent/service/maintenance/{*id}", put(services::maintain_service))
+        .route("/v1/agent/check/register", put(services::register_check))
+        .route("/v1/agent/check/deregister/{*id}", put(services::deregister_check))
+        .route("/v1/agent/check/pass/{*id}", put(services::pass))
+        .route("/v1/agent/check/warn/{*id}", put(services::warn))
+        .route("/v1/agent/check/fail/{*id}", put(services::fail))
+        .route("/v1/agent/check/update/{*id}", put(services::update))
+        .route("/v1/catalog/datacenters", get(catalog::datacenters))
+        .route("/v1/catalog/nodes", get(catalog::nodes))
+        .route("/v1/catalog/node/{name}", get(catalog::node))
+        .route("/v1/catalog/services", get(catalog::services))
+        .route("/v1/catalog/service/{name}", get(catalog::service))
+        .route("/v1/health/service/{name}", get(health::service))
+        .route("/v1/health/checks/{name}", get(health::checks))
+        .route("/v1/health/node/{name}", get(health::node))
+        .route("/v1/health/state/{state}", get(health::state))
+        .route("/v1/status/leader", get(status::leader))
+        .route("/v1/status/peers", get(status::peers))
+        .layer(middleware::from_fn(gzip::compress))
+}

@@ -1,0 +1,28 @@
+//! Consul's status endpoints: the leader and its peers.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+
+use crate::http::server::query::Query;
+use crate::http::server::{ApiError, App, json};
+
+/// `/v1/status/leader`: there is no leader. Clients only check that the answer is not empty, so it
+/// is the address of this agent.
+pub(super) async fn leader(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    json(&app.node.addr(), query.pretty())
+}
+
+/// `/v1/status/peers`: the addresses of all live members.
+pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let live = |view: &tidings_proto::View<'_>| -> Vec<_> {
+        view.members().filter(|m| view.is_live(m.id)).map(|m| m.addr).collect()
+    };
+    let mut peers = app.node.query(move |view, _| live(view)).await?;
+    peers.sort_unstable();
+    json(&peers, query.pretty())
+}

@@ -1,0 +1,80 @@
+//! Receipts, agreement and traces over HTTP. If members are missing at the deadline, the answer is
+//! 504 with their names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+use tidings::Error;
+use tidings::kv::{Hlc, Run};
+use tidings::receipt::{Receipt, Receipted, Version};
+
+use super::ready::ready;
+use crate::http::server::query::{Query, path_bytes};
+use crate::http::server::receipt::{ReceiptRequest, outcome, timeout};
+use crate::http::server::{ApiError, App, json as answer};
+
+/// How long a request for agreement waits for a node that is joining, if it names no timeout.
+const JOINING_MAX: Duration = Duration::from_secs(10);
+const TRACE_PREFIX: &str = "/v1/tidings/trace/";
+
+/// Waits for a write by its token, or for a version of a key by its timestamp.
+pub(super) async fn receipt(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let need = ReceiptRequest::parse(&query)?.map_or(Receipt::All, |wanted| wanted.receipt);
+    let wanted =
+        ReceiptRequest { receipt: need, timeout: timeout(&query)?, durable: query.has("durable") };
+    let waiting = match (query.text("token"), query.bytes("key")) {
+        (Some(token), _) => {
+            let token: tidings_proto::Token =
+                token.parse().map_err(|error| ApiError::bad(format!("{error}")))?;
+            app.node.receipt(Run::from(token.0), need)
+        }
+        (None, Some(key)) => {
+            let stamp = query.text("stamp").map_or(Ok(0), |text| text.parse::<u64>());
+            let stamp = stamp.map_err(|_| ApiError::bad("stamp: expected a number"))?;
+            let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
+            app.node.keyspace(keyspace).wait_until(key, Version::Timestamp(Hlc(stamp)), need)
+        }
+        (None, None) => return Err(ApiError::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
+    };
+    respond(wanted.of(waiting).await, query.pretty())
+}
+
+/// Waits until all live members know the same members and have the same state.
+pub(super) async fn agreement(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let wanted =
+        ReceiptRequest { receipt: Receipt::All, timeout: timeout(&query)?, durable: false };
+    // A node that is still joining agrees with nobody but itself.
+    let joining = wanted.timeout.unwrap_or(JOINING_MAX);
+    let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+    ready(&app.node, joining).await.map_err(unavailable)?;
+    respond(wanted.of(app.node.agreement()).await, query.pretty())
+}
+
+/// How the latest write of a key reached each member.
+pub(super) async fn trace(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let key = path_bytes(uri.path(), TRACE_PREFIX);
+    let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
+    respond(app.node.trace(keyspace, key, timeout(&query)?).await, query.pretty())
+}
+
+fn respond(result: Result<Receipted, Error>, pretty: bool) -> Result<Response, ApiError> {
+    let (status, mut receipt, error) = outcome(result)?;
+    if let Some(error) = error {
+        receipt["error"] = json!(error);
+    }
+    Ok((status, answer(&receipt, pretty)?).into_response())
+}

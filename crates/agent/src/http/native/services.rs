@@ -1,0 +1,32 @@
+//! Lists all services with the number of their instances by health.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use tidings::services::Health;
+
+use crate::api::services::ServiceSummary;
+use crate::http::server::query::Query;
+use crate::http::server::{ApiError, App, json};
+
+/// `/v1/tidings/services`: all services with the number of instances by health.
+pub(super) async fn summaries(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let names = app.catalog.names().borrow().clone();
+    let summary = |(name, tags): (&Arc<str>, &BTreeSet<String>)| {
+        let listing = app.catalog.service(name);
+        let count = |health| listing.instances.iter().filter(|i| i.health() == health).count();
+        ServiceSummary {
+            name: name.to_string(),
+            tags: tags.clone(),
+            passing: count(Health::Passing),
+            warning: count(Health::Warning),
+            critical: count(Health::Critical),
+        }
+    };
+    json(&names.tags.iter().map(summary).collect::<Vec<_>>(), query.pretty())
+}

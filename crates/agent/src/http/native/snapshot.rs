@@ -1,0 +1,68 @@
+//! Snapshots over HTTP: `GET` takes one, and `PUT` restores one.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use tidings::Error;
+use tidings_proto::View;
+
+use crate::backup::capture::Capture;
+use crate::backup::file::{LINE_BYTES_MAX, Reader, Writer};
+use crate::backup::record::{Record, Selection};
+use crate::backup::restore::{self, Mode};
+use crate::http::server::budget::Footprint;
+use crate::http::server::listing::InUse;
+use crate::http::server::query::Query;
+use crate::http::server::{ApiError, App, body_within, chunks, json};
+
+pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let selection = selection(&query);
+    let take = move |view: &View<'_>, in_use: &mut InUse| {
+        // An agent that has not found its cluster would give an empty backup that looks complete.
+        view.why_not_synced().map_or(Ok(()), Err).map_err(Error::Refused)?;
+        let mut signatures = 0_u64;
+        let capture = Capture::take(view, &selection, |keyspace| {
+            let (entries, signature) = in_use.list(view, keyspace, &selection.prefix);
+            signatures = signatures.wrapping_add(signature);
+            entries
+        });
+        capture.map(|it| (it, signatures)).map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))
+    };
+    let (capture, signatures) = app.listings.in_turn(&app.node, take).await??;
+    let footprint = Footprint::of(capture.entries(), Some(signatures));
+    let (mut records, mut writer) = (capture.records(), Writer::default());
+    let body = chunks::body(move |out| match records.next() {
+        Some(record) => writer.record(&record, out).map(|()| true),
+        None => writer.finish(out).map(|()| false),
+    });
+    let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
+    Ok((kind, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
+}
+
+/// The command sends a large snapshot as many small ones.
+pub(super) async fn restore(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let _turn = app.restoring.lock().await;
+    let body = body_within(body, LINE_BYTES_MAX, "snapshot").await?;
+    let read = move || Reader::new(&body[..])?.collect::<Result<Vec<Record>, String>>();
+    let read = tokio::task::spawn_blocking(read).await.map_err(ApiError::internal)?;
+    let (mut records, selection) = (read.map_err(ApiError::bad)?, selection(&query));
+    records.retain(|record| selection.has(record));
+    let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
+    unsynced.map_or(Ok(()), Err).map_err(Error::Refused)?;
+    let mode = if query.has("import") { Mode::Import } else { Mode::Restore };
+    let outcome = restore::restore(&app.node, records, mode).await?;
+    let status = if outcome.refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    Ok((status, json(&outcome, query.pretty())?).into_response())
+}
+
+fn selection(query: &Query) -> Selection {
+    Selection::new(query.text("keyspace"), query.bytes("prefix").map(<[u8]>::to_vec))
+}

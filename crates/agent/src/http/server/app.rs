@@ -1,0 +1,153 @@
+//! The state that all handlers share.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use tidings::Node;
+use tidings::services::Catalog;
+use tokio::sync::{Notify, mpsc};
+
+use super::guard::Guard;
+use super::reload::ReloadRequest;
+use super::{ApiError, blocking, feed, listing, query};
+use crate::checks::Registrar;
+use crate::config::Settings;
+use crate::journal::Journal;
+use crate::os;
+
+/// Samples kept to compute rates: those of one minute.
+const SAMPLES_MAX: usize = 6;
+
+/// State that all handlers share.
+pub(crate) struct App {
+    pub(crate) node: Node,
+    pub(crate) about: AgentInfo,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) registrar: Arc<Registrar>,
+    pub(crate) guard: Mutex<Guard>,
+    pub(crate) journal: Journal,
+    pub(crate) rates: Rates,
+    /// Signalled when a leave over HTTP is done.
+    pub(crate) leaving: Notify,
+    pub(crate) reloads: mpsc::Sender<ReloadRequest>,
+    pub(crate) feed: feed::Feed,
+    pub(crate) watch_missed: AtomicU64,
+    /// Added to the index of entries, so that it never falls, not even after a restart.
+    pub(crate) index_base: u64,
+    pub(crate) listings: listing::Listings,
+    /// Two restores at once would both add what a counter lacks.
+    pub(crate) restoring: tokio::sync::Mutex<()>,
+}
+
+/// Facts about the agent itself. Only a reload changes some of them.
+pub(crate) struct AgentInfo {
+    pub(crate) http: SocketAddr,
+    pub(crate) cluster: String,
+    pub(crate) datacenter: String,
+    pub(crate) profile: Mutex<String>,
+    pub(crate) data_dir: Option<String>,
+    pub(crate) started: Instant,
+    pub(crate) started_ms: u64,
+}
+
+/// Counters of the last minute.
+#[derive(Default)]
+pub(crate) struct Rates {
+    samples: Mutex<VecDeque<(Instant, u64, u64)>>,
+}
+
+impl App {
+    /// `newest_ms` is the latest timestamp of the entries at the start.
+    pub(crate) fn new(
+        node: Node,
+        about: AgentInfo,
+        registrar: Arc<Registrar>,
+        guard: Guard,
+        newest_ms: u64,
+        reloads: mpsc::Sender<ReloadRequest>,
+    ) -> App {
+        // Microseconds since 1970: no node applies that many changes in its lifetime.
+        let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
+        App {
+            catalog: node.catalog(),
+            registrar,
+            node,
+            about,
+            guard: Mutex::new(guard),
+            journal: Journal::default(),
+            rates: Rates::default(),
+            leaving: Notify::new(),
+            reloads,
+            feed: feed::Feed::default(),
+            watch_missed: AtomicU64::new(0),
+            index_base,
+            listings: listing::Listings::default(),
+            restoring: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// The name that clients of Consul expect.
+    pub(crate) fn datacenter(&self) -> &str {
+        &self.about.datacenter
+    }
+
+    /// Waits as the query says until any service or member changes. Returns the index.
+    pub(crate) async fn follow_all(&self, query: &query::Query) -> Result<u64, ApiError> {
+        blocking::Wait::parse(query)?.follow(self.catalog.latest(), |index| *index).await
+    }
+
+    /// Returns whether the tokens have changed.
+    pub(crate) fn replace_guard(&self, guard: Guard) -> bool {
+        let mut current = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
+        let differ = !guard.has_tokens_of(&current);
+        *current = guard;
+        differ
+    }
+}
+
+impl AgentInfo {
+    pub(crate) fn new(settings: &Settings, http: SocketAddr) -> AgentInfo {
+        AgentInfo {
+            http,
+            cluster: settings.gossip.cluster.clone(),
+            datacenter: settings.datacenter.clone(),
+            profile: Mutex::new(settings.profile.clone()),
+            data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
+            started: Instant::now(),
+            started_ms: os::unix_ms(),
+        }
+    }
+
+    pub(crate) fn set_profile(&self, name: &str) {
+        if let Ok(mut profile) = self.profile.lock() {
+            name.clone_into(&mut profile);
+        }
+    }
+
+    pub(crate) fn profile(&self) -> String {
+        self.profile.lock().map(|profile| profile.clone()).unwrap_or_default()
+    }
+}
+
+impl Rates {
+    pub(crate) fn note(&self, (sent, received): (u64, u64)) {
+        let Ok(mut samples) = self.samples.lock() else { return };
+        if samples.len() == SAMPLES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back((Instant::now(), sent, received));
+    }
+
+    /// Datagrams sent and received per second over the last minute.
+    pub(crate) fn per_second(&self, sent: u64, received: u64) -> (f64, f64) {
+        let Ok(samples) = self.samples.lock() else { return (0.0, 0.0) };
+        let Some((at, sent_then, received_then)) = samples.front() else { return (0.0, 0.0) };
+        let seconds = at.elapsed().as_secs_f64().max(0.001);
+        let rate =
+            |now: u64, then: u64| (now.saturating_sub(then) as f64 / seconds * 10.0).round() / 10.0;
+        (rate(sent, *sent_then), rate(received, *received_then))
+    }
+}

@@ -1,0 +1,99 @@
+//! Answers that are rendered piece by piece, as fast as the client reads them.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, Bytes};
+use serde::Serialize;
+
+/// Pieces are joined until a chunk has this size.
+pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
+
+/// A body from `render`, which appends the next piece and returns whether more will follow. If all
+/// fit into one chunk, the answer has a `Content-Length`.
+pub(crate) fn body<R>(render: R) -> io::Result<Body>
+where
+    R: FnMut(&mut Vec<u8>) -> io::Result<bool> + Send + Unpin + 'static,
+{
+    let mut chunks = Chunks { render, more: true, ready: None };
+    let first = chunks.render_chunk()?;
+    Ok(match chunks.more {
+        true => Body::from_stream(Chunks { ready: Some(first), ..chunks }),
+        false => Body::from(first),
+    })
+}
+
+/// A list in JSON, indented on request.
+pub(crate) fn json_list<T: Serialize + Send + Unpin + 'static>(
+    items: impl Iterator<Item = T> + Send + Unpin + 'static,
+    pretty: bool,
+) -> io::Result<Body> {
+    let (mut items, mut opening) = (items.peekable(), b'[');
+    body(move |out| {
+        out.push(std::mem::replace(&mut opening, b','));
+        match items.next() {
+            Some(item) if pretty => {
+                for line in serde_json::to_string_pretty(&item)?.lines() {
+                    out.extend_from_slice(b"\n  ");
+                    out.extend_from_slice(line.as_bytes());
+                }
+                out.extend(items.peek().is_none().then_some(b'\n'));
+            }
+            Some(item) => serde_json::to_writer(&mut *out, &item)?,
+            None => {}
+        }
+        out.extend(items.peek().is_none().then_some(b']'));
+        Ok(items.peek().is_some())
+    })
+}
+
+struct Chunks<R> {
+    render: R,
+    more: bool,
+    ready: Option<Bytes>,
+}
+
+impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool>> Chunks<R> {
+    fn render_chunk(&mut self) -> io::Result<Bytes> {
+        let mut chunk = Vec::new();
+        while self.more && chunk.len() < CHUNK_BYTES {
+            self.more = (self.render)(&mut chunk)?;
+        }
+        Ok(chunk.into())
+    }
+}
+
+impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool> + Unpin> futures_core::Stream for Chunks<R> {
+    type Item = io::Result<Bytes>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ready.is_some() || !self.more {
+            return Poll::Ready(self.ready.take().map(Ok));
+        }
+        self.ready = Some(self.render_chunk()?);
+        // Other clients get a turn after each chunk.
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_list_has_the_same_bytes_as_one_that_is_rendered_at_once() {
+        for count in [0, 1, 2, 10_000] {
+            let items: Vec<_> = (0..count).map(|n| json!({ "n": [n], "text": "a\nb" })).collect();
+            let forms = [serde_json::to_vec(&items), serde_json::to_vec_pretty(&items)];
+            for (pretty, expected) in [false, true].into_iter().zip(forms) {
+                let body = json_list(items.clone().into_iter(), pretty).unwrap();
+                let bytes = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+                assert_eq!(bytes, expected.unwrap());
+            }
+        }
+    }
+}

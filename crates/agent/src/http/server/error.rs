@@ -1,0 +1,161 @@
+//! Errors for clients: plain text with a status code.
+
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use tidings::errors::CommandError;
+use tidings::flags::FlagRefused;
+use tidings::kv::Dot;
+use tidings::{Error, Stopped};
+
+use super::session;
+
+/// An error for the client.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(crate) status: StatusCode,
+    pub(crate) text: String,
+    /// Writes that the session has seen and this agent does not have.
+    pub(crate) missing: Vec<Dot>,
+    /// When the client should try again.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
+        ApiError { status, text: text.into(), missing: Vec::new(), retry_after: None }
+    }
+
+    pub(crate) fn bad(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    pub(crate) fn internal(error: impl ToString) -> ApiError {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+    }
+
+    pub(crate) fn too_large(what: &str, bytes: u64, max: usize) -> ApiError {
+        let text = format!("{what} of {bytes} bytes: expected at most {max}");
+        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+    }
+
+    pub(crate) fn needs_consensus(what: &str) -> ApiError {
+        let text = format!(
+            "{what} needs consensus: this agent replicates by gossip and has no consensus provider; \
+             see docs/gossip-or-consensus.md"
+        );
+        ApiError::new(StatusCode::NOT_IMPLEMENTED, text)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        if !self.missing.is_empty() {
+            return session::stale(&self.missing, &self.text);
+        }
+        let kind = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
+        let mut response = (self.status, kind, self.text).into_response();
+        if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+            // The rest of the body may never be read.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        if let Some(wait) = self.retry_after {
+            // The header allows only whole seconds.
+            let seconds = HeaderValue::from(wait.as_millis().div_ceil(1000) as u64);
+            response.headers_mut().insert(header::RETRY_AFTER, seconds);
+        }
+        response
+    }
+}
+
+impl From<Stopped> for ApiError {
+    fn from(stopped: Stopped) -> ApiError {
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string())
+    }
+}
+
+/// If this node lacks writes of a session, the answer lists them for programs.
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        let status = match &error {
+            Error::Refused(refused) => status_of(refused),
+            Error::Service { .. } => StatusCode::BAD_REQUEST,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        let missing = match &error {
+            Error::Refused(CommandError::Stale { missing }) => missing.clone(),
+            _ => Vec::new(),
+        };
+        let retry_after = match &error {
+            Error::Refused(CommandError::Overloaded { retry_after, .. }) => Some(*retry_after),
+            Error::Refused(CommandError::Busy | CommandError::NotSynced) => {
+                Some(Duration::from_secs(1))
+            }
+            _ => None,
+        };
+        ApiError { status, text: error.to_string(), missing, retry_after }
+    }
+}
+
+/// The status code for a refused command.
+fn status_of(refused: &CommandError) -> StatusCode {
+    match refused {
+        CommandError::KeyLength { .. }
+        | CommandError::Keyspace { .. }
+        | CommandError::TooManyWrites { .. }
+        | CommandError::Lifetime { .. }
+        | CommandError::FactsLength { .. }
+        | CommandError::Tag { .. }
+        | CommandError::Full { what: "tags", .. } => StatusCode::BAD_REQUEST,
+        CommandError::ValueLength { .. } | CommandError::EventLength { .. } => {
+            StatusCode::PAYLOAD_TOO_LARGE
+        }
+        CommandError::UnknownMember { .. } | CommandError::UnknownKey { .. } => {
+            StatusCode::NOT_FOUND
+        }
+        CommandError::MemberAlive { .. }
+        | CommandError::Kind { .. }
+        | CommandError::Flag { refused: FlagRefused::NoStage | FlagRefused::Stopped, .. } => {
+            StatusCode::CONFLICT
+        }
+        CommandError::Flag { refused: FlagRefused::Unknown, .. } => StatusCode::NOT_FOUND,
+        CommandError::Flag { .. } | CommandError::Aggregate { .. } => StatusCode::BAD_REQUEST,
+        CommandError::UnknownKeyspace { .. } => StatusCode::NOT_FOUND,
+        CommandError::Policy { .. } | CommandError::Stale { .. } | CommandError::SessionFull => {
+            StatusCode::CONFLICT
+        }
+        CommandError::SessionExpired => StatusCode::GONE,
+        CommandError::Reserved { .. } => StatusCode::FORBIDDEN,
+        CommandError::Operation(_) | CommandError::Setting(_) => StatusCode::BAD_REQUEST,
+        CommandError::NoReceipt { .. } => StatusCode::BAD_REQUEST,
+        CommandError::NotEnough(_) => StatusCode::GATEWAY_TIMEOUT,
+        CommandError::Busy
+        | CommandError::Overloaded { .. }
+        | CommandError::Full { what: "receipts", .. } => StatusCode::TOO_MANY_REQUESTS,
+        CommandError::JoinFailed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+/// Answers OPTIONS with the allowed methods, and adds a text to refused methods.
+pub(crate) async fn plain_refusals(request: Request, next: Next) -> Response {
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let mut response = next.run(request).await;
+    if response.status() != StatusCode::METHOD_NOT_ALLOWED {
+        return response;
+    }
+    if method == Method::OPTIONS {
+        *response.status_mut() = StatusCode::OK;
+        return response;
+    }
+    let allowed = response.headers().get(header::ALLOW).cloned();
+    let text = format!("method {method} is not allowed on {path}");
+    let mut refusal = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text).into_response();
+    if let Some(allowed) = allowed {
+        refusal.headers_mut().insert(header::ALLOW, allowed);
+    }
+    refusal
+}

@@ -1,0 +1,70 @@
+//! Compresses long answers for clients that accept it.
+
+use std::io::Write;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use super::ApiError;
+
+/// Shorter answers are sent as they are: they fit one packet anyway.
+const BYTES_MIN: usize = 1024;
+
+pub(crate) async fn compress(request: Request, next: Next) -> Response {
+    let accepted = accepts(request.headers());
+    let (mut head, body) = next.run(request).await.into_parts();
+    head.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    // The answers here are complete in memory, so this neither waits nor copies.
+    let body = match to_bytes(body, usize::MAX).await {
+        Ok(body) if accepted && body.len() >= BYTES_MIN => body,
+        Ok(body) => return Response::from_parts(head, Body::from(body)),
+        Err(error) => {
+            let text = format!("the response was interrupted: {error}");
+            return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
+        }
+    };
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = encoder.write_all(&body).and_then(|()| encoder.finish());
+    let Ok(compressed) = compressed else {
+        return Response::from_parts(head, Body::from(body));
+    };
+    head.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    head.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(head, Body::from(compressed))
+}
+
+/// Whether the client names gzip and does not exclude it with `q=0`.
+fn accepts(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(header::ACCEPT_ENCODING).iter();
+    let mut codings = values.filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(','));
+    codings.any(|coding| {
+        let mut parts = coding.split(';').map(str::trim);
+        let excluded = |part: &str| {
+            let quality = part.strip_prefix("q=").and_then(|q| q.parse::<f32>().ok());
+            quality == Some(0.0)
+        };
+        parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip")) && !parts.any(excluded)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_clients_that_name_gzip_get_it() {
+        for (value, expected) in
+            [("gzip, br", true), ("br;q=1, GZIP;q=0.5", true), ("gzip;q=0", false), ("br", false)]
+        {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(value));
+            assert_eq!(accepts(&headers), expected, "{value}");
+        }
+        assert!(!accepts(&HeaderMap::new()));
+    }
+}

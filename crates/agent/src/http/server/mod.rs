@@ -1,0 +1,24 @@
+//! What all handlers share: state, errors, queries, limits and connections. It has no routes.
+
+pub(super) mod app;
+pub(super) mod blocking;
+pub(super) mod body;
+pub(super) mod budget;
+pub(super) mod chunks;
+pub(super) mod error;
+pub(super) mod feed;
+pub(super) mod guard;
+pub(super) mod gzip;
+pub(super) mod lines;
+pub(super) mod listing;
+pub(super) mod publication;
+pub(super) mod query;
+pub(super) mod receipt;
+pub(super) mod reload;
+pub(super) mod serve;
+pub(super) mod session;
+pub(super) mod value;
+
+pub(crate) use app::{AgentInfo, App};
+pub(super) use body::{body_within, json, millis};
+pub(super) use error::ApiError;

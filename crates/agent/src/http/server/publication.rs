@@ -1,0 +1,46 @@
+//! Waits until other nodes can see a change of the services of this agent.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use tidings::Error;
+use tokio::time::timeout;
+
+use super::{ApiError, App};
+
+/// How long a request waits until a change is published. The agent keeps trying afterwards.
+pub(crate) const CHANGE_WAIT: Duration = Duration::from_secs(8);
+/// How long it waits if the agent has not joined its cluster yet.
+pub(crate) const JOIN_WAIT: Duration = Duration::from_secs(3);
+pub(crate) const STALLED: &str = "the write takes too long";
+
+/// Waits until other nodes can see the change of a service or the node. An agent that has not joined
+/// yet has no peers, and services must be able to register while their host starts.
+pub(crate) async fn published(app: &App, service: Option<&str>) -> Result<(), ApiError> {
+    let has_joined = app.node.query(|view, _| view.synced()).await?;
+    let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };
+    let why = match timeout(wait, app.node.services().published(service)).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(Error::Stopped)) => return Err(Error::Stopped.into()),
+        _ if !has_joined => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => STALLED.to_owned(),
+    };
+    let subject = service.map_or("this node".to_owned(), |id| format!("service {id:?}"));
+    Err(unfinished(&format!("other nodes do not see the change of {subject} yet"), &why))
+}
+
+/// The same for the node and all its services.
+pub(crate) async fn all_published(app: &App) -> Result<(), ApiError> {
+    if !app.node.query(|view, _| view.synced()).await? {
+        return Ok(());
+    }
+    for service in app.registrar.services() {
+        published(app, Some(&service.id)).await?;
+    }
+    published(app, None).await
+}
+
+pub(crate) fn unfinished(what: &str, why: &str) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{what}: {why}; the agent keeps trying"))
+}

@@ -1,0 +1,103 @@
+//! Reads the query of a URL, and bytes in its path.
+
+use std::convert::Infallible;
+
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use percent_encoding::percent_decode;
+
+use super::ApiError;
+
+/// The parameters of a request in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Query(Vec<(String, Vec<u8>)>);
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Query, Infallible> {
+        Ok(Query::parse(parts.uri.query().unwrap_or("")))
+    }
+}
+
+impl Query {
+    pub(crate) fn parse(text: &str) -> Query {
+        let decode =
+            |part: &str| -> Vec<u8> { percent_decode(part.replace('+', " ").as_bytes()).collect() };
+        let pairs = text.split('&').filter(|pair| !pair.is_empty());
+        Query(
+            pairs
+                .map(|pair| {
+                    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+                    (String::from_utf8_lossy(&decode(name)).into_owned(), decode(value))
+                })
+                .collect(),
+        )
+    }
+
+    /// Whether a parameter is present: `stale`, `stale=` and `stale=1` mean the same.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.bytes(name).is_some()
+    }
+
+    pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
+        self.0.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_slice())
+    }
+
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        self.bytes(name).map(|value| String::from_utf8_lossy(value).into_owned())
+    }
+
+    /// The values of a parameter that can be repeated.
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = String> {
+        let own = self.0.iter().filter(move |(n, _)| n == name);
+        own.map(|(_, value)| String::from_utf8_lossy(value).into_owned())
+    }
+
+    pub(crate) fn pretty(&self) -> bool {
+        self.has("pretty")
+    }
+
+    /// Checks the datacenter and the consistency, as every request to Consul's API does first.
+    ///
+    /// `consistent` is accepted: some clients always send it and cannot do without an answer, such as
+    /// Traefik. The header `X-Consul-Effective-Consistency` says that the answer is not consistent.
+    pub(crate) fn check_common(&self, datacenter: &str) -> Result<(), ApiError> {
+        if let Some(dc) = self.text("dc").filter(|dc| !dc.is_empty() && dc != datacenter) {
+            let text = format!("No path to datacenter: {dc:?} is not {datacenter:?}");
+            return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+        }
+        if self.has("stale") && self.has("consistent") {
+            let text = "Cannot specify ?stale with ?consistent, conflicting semantics.";
+            return Err(ApiError::bad(text));
+        }
+        Ok(())
+    }
+}
+
+/// The part of a path after `prefix`, percent-decoded to bytes.
+pub(crate) fn path_bytes(path: &str, prefix: &str) -> Vec<u8> {
+    percent_decode(path.strip_prefix(prefix).unwrap_or("").as_bytes()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_read_as_bytes() {
+        let query = Query::parse("raw&separator=%2F&stale=1&k=a+b%ff");
+        assert!(query.has("raw") && query.has("stale") && !query.has("recurse"));
+        assert_eq!(query.bytes("separator"), Some(&b"/"[..]));
+        assert_eq!(query.bytes("k"), Some(&b"a b\xff"[..]));
+        assert_eq!(path_bytes("/v1/kv/a%00%ff/b+c", "/v1/kv/"), b"a\0\xff/b+c");
+    }
+
+    #[test]
+    fn conflicting_consistency_is_refused() {
+        assert!(Query::parse("stale&consistent").check_common("dc").is_err());
+        assert!(Query::parse("dc=elsewhere").check_common("dc").is_err());
+        assert!(Query::parse("dc=dc&stale").check_common("dc").is_ok());
+    }
+}

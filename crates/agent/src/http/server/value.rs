@@ -1,0 +1,116 @@
+//! Values that merge, as JSON, and operations on them: `{"do":"add","with":5}`,
+//! `{"do":"insert","with":"x","field":"tags"}`.
+
+use serde::Deserialize;
+use serde_json::Value;
+use tidings::merge::{Context, Kind, Merged, Operation};
+
+use super::ApiError;
+use crate::backup::logical::Logical;
+
+/// A requested operation. It determines the kind of the value or of the field.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OperationRequest {
+    r#do: String,
+    with: Option<Value>,
+    /// A field of a map.
+    field: Option<String>,
+    /// The kind that `clear` creates if the key has no value yet.
+    kind: Option<String>,
+    /// The context of an earlier read: an assignment replaces only what was read.
+    read: Option<Vec<(String, u64)>>,
+}
+
+const OPERATIONS: &str =
+    "assign, add, insert, remove, enable, disable, raise, lower, clear or remove-field";
+
+impl OperationRequest {
+    pub(crate) fn parse(body: &[u8]) -> Result<OperationRequest, ApiError> {
+        serde_json::from_slice(body)
+            .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"do\":…}}")))
+    }
+
+    /// The operation, and the kind of value that it belongs to.
+    pub(crate) fn operation(self, holds: Option<Kind>) -> Result<(Kind, Operation), ApiError> {
+        let field = self.field.clone();
+        if self.r#do == "remove-field" {
+            let kind = self
+                .named_kind()?
+                .ok_or_else(|| ApiError::bad("kind: expected the kind of the field"))?;
+            let name = field.ok_or_else(|| ApiError::bad("field: expected a name"))?.into_bytes();
+            return Ok((Kind::Map, Operation::RemoveField { name, kind }));
+        }
+        let (kind, operation) = self.simple(holds)?;
+        Ok(match field {
+            None => (kind, operation),
+            Some(name) => {
+                let (name, operation) = (name.into_bytes(), Box::new(operation));
+                (Kind::Map, Operation::Field { name, kind, operation })
+            }
+        })
+    }
+
+    fn simple(self, holds: Option<Kind>) -> Result<(Kind, Operation), ApiError> {
+        Ok(match self.r#do.as_str() {
+            "assign" => {
+                let (value, read) = (self.text()?, self.context()?);
+                (Kind::Register, Operation::Assign { value, read })
+            }
+            "add" => (Kind::Counter, Operation::Add(self.integer()?)),
+            "insert" => (Kind::Set, Operation::Insert(self.text()?)),
+            "remove" => (Kind::Set, Operation::Remove(self.text()?)),
+            "enable" => (Kind::Flag, Operation::Enable),
+            "disable" => (Kind::Flag, Operation::Disable),
+            "raise" => (Kind::Max, Operation::Offer(self.integer()?)),
+            "lower" => (Kind::Min, Operation::Offer(self.integer()?)),
+            "clear" => {
+                let kind = self.named_kind()?.or(holds);
+                let kind = kind
+                    .ok_or_else(|| ApiError::bad("kind: required, because the key has no value"))?;
+                (kind, Operation::Clear)
+            }
+            other => return Err(ApiError::bad(format!("do {other:?}: expected {OPERATIONS}"))),
+        })
+    }
+
+    fn integer(&self) -> Result<i64, ApiError> {
+        self.with.as_ref().and_then(Value::as_i64).ok_or_else(|| self.expected("a 64-bit integer"))
+    }
+
+    fn text(&self) -> Result<Vec<u8>, ApiError> {
+        let text = self.with.as_ref().and_then(Value::as_str);
+        text.map(|text| text.as_bytes().to_vec()).ok_or_else(|| self.expected("a string"))
+    }
+
+    fn expected(&self, what: &str) -> ApiError {
+        let given = self.with.as_ref().map_or("nothing".to_owned(), Value::to_string);
+        ApiError::bad(format!("with {given}: expected {what} for {}", self.r#do))
+    }
+
+    fn named_kind(&self) -> Result<Option<Kind>, ApiError> {
+        let Some(name) = &self.kind else { return Ok(None) };
+        let kinds = Kind::ALL.map(Kind::as_str).join(", ");
+        let unknown = || ApiError::bad(format!("kind {name:?}: expected one of {kinds}"));
+        Kind::parse(name).map(Some).ok_or_else(unknown)
+    }
+
+    fn context(&self) -> Result<Option<Context>, ApiError> {
+        let Some(read) = &self.read else { return Ok(None) };
+        let wrong = || ApiError::bad("read: expected the Context of a read");
+        let writer = |text: &str| u64::from_str_radix(text, 16).ok();
+        let pairs: Option<Vec<(u64, u64)>> =
+            read.iter().map(|(text, seq)| Some((writer(text)?, *seq))).collect();
+        pairs.and_then(Context::from_pairs).map(Some).ok_or_else(wrong)
+    }
+}
+
+/// The value in readable form: a number, a list, true or false, or an object of fields.
+pub(crate) fn shown(merged: &Merged) -> Value {
+    Logical::of(merged).shown()
+}
+
+/// The context that a later assignment sends as `read`.
+pub(crate) fn context(merged: &Merged) -> Vec<(String, u64)> {
+    merged.context().dots().map(|dot| (format!("{:016x}", dot.writer), dot.seq)).collect()
+}
