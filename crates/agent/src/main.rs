@@ -15,6 +15,7 @@ mod journal;
 mod log;
 mod name_service;
 mod os;
+mod text;
 
 use std::process::ExitCode;
 

@@ -17,7 +17,7 @@ const ROWS: [&[&str]; 13] = [
     &["backup"],
     &["api"],
     &["config"],
-    &["connections", "failure", "journal", "log", "name_service", "os"],
+    &["connections", "failure", "journal", "log", "name_service", "os", "text"],
 ];
 
 /// The row and the name of the innermost part that holds a path.

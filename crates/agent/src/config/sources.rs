@@ -119,7 +119,7 @@ fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
 }
 
 pub(super) fn from_file(path: &Path) -> Result<Vec<SourcedValue>, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = crate::text::read(path).map_err(|error| {
         let path = path.display().to_string();
         Failure::Misuse(format!("--config {path:?}: {error}: expected a readable TOML file"))
     })?;
