@@ -1,35 +1,32 @@
-//! Checks that the tests that `docs/failures.md` names for each known failure of gossip systems
-//! exist.
+//! Checks that the tests that `docs/internals/failures.md` names for each known failure of gossip
+//! systems exist.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 #[test]
 fn every_failure_names_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = fs::read_to_string(root.join("docs/failures.md")).expect("the page is there");
-    let mut rows = BTreeSet::new();
+    let page = fs::read_to_string(root.join("docs/internals/failures.md")).expect("the page");
+    let is_row = |line: &&str| line.starts_with("| ") && !line.starts_with("| what happened");
+    let rows: Vec<&str> = page.lines().filter(is_row).collect();
     let mut named = 0;
-    for row in page.lines().filter(|line| line.starts_with("| F")) {
+    for row in &rows {
         let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [number, _, _, shown] = cells[..] else { panic!("four cells in {row}") };
-        assert!(rows.insert(number.to_owned()), "{number} twice");
+        let [failure, _, shown] = cells[..] else { panic!("three cells in {row}") };
         let mut file = String::new();
         for name in shown.split('`').skip(1).step_by(2) {
             named += 1;
             if name.contains('/') {
                 file = name.to_owned();
-                assert!(root.join(name).exists(), "{number}: no {name}");
+                assert!(root.join(name).exists(), "no {name}: {failure}");
                 continue;
             }
-            assert!(!file.is_empty(), "{number}: {name} in no file");
+            assert!(!file.is_empty(), "{name} in no file: {failure}");
             let text = fs::read_to_string(root.join(&file)).unwrap_or_default();
-            assert!(text.contains(&format!("fn {name}(")), "{number}: no {name} in {file}");
+            assert!(text.contains(&format!("fn {name}(")), "no {name} in {file}: {failure}");
         }
-        assert!(shown.contains('`') || shown.contains("issue"), "{number} shows nothing: {shown}");
+        assert!(shown.contains('`') || shown.starts_with("none: "), "no test: {failure}");
     }
-    let all: BTreeSet<String> = (1..=34).map(|n| format!("F{n}")).collect();
-    assert_eq!(rows, all);
-    assert!(named >= 80, "{named} names were read");
+    assert!(rows.len() >= 34 && named >= 80, "{} rows and {named} names were read", rows.len());
 }

@@ -196,7 +196,7 @@ fn a_newcomers_settings_do_not_change_what_is_declared() {
     assert!(world.seen().events(late).iter().any(reported));
 }
 
-/// Checks the table of operations during a partition in docs/consistency.md.
+/// Checks the table of operations during a partition in docs/concepts/consistency.md.
 #[test]
 fn in_a_split_each_operation_does_what_the_table_says() {
     let mut world = joined(9, WorldConfig::default(), 4, &Config::local());

@@ -7,7 +7,7 @@ use std::path::Path;
 fn the_tutorial_shows_the_code_of_the_example() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |path: &str| fs::read_to_string(root.join(path)).expect(path);
-    let page = read("../../docs/tutorial.md");
+    let page = read("../../docs/start/tutorial.md");
     let blocks: Vec<&str> = page
         .split("```rust\n")
         .skip(1)
@@ -17,6 +17,6 @@ fn the_tutorial_shows_the_code_of_the_example() {
     let written = [format!("{service}\n\n{tests}\n"), format!("{program}\n")];
     for (file, written) in ["service.rs", "main.rs"].into_iter().zip(written) {
         let tested = read(&format!("examples/greeter/{file}"));
-        assert!(tested == written, "docs/tutorial.md differs from examples/greeter/{file}");
+        assert!(tested == written, "docs/start/tutorial.md differs from examples/greeter/{file}");
     }
 }

@@ -97,7 +97,7 @@ fn monitor_names_the_same_kinds_in_its_help_its_error_and_its_documentation() {
     let help = String::from_utf8(good(run(&["monitor", "--help"]))).unwrap();
     let help: Vec<&str> = help.split_whitespace().collect();
     assert!(help.join(" ").contains(&kinds.replace(',', ", ")), "{help:?}");
-    let page = documentation("operating.md");
+    let page = documentation("reference/commands.md");
     assert!(page.contains(&format!("`monitor [--types {kinds}]`")), "{kinds}");
 }
 
@@ -113,7 +113,7 @@ fn alarms_have_one_name_in_the_log_in_status_and_in_the_documentation() {
         status["alarms"].as_array()?.iter().find(|it| it["alarm"] == "name_conflict").cloned()
     });
     assert!(line.ends_with(alarm["text"].as_str().unwrap()), "{line}: {alarm}");
-    let page = documentation("operating.md");
+    let page = documentation("reference/alarms.md");
     for name in tidings_proto::io::Alarm::NAMES {
         let row = |line: &str| line.starts_with("| `") && line.contains(&format!("`{name}`"));
         assert!(page.lines().any(row), "{name} has no row");

@@ -219,7 +219,7 @@ fn an_interrupt_keeps_the_rows() {
 
 #[test]
 fn the_scenarios_of_the_guide_run_as_it_says() {
-    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/simulator.md");
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating/simulator.md");
     let guide = fs::read_to_string(guide).unwrap();
     let blocks = guide.split("```toml\n").skip(1);
     let blocks: Vec<&str> = blocks.map(|rest| rest.split("```").next().unwrap()).collect();

@@ -287,7 +287,7 @@ impl fmt::Display for PolicyError {
             PolicyError::Strong { asked } => write!(
                 f,
                 "consistency {asked:?} needs consensus: gossip can provide eventual or causal, and no \
-                 consensus provider is attached; see docs/gossip-or-consensus.md"
+                 consensus provider is attached; see docs/concepts/gossip-or-consensus.md"
             ),
         }
     }
@@ -337,7 +337,9 @@ mod tests {
             let error = Policy::default().set("consistency", asked).unwrap_err();
             assert_eq!(error, PolicyError::Strong { asked: asked.to_owned() });
             let text = error.to_string();
-            assert!(text.contains("consensus") && text.contains("docs/gossip-or-consensus.md"));
+            assert!(
+                text.contains("consensus") && text.contains("docs/concepts/gossip-or-consensus.md")
+            );
         }
         let error = Policy::default().set("consistency", "maybe").unwrap_err();
         assert_eq!(error.to_string(), "consistency \"maybe\": expected eventual or causal");

@@ -23,7 +23,7 @@ pub(crate) async fn no_endpoint(uri: Uri) -> ApiError {
         ("snapshot", _) => "use `tidings snapshot`, or /v1/tidings/snapshot",
         ("acl", _) => "tokens are in the file of --http-tokens",
         ("connect" | "config" | "discovery-chain", _) => "there is no service mesh",
-        _ => "docs/services.md lists the supported parts of Consul's API",
+        _ => "docs/guides/services.md lists the supported parts of Consul's API",
     };
     ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
 }

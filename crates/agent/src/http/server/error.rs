@@ -45,7 +45,7 @@ impl ApiError {
     pub(crate) fn needs_consensus(what: &str) -> ApiError {
         let text = format!(
             "{what} needs consensus: this agent replicates by gossip and has no consensus provider; \
-             see docs/gossip-or-consensus.md"
+             see docs/concepts/gossip-or-consensus.md"
         );
         ApiError::new(StatusCode::NOT_IMPLEMENTED, text)
     }

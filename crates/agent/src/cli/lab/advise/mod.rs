@@ -181,8 +181,8 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         let rtt = duration::show(flags.rtt);
         lines.push(String::new());
         lines.push(format!(
-            "Start agents with --profile {profile} (see docs/tuning.md). With {} nodes and \
-             {rtt} round trip, an update reaches all nodes within",
+            "Start agents with --profile {profile} (see docs/operating/tuning.md). With {} \
+             nodes and {rtt} round trip, an update reaches all nodes within",
             flags.nodes
         ));
         for (share, rounds) in [

@@ -123,11 +123,11 @@ pub(super) struct Advice {
     pub(super) reasons: Vec<String>,
 }
 
-const GUIDE: &str = "docs/gossip-or-consensus.md";
-const DETECTION: &str = "docs/protocol/detection.md";
-const MEMBERSHIP: &str = "docs/protocol/membership.md";
-const STATE: &str = "docs/protocol/state.md";
-const EVENTS: &str = "docs/protocol/dissemination.md";
+const GUIDE: &str = "docs/concepts/gossip-or-consensus.md";
+const DETECTION: &str = "docs/internals/protocol/detection.md";
+const MEMBERSHIP: &str = "docs/internals/protocol/membership.md";
+const STATE: &str = "docs/internals/protocol/state.md";
+const EVENTS: &str = "docs/internals/protocol/dissemination.md";
 
 /// The recommendation for a need without other requirements.
 struct Rule {

@@ -134,6 +134,17 @@ fn verdict((passed, of): (usize, usize)) -> String {
     format!("**{passed} of {of}** checked rows pass.")
 }
 
+/// The pages that other targets of the Makefile write: name, subject and target.
+const MEASURED: [(&str, &str, &str); 7] = [
+    ("serf", "agents compared with Serf, on real sockets", "bench-readme"),
+    ("discovery", "service discovery with real agents", "bench-discovery"),
+    ("core", "the core compared with foca", "bench-core"),
+    ("state", "replicated state compared with chitchat and merkle-search-tree", "bench-state"),
+    ("service", "one service, with this library and with chitchat", "bench-service"),
+    ("reconcile", "the cost of syncing two replicas", "reconcile"),
+    ("prediction", "predictions compared with 50 real agents", "predict"),
+];
+
 /// Reads the number of passed rows from the pages, so that a single page can be rewritten.
 fn index(out: &Path) -> String {
     let mut rows = String::new();
@@ -151,21 +162,17 @@ fn index(out: &Path) -> String {
             plain(about)
         );
     }
+    let mut measured = String::new();
+    for (name, about, target) in MEASURED.iter().filter(|(name, ..)| page(out, name).exists()) {
+        let _ = writeln!(measured, "| [{name}]({name}.md) | {about} | `make {target}` |");
+    }
     format!(
-        "# Results\n\nWritten by `make results` from seed 1: the same seed writes the same pages. \
+        "# Results\n\n## Measurements\n\n| page | shows | command |\n|---|---|---|\n{measured}\n\
+         ## Published results, repeated in the simulator\n\n\
+         Written by `make results` from seed 1: the same seed writes the same pages. \
          A row passes if our value is within the accepted range; the paper's value is \
          shown if there is one.\n\n| page | shows | passes | command |\n|---|---|--:|---|\n{rows}\
-         | | all | {passed} of {of} | |\n\nWritten by hand: \
-         [comparison with Serf](serf.md) on real sockets; [replicated state](state.md) \
-         compared with chitchat and merkle-search-tree; [the core](core.md) compared with foca{}; \
-         [common errors about gossip](articles.md).\n",
-        [
-            ("prediction.md", "; [predictions compared with 50 real agents](prediction.md)"),
-            ("discovery.md", "; [service discovery](discovery.md) with real agents"),
-            ("service.md", "; [one service](service.md) with this library and with chitchat"),
-        ]
-        .map(|(page, text)| if out.join(page).exists() { text } else { "" })
-        .concat(),
+         | | all | {passed} of {of} | |\n"
     )
 }
 

@@ -1,0 +1,114 @@
+//! Checks that the links between the Markdown files resolve, and that the pages named in sources
+//! exist.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+/// The text files in and below `folder`, without hidden folders and what builds leave behind.
+fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
+    const BUILT: [&str; 4] = ["target", "node_modules", "corpus", "artifacts"];
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let (path, kind) = (entry.path(), entry.file_type().unwrap());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let built = BUILT.contains(&name.as_str()) || path.join("pyvenv.cfg").exists();
+        if kind.is_dir() && !built && (name == ".ci" || !name.starts_with('.')) {
+            found.extend(texts(&path));
+        } else if kind.is_file() && entry.metadata().unwrap().len() < 1 << 20 {
+            let text = String::from_utf8(fs::read(&path).unwrap());
+            found.extend(text.map(|text| (path, text)));
+        }
+    }
+    found
+}
+
+fn is_markdown(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "md")
+}
+
+/// The lines outside blocks of code.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let mut in_code = false;
+    page.lines().filter(move |line| {
+        in_code ^= line.trim_start().starts_with("```");
+        !in_code
+    })
+}
+
+/// The anchors of the headings, as GitHub forms them.
+fn anchors(page: &str) -> Vec<String> {
+    let kept = |c: &char| c.is_alphanumeric() || "-_".contains(*c);
+    let headings = prose(page).filter(|line| line.starts_with('#'));
+    let titles = headings.map(|line| line.trim_start_matches('#').trim().to_lowercase());
+    titles.map(|title| title.replace(' ', "-").chars().filter(kept).collect()).collect()
+}
+
+/// The targets of the links that stay in the repository.
+fn links(page: &str) -> Vec<&str> {
+    let starts = prose(page).flat_map(|line| line.split("](").skip(1));
+    let targets = starts.filter_map(|rest| Some(rest.split_once(')')?.0));
+    targets.filter(|target| !target.contains(':')).collect()
+}
+
+/// The pages and charts that a text names by their path from the root.
+fn named_pages(text: &str) -> Vec<&str> {
+    let in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
+    let words = text.split(|c| !in_path(c)).map(|word| word.trim_end_matches('.'));
+    let ours = words.filter(|word| !word.starts_with("//") || word.contains("/tidings/"));
+    let paths = ours.filter_map(|word| Some(&word[word.find("docs/")?..]));
+    paths.filter(|path| path.contains(".md") || path.ends_with(".svg")).collect()
+}
+
+/// Whether `target`, as written in the file `from`, names a file and one of its headings.
+fn resolves(from: &Path, target: &str) -> bool {
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let file = if file.is_empty() { from.to_owned() } else { from.with_file_name(file) };
+    let has_anchor = || anchors(&fs::read_to_string(&file).unwrap()).iter().any(|it| it == anchor);
+    file.exists() && (anchor.is_empty() || has_anchor())
+}
+
+#[test]
+fn every_link_and_every_named_page_exists() {
+    let (root, mut checked, mut broken) = (root(), 0, Vec::new());
+    let top = root.join("README.md");
+    for (path, text) in texts(&root) {
+        let linked = if is_markdown(&path) { links(&text) } else { Vec::new() };
+        let linked = linked.into_iter().map(|target| (&path, target));
+        let named = named_pages(&text).into_iter().map(|target| (&top, target));
+        for (from, target) in linked.chain(named) {
+            checked += 1;
+            if !resolves(from, target) {
+                broken.push(format!("{}: {target}", path.strip_prefix(&root).unwrap().display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "these lead nowhere:\n{}", broken.join("\n"));
+    assert!(checked > 300, "only {checked} links were found");
+}
+
+#[test]
+fn an_index_lists_every_page() {
+    let docs = root().join("docs");
+    let mut listed = vec![docs.join("README.md")];
+    for index in [docs.join("README.md"), docs.join("results/README.md")] {
+        let text = fs::read_to_string(&index).unwrap();
+        listed.extend(links(&text).iter().map(|target| index.with_file_name(target)));
+    }
+    let pages = texts(&docs).into_iter().map(|(path, _)| path);
+    let missing: Vec<_> = pages.filter(|it| is_markdown(it) && !listed.contains(it)).collect();
+    assert!(missing.is_empty(), "no index lists {missing:?}");
+}
+
+#[test]
+fn a_missing_file_or_heading_is_found() {
+    let readme = root().join("README.md");
+    assert!(resolves(&readme, "#install") && resolves(&readme, "README.md#when-to-use-it"));
+    assert!(!resolves(&readme, "#nowhere") && !resolves(&readme, "NOWHERE.md"));
+    assert_eq!(anchors("# Why `x`, or y?\n```\n# a comment\n```\n"), ["why-x-or-y"]);
+    assert_eq!(links("[a](b.md#c), [d](https://e)\n```\n[f](g)\n```\n"), ["b.md#c"]);
+    assert_eq!(named_pages("see ../../docs/README.md."), ["docs/README.md"]);
+}
