@@ -30,7 +30,7 @@ test-crates:                ## the archives for crates.io, and the tutorial from
 
 test:                       ## the same tests as `cargo test --workspace`, in less time
 	$(TEST) $(REAL) --no-run
-	@echo "The tests take about five minutes on two cores. The results of simulations come last."
+	@echo "The tests take some minutes. The results of simulations come last."
 	@$(MAKE) --jobs=2 --no-print-directory test-real test-simulated; status=$$?; \
 		cat $(SIMULATED_LOG); exit $$status
 	$(TEST) --test sim $(TIMED)

@@ -8,7 +8,11 @@ const HEAD: &str = "\
 # The core compared with foca
 
 Written by `make bench-core` ([how](../../bench/README.md)). Tidings and foca 2.0.0 run in the same
-process, on one core. Do not edit this page by hand. The column *bar* is the target.
+process, on one core. Do not edit this page by hand. The ratio is the comparison.
+
+The column *bar* is an absolute goal, stricter than matching foca. Missing one costs only CPU time or memory, and
+that matters when thousands of members change at once: a row of 100 ns is 0.1 s per million updates. An idle node
+answers one ping per second.
 
 - Times are CPU time of one thread: the median of nine runs, with minimum and maximum in brackets. The machine
   was shared, so a row can vary by a factor of two between runs; use foca's value from the same run as a
