@@ -1,6 +1,7 @@
 //! The settings of the agent, put together and checked in the order of their sources
 //! (defaults < file < environment < flags).
 
+pub(crate) mod dns;
 pub(crate) mod flags;
 mod sources;
 mod table;
@@ -16,6 +17,7 @@ use tidings_proto::Config;
 use tidings_settings::duration;
 use tracing_subscriber::filter::LevelFilter;
 
+use self::dns::DnsAnswers;
 use self::flags::Agent;
 use self::sources::{from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
@@ -44,6 +46,7 @@ pub(crate) struct Settings {
     pub(crate) dns: Option<SocketAddr>,
     /// Networks that may ask DNS besides this host.
     pub(crate) dns_clients: Vec<IpNet>,
+    pub(crate) dns_answers: DnsAnswers,
     pub(crate) join: Vec<String>,
     pub(crate) profile: String,
     pub(crate) data_dir: Option<PathBuf>,
@@ -189,6 +192,7 @@ impl Loaded {
         self.settings.datacenter = old.settings.datacenter;
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
+        self.settings.dns_answers = old.settings.dns_answers;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
         self.settings.gossip.cluster = old.settings.gossip.cluster;
@@ -207,6 +211,7 @@ impl Settings {
             datacenter: "dc1".to_owned(),
             dns: Some(SocketAddr::from(([127, 0, 0, 1], DNS_PORT_DEFAULT))),
             dns_clients: Vec::new(),
+            dns_answers: DnsAnswers::default(),
             join: Vec::new(),
             profile: "lan".to_owned(),
             data_dir: None,

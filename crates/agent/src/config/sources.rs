@@ -207,6 +207,9 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
     Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: expected one of {names}")))
 }
 
+/// Settings that a file can give as an array.
+const LISTS: [&str; 5] = ["dns_clients", "dns_recursors", "dns_service_ttl", "http_hosts", "join"];
+
 /// Converts a value of the file to the text that a flag would have.
 fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {
     // Text must be quoted: `data_dir = true` is a mistake, not a directory with this name.
@@ -222,7 +225,7 @@ fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Fail
         DeValue::Integer(number) => typed(number.to_string()),
         DeValue::Float(number) => typed(number.to_string()),
         DeValue::Boolean(flag) => typed(flag.to_string()),
-        DeValue::Array(items) if ["dns_clients", "http_hosts", "join"].contains(&key) => {
+        DeValue::Array(items) if LISTS.contains(&key) => {
             let items: Result<Vec<String>, Failure> = items
                 .iter()
                 .map(|item| plain(item.get_ref(), &format!("{key} item"), origin))

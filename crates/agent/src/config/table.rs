@@ -61,6 +61,13 @@ pub(super) fn is_live(key: &str) -> bool {
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
     let mut table = own_settings();
+    table.extend(super::dns::ROWS.map(|(key, expected, read, show)| Setting {
+        key,
+        flag: None,
+        expected,
+        read: Read::Own(read),
+        show: Show::Own(show),
+    }));
     table.extend(SETTINGS.iter().map(|gossip| Setting {
         key: gossip.key,
         flag: None,
