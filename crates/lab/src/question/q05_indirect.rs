@@ -51,8 +51,7 @@ fn run(work: &Work<'_>) -> Table {
         &["10 % of all messages are lost. Formula: a probe succeeds if the ping and its ack \
            arrive, or all four messages through one helper; it fails with probability \
            (1-q^2)(1-q^4)^k, q = 0.9 (Das et al. 2002). The core first repeats an unanswered \
-           ping, asks its helpers in parallel (the usual code example asks one after another), \
-           and also tries a TCP connection."],
+           ping, asks its helpers in parallel, and also tries a TCP connection."],
         rows,
     )
 }

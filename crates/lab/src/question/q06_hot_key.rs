@@ -1,13 +1,12 @@
-//! Question 6: preferred peers for a hot key, as it could work and as the usual code example does
-//! it.
+//! Question 6: preferred peers for a hot key.
 
 use tidings_proto::base::rng::Rng;
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 
-use super::model::hot_key::{KeySpread, PeerBias, article_picks, spread};
-use super::{Question, exactly, near, row, table};
-use crate::report::table::{Row, Table, Tolerance};
+use super::model::hot_key::{KeySpread, PeerBias, spread};
+use super::{Question, near, row, table};
+use crate::report::table::{Table, Tolerance};
 
 pub(super) const QUESTION: Question = Question {
     number: 6,
@@ -18,9 +17,8 @@ pub(super) const QUESTION: Question = Question {
                   and only while the update is new. Then the last of 50 readers among 1,000 nodes \
                   has it after 0.7 of the rounds, all others take at most 1.2 times as long as \
                   with uniform choice, and readers ask the owner a third less often. With a bias \
-                  that never ends, all others wait about twice as long. The usual code example \
-                  does not work at all (0.05 of its choices are readers, as by chance), because \
-                  each node records only itself. Cassandra chooses peers uniformly.",
+                  that never ends, all others wait about twice as long. Cassandra chooses peers \
+                  uniformly.",
     run,
 };
 
@@ -53,7 +51,7 @@ fn run(work: &Work<'_>) -> Table {
         |runs: &[KeySpread], pick: fn(&KeySpread) -> f64| of(runs, pick) / of(&uniform, pick);
     // A reader asks the owner until it has received the update.
     let asks = |runs: &[KeySpread]| of(runs, |s| s.favoured_mean) / ROUNDS_PER_CHANGE;
-    let mut rows = vec![
+    let rows = vec![
         row("rounds until all 50 readers know, uniform", of(&uniform, readers), Tolerance::None),
         row(
             "rounds until all 50 readers know, biased while new",
@@ -77,7 +75,6 @@ fn run(work: &Work<'_>) -> Table {
             Tolerance::AtMost(60.0),
         ),
     ];
-    rows.extend(article_rows(work.seed));
     table("Preferred peers for a hot key", NOTES, rows)
 }
 
@@ -86,33 +83,6 @@ const NOTES: &[&str] = &[
      5 rounds, a peer is one of the 50 readers with probability 0.7. Each reader reads once per \
      round, and asks the owner until it has the update; the key changes every 20 rounds. 100 \
      runs.",
-    "Errors in the usual code example (BiasedGossipNode): hot_key_threshold is never read. The \
-     log contains only the caller's own id, but the caller is not a candidate, so no choice is \
-     ever biased. Entries never expire. The cluster is compared with `self`, but the log contains \
-     ids. random.sample raises an exception if fewer than k peers are left.",
     "Cassandra: Gossiper.sendGossip chooses a random live endpoint. No code in 4.1, 5.0 or trunk \
      prefers owners of adjacent ranges.",
 ];
-
-/// The usual code example, as printed and with the log that its description promises.
-fn article_rows(seed: u64) -> Vec<Row> {
-    let mut rng = Rng::from_u64(seed);
-    let readers: Vec<usize> = (1..=READERS).collect();
-    let mut share = |log: &[usize]| {
-        let picks = (0..2000).filter_map(|_| article_picks(0, NODES, log, BIAS, FANOUT, &mut rng));
-        let picks: Vec<usize> = picks.flatten().collect();
-        picks.iter().filter(|p| readers.contains(p)).count() as f64 / picks.len() as f64
-    };
-    let uniform = READERS as f64 / (NODES - 1) as f64;
-    let (printed, meant) = (share(&[0]), share(&readers));
-    let raised = article_picks(0, 3, &[0], 1.0, FANOUT, &mut rng).is_none();
-    vec![
-        row("usual code example: share of choices that are readers", printed, near(uniform, 0.015)),
-        row("the same, with the readers in its log", meant, near(BIAS + 0.3 * uniform, 0.04)),
-        row(
-            "its sample of 3 from 2 peers raises an exception (1: yes)",
-            f64::from(u8::from(raised)),
-            exactly(1.0),
-        ),
-    ]
-}

@@ -17,8 +17,9 @@ pub(super) const QUESTION: Question = Question {
                    realistically 7-10 s.",
     true_answer: "Push takes 8.17 rounds on average, and 9 to 10 at p99, which is up to 5 s. Only \
                   2 % of all runs are complete within 7 rounds. Push-pull takes 5.06 rounds, and 6 \
-                  at p99, which is 3 s. If you calculate the p99, you need no safety margin of \
-                  2-3. The core sends updates on at once and reached 1,000 members in under 1 s.",
+                  at p99, which is 3 s. That holds for the model: real machines lose packets and \
+                  are busy, so allow twice the p99. The core sends updates on at once and reached \
+                  1,000 members in under 1 s.",
     run,
 };
 

@@ -68,15 +68,9 @@ const NOTES: &[&str] = &[
      suspicions and accusations of every member, and the times of the verdicts. Different \
      membership settings: seeds every 3 rounds instead of 10, garbage collection after 600 s \
      instead of 72 h, 9 recontacts per period instead of 3.",
-    "Common errors: etcd uses gossip (it uses only Raft; its discovery URL is for bootstrapping). \
-     Kubernetes uses a kind of gossip (kubelets write leases to the API server, over Raft). \
-     DynamoDB gossips membership (that is Dynamo of 2007). Cassandra uses HLC (it uses wall clock \
-     microseconds; only Accord has HLC). system.peers has gossip_state, state and load (it has \
-     not; see system_views.gossip_info).",
-    "More errors: Cassandra propagates its schema by gossip (only the schema's version, and since \
-     TCM a log). Consensus tolerates all faults (it tolerates fewer than half). SWIM is by Das \
-     and Chandra (by Das, Gupta, Motivala). Demers et al. wrote 'Epidemic Algorithms for \
-     Replicated Database Maintenance'.",
+    "Some systems are wrongly said to gossip. etcd uses only Raft. In Kubernetes, kubelets write \
+     leases to the API server. Dynamo of 2007 gossips membership, but DynamoDB does not. Cassandra \
+     gossips only the version of its schema, not the schema.",
 ];
 
 /// What the detectors of all members did.

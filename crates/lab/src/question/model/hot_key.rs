@@ -79,42 +79,6 @@ fn pick(choice: &PeerBias<'_>, biased: bool, me: usize, rng: &mut Rng) -> usize 
     to + usize::from(to >= me)
 }
 
-/// The usual code example, `select_biased_peers`, with its log of readers. It records the caller
-/// itself, which is never a candidate. `None`: the sample is larger than the candidates, which
-/// raises an exception.
-pub(crate) fn article_picks(
-    me: usize,
-    cluster: usize,
-    log: &[usize],
-    bias: f64,
-    k: usize,
-    rng: &mut Rng,
-) -> Option<Vec<usize>> {
-    let candidates: Vec<usize> = (0..cluster).filter(|&n| n != me).collect();
-    if log.is_empty() || !rng.chance(bias) {
-        return sample(candidates.clone(), k.min(candidates.len()), rng);
-    }
-    let (biased, remaining): (Vec<usize>, Vec<usize>) =
-        candidates.into_iter().partition(|n| log.contains(n));
-    if biased.len() >= k {
-        return sample(biased, k, rng);
-    }
-    let missing = k - biased.len();
-    let mut picks = biased;
-    picks.extend(sample(remaining, missing, rng)?);
-    Some(picks)
-}
-
-/// Distinct members of the population, like Python's `random.sample`.
-fn sample(mut population: Vec<usize>, k: usize, rng: &mut Rng) -> Option<Vec<usize>> {
-    if k > population.len() {
-        return None;
-    }
-    rng.shuffle(&mut population);
-    population.truncate(k);
-    Some(population)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,17 +94,5 @@ mod tests {
             (0..50).map(|_| spread(choice, rng).favoured).sum::<f64>() / 50.0
         };
         assert!(mean(&biased, rng) < mean(&uniform, rng) - 1.0);
-    }
-
-    #[test]
-    fn the_articles_log_names_only_the_caller_so_it_never_biases() {
-        let rng = &mut Rng::from_u64(2);
-        let hits = |log: &[usize], rng: &mut Rng| {
-            let picks = (0..1000).filter_map(|_| article_picks(0, 100, log, 1.0, 3, rng));
-            picks.flatten().filter(|p| (1..=3).contains(p)).count()
-        };
-        assert!(hits(&[0], rng) < 200);
-        assert_eq!(hits(&[1, 2, 3], rng), 3000);
-        assert_eq!(article_picks(0, 3, &[0], 1.0, 3, rng), None, "3 of 2 candidates");
     }
 }

@@ -123,7 +123,7 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
         );
     }
     Ok(format!(
-        "# Twenty questions, answered by experiments\n\nTwenty common interview questions about \
+        "# Twenty questions, answered by experiments\n\nTwenty common questions about \
          gossip, each answered by an experiment. This page is written by `make results`.\n\n\
          {}\n{body}",
         verdict((passed, of)),
