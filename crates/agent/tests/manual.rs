@@ -10,12 +10,12 @@ fn root() -> PathBuf {
 
 /// The text files in and below `folder`, without hidden folders and what builds leave behind.
 fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
-    const BUILT: [&str; 4] = ["target", "node_modules", "corpus", "artifacts"];
+    const BUILT: [&str; 5] = ["target", "node_modules", "artifacts", "coverage", "state/peers"];
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let (path, kind) = (entry.path(), entry.file_type().unwrap());
         let name = entry.file_name().to_string_lossy().into_owned();
-        let built = BUILT.contains(&name.as_str()) || path.join("pyvenv.cfg").exists();
+        let built = BUILT.iter().any(|it| path.ends_with(it)) || path.join("pyvenv.cfg").exists();
         if kind.is_dir() && !built && (name == ".ci" || !name.starts_with('.')) {
             found.extend(texts(&path));
         } else if kind.is_file() && entry.metadata().unwrap().len() < 1 << 20 {
