@@ -1,6 +1,6 @@
 //! Services and checks as users define them, over HTTP or in files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use tidings::services::{Check, Health, Weights};
 use tidings_settings::duration;
 
 use super::document::Fields;
-use super::http::is_http;
+use super::{address, probe};
 
 /// A service with the checks that its agent runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,6 +45,8 @@ pub(crate) enum Source {
     /// A service file. Only these can run scripts, and only if the agent's settings allow it.
     File {
         scripts: bool,
+        /// Whether a forbidden script is an error. Otherwise its check is critical.
+        strict: bool,
     },
 }
 
@@ -65,6 +67,11 @@ pub(crate) enum Probe {
     Alias {
         node: Option<String>,
         service: Option<String>,
+    },
+    /// A check from a file that this agent cannot run. It is always critical.
+    Impossible {
+        kind: &'static str,
+        why: &'static str,
     },
 }
 
@@ -89,6 +96,10 @@ pub(crate) struct Tls {
 }
 
 impl Probe {
+    fn is_periodic(&self) -> bool {
+        !matches!(self, Probe::Ttl(_) | Probe::Alias { .. } | Probe::Impossible { .. })
+    }
+
     /// Whether the check begins with TLS.
     pub(super) fn needs_tls(&self) -> bool {
         match self {
@@ -113,34 +124,43 @@ impl Probe {
             Probe::Script(_) => "script",
             Probe::Grpc(..) => "grpc",
             Probe::Alias { .. } => "alias",
+            Probe::Impossible { kind, .. } => kind,
         }
     }
 }
 
 impl Definition {
     pub(crate) fn read(fields: &Fields, source: Source) -> Result<Definition, String> {
-        let Some(name) = fields.text("Name")? else {
+        let Some(name) = fields.word("Name")? else {
             return Err(fields.refuse("Name", "the name of the service"));
         };
-        let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
+        let id = fields.word("ID")?.unwrap_or_else(|| name.clone());
         let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(&id);
-        service.tags = fields.texts("Tags")?;
-        service.address = fields.text("Address")?.unwrap_or_default();
+        service.tags = fields.words("Tags")?;
+        service.address = address::of_service(fields)?;
         service.meta = fields.map("Meta")?;
         service.tagged_addresses = tagged_addresses(fields)?;
         if let Some(weights) = fields.object("Weights")? {
             let weight = |name| Ok::<u16, String>(weights.number(name)?.unwrap_or(1));
             service.weights = Weights { passing: weight("Passing")?, warning: weight("Warning")? };
+            weights.warn_of_unused("Weights");
         }
-        let mut checks = Vec::new();
-        let all =
-            [fields.object("Check")?.into_iter().collect(), fields.objects("Checks")?].concat();
+        let (mut checks, mut ids) = (Vec::new(), BTreeSet::new());
+        let all = [fields.objects("Check")?, fields.objects("Checks")?].concat();
         for (i, check) in all.iter().enumerate() {
             let number = if all.len() > 1 { format!(":{}", i + 1) } else { String::new() };
             let usual = format!("service:{id}{number}");
             let title = format!("Service '{}' check", service.name);
-            checks.push(CheckDefinition::read(check, source, &usual, &title)?);
+            if check.value("ServiceID").is_some_and(|owner| *owner != "" && *owner != *id) {
+                check.warn("ServiceID", "the ID of the service that contains the check");
+            }
+            let read = CheckDefinition::read(check, source, &usual, &title)?;
+            if !ids.insert(read.id.clone()) {
+                fields.note(format!("check {:?} is defined twice: the last one counts", read.id));
+            }
+            checks.push(read);
         }
+        fields.warn_of_unused("a service");
         Ok(Definition { service, checks })
     }
 }
@@ -175,32 +195,32 @@ impl CheckDefinition {
         id: &str,
         name: &str,
     ) -> Result<CheckDefinition, String> {
-        let probe = probe(fields, source)?;
-        let id = match fields.text("CheckID")? {
+        let probe = probe::read(fields, source)?;
+        let id = match fields.word("CheckID")? {
             Some(id) => id,
-            None => fields.text("ID")?.unwrap_or_else(|| id.to_owned()),
+            None => fields.word("ID")?.unwrap_or_else(|| id.to_owned()),
         };
         let initial = match fields.text("Status")? {
             None => None,
             Some(text) => Some(
-                Health::parse(&text)
+                Health::parse(&text.trim().to_lowercase())
                     .ok_or_else(|| fields.refuse("Status", "passing, warning or critical"))?,
             ),
         };
         let interval = fields.duration("Interval")?;
-        if interval.is_none() && !matches!(probe, Probe::Ttl(_) | Probe::Alias { .. }) {
+        if interval.is_none() && probe.is_periodic() {
             return Err(fields.refuse("Interval", "the time between two checks, such as \"10s\""));
         }
         let count = |name| Ok::<u16, String>(fields.number(name)?.unwrap_or(0));
         let critical_after = count("FailuresBeforeCritical")?;
-        let name = fields.text("Name")?.unwrap_or_else(|| name.to_owned());
+        let name = fields.word("Name")?.unwrap_or_else(|| name.to_owned());
         let notes = fields.text("Notes")?.unwrap_or_default();
         let bytes = id.len() + name.len() + notes.len();
         if bytes > TEXT_BYTES_MAX {
             let found = format!("ID, Name and Notes of a check have {bytes} bytes");
             return Err(format!("{found}: expected at most {TEXT_BYTES_MAX}"));
         }
-        Ok(CheckDefinition {
+        let check = CheckDefinition {
             id,
             name,
             notes,
@@ -212,7 +232,12 @@ impl CheckDefinition {
             warning_after: fields.number("FailuresBeforeWarning")?.unwrap_or(critical_after),
             critical_after,
             deregister_after: fields.duration("DeregisterCriticalServiceAfter")?,
-        })
+        };
+        // The other fields of a check that cannot run make no difference.
+        if !matches!(check.probe, Probe::Impossible { .. }) {
+            fields.warn_of_unused(&format!("a check of the type {}", check.probe.kind()));
+        }
+        Ok(check)
     }
 
     /// The check as a document that `read` accepts.
@@ -235,6 +260,7 @@ impl CheckDefinition {
                 document["TCP"] = json!(addr);
                 document["TCPUseTLS"] = json!(tls.is_some());
             }
+            Probe::Impossible { .. } => {}
             Probe::Script(args) => document["Args"] = json!(args),
             Probe::Grpc(addr, tls) => {
                 document["GRPC"] = json!(addr);
@@ -276,77 +302,11 @@ fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, 
     let Some(addresses) = fields.object("TaggedAddresses")? else { return Ok(BTreeMap::new()) };
     let address = |(tag, fields): (String, Fields)| {
         let port = fields.number("Port")?.unwrap_or(0);
-        Ok((tag, (fields.text("Address")?.unwrap_or_default(), port)))
+        let address = address::tagged(&fields)?;
+        fields.warn_of_unused("a tagged address");
+        Ok((tag, (address, port)))
     };
     addresses.members()?.into_iter().map(address).collect()
-}
-
-fn probe(fields: &Fields, source: Source) -> Result<Probe, String> {
-    if let Some(ttl) = fields.duration("TTL")? {
-        return Ok(Probe::Ttl(ttl));
-    }
-    if let Some(url) = fields.text("HTTP")? {
-        return http_probe(fields, url).map(Probe::Http);
-    }
-    if let Some(addr) = fields.text("TCP")? {
-        return Ok(Probe::Tcp(addr, fields.flag("TCPUseTLS")?.then_some(tls(fields)?)));
-    }
-    if let Some(addr) = fields.text("GRPC")? {
-        return Ok(Probe::Grpc(addr, fields.flag("GRPCUseTLS")?.then_some(tls(fields)?)));
-    }
-    let (node, service) = (fields.text("AliasNode")?, fields.text("AliasService")?);
-    if node.is_some() || service.is_some() {
-        return Ok(Probe::Alias { node, service });
-    }
-    let script = ["Args", "ScriptArgs", "Script"].into_iter().find(|name| fields.has(name));
-    if let Some(name) = script {
-        return script_probe(fields, name, source);
-    }
-    let expected = "one of TTL, HTTP, TCP, GRPC, Args and AliasService";
-    let other = ["UDP", "H2PING", "DockerContainerID", "OSService"];
-    let other = other.into_iter().find(|name| fields.has(name));
-    Err(fields.refuse(other.unwrap_or("TTL"), expected))
-}
-
-fn script_probe(fields: &Fields, name: &str, source: Source) -> Result<Probe, String> {
-    let expected = match source {
-        Source::Http => "no script: over HTTP anybody could run one; define it in a service file",
-        Source::File { scripts: false } => "no script, or the setting scripts = true",
-        Source::File { scripts: true } => match fields.texts(name)? {
-            args if !args.is_empty() => return Ok(Probe::Script(args)),
-            _ => "a program and its arguments",
-        },
-    };
-    Err(fields.refuse(name, expected))
-}
-
-fn http_probe(fields: &Fields, url: String) -> Result<HttpProbe, String> {
-    let uri = url.parse::<hyper::Uri>().ok();
-    if !uri.is_some_and(|uri| is_http(&uri)) {
-        return Err(fields.refuse("HTTP", "a URL that begins with http:// or https://"));
-    }
-    let headers = fields.object("Header")?.map(|headers| headers.header_lists()).transpose()?;
-    let method = fields.text("Method")?.unwrap_or_else(|| "GET".to_owned()).to_uppercase();
-    if hyper::Method::from_bytes(method.as_bytes()).is_err() {
-        return Err(fields.refuse("Method", "a method such as GET"));
-    }
-    let body = fields.text("Body")?.unwrap_or_default();
-    let redirects = !fields.flag("DisableRedirects")?;
-    Ok(HttpProbe {
-        url,
-        method,
-        headers: headers.unwrap_or_default(),
-        body,
-        redirects,
-        tls: tls(fields)?,
-    })
-}
-
-fn tls(fields: &Fields) -> Result<Tls, String> {
-    Ok(Tls {
-        skip_verify: fields.flag("TLSSkipVerify")?,
-        server_name: fields.text("TLSServerName")?,
-    })
 }
 
 /// The texts of one check. Longer ones are refused, because other nodes could not read them.

@@ -1,7 +1,10 @@
 //! Reads JSON objects as clients of Consul write them: names in any case, with or without
-//! underscores. Unknown fields are ignored. Every error names the field and what was expected.
+//! underscores. Every error names the field and what was expected. A field that nobody asks for
+//! becomes a warning.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -13,6 +16,12 @@ pub(crate) struct Fields {
     /// Where the object is in the document, such as `Checks[1].`; empty at the top.
     path: String,
     values: BTreeMap<String, (String, Value)>,
+    /// Whether people have typed this, so that spaces around a word are not part of it.
+    is_typed: bool,
+    /// The names that were asked for.
+    asked: Arc<Mutex<BTreeSet<String>>>,
+    /// The warnings about the whole document.
+    warnings: Arc<Mutex<Vec<String>>>,
 }
 
 impl Fields {
@@ -23,18 +32,47 @@ impl Fields {
     }
 
     pub(crate) fn of(path: &str, value: Value) -> Result<Fields, String> {
+        Fields::empty(false).inner(path, value)
+    }
+
+    /// The top of a file that people have written.
+    pub(super) fn typed(value: Value) -> Result<Fields, String> {
+        match value {
+            Value::Object(_) => Fields::empty(true).inner("", value),
+            value => Err(unexpected("the content", &value, "an object")),
+        }
+    }
+
+    fn empty(is_typed: bool) -> Fields {
+        let (path, values, asked, warnings) = Default::default();
+        Fields { path, values, is_typed, asked, warnings }
+    }
+
+    fn inner(&self, path: &str, value: Value) -> Result<Fields, String> {
         let Value::Object(object) = value else {
             let what = if path.is_empty() { "the body" } else { path };
             return Err(unexpected(what, &value, "an object"));
         };
         let path = if path.is_empty() { String::new() } else { format!("{path}.") };
-        let present = object.into_iter().filter(|(_, value)| !value.is_null());
-        let values = present.map(|(name, value)| (plain(&name), (name, value))).collect();
-        Ok(Fields { path, values })
+        let mut values = BTreeMap::new();
+        for (name, value) in object.into_iter().filter(|(_, value)| !value.is_null()) {
+            if let Some((lost, old)) = values.insert(plain(&name), (name.clone(), value.clone()))
+                && old != value
+            {
+                self.note(format!(
+                    "{path}{} is ignored: {} replaces it",
+                    short(&lost),
+                    short(&name)
+                ));
+            }
+        }
+        let (is_typed, warnings) = (self.is_typed, self.warnings.clone());
+        Ok(Fields { path, values, is_typed, asked: Arc::default(), warnings })
     }
 
     /// The path of a field and its value, if it is present and not null.
     fn find(&self, name: &str) -> Option<(String, &Value)> {
+        locked(&self.asked).insert(name.to_owned());
         let (spelled, value) = self.values.get(&plain(name))?;
         Some((format!("{}{spelled}", self.path), value))
     }
@@ -43,12 +81,14 @@ impl Fields {
         self.values.is_empty()
     }
 
+    /// This does not count as a use of the field.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.find(name).is_some()
+        self.values.contains_key(&plain(name))
     }
 
-    pub(crate) fn is_list(&self, name: &str) -> bool {
-        self.find(name).is_some_and(|(_, value)| value.is_array())
+    /// Whether a field says more than its absence would. Clients send all fields, with zero values.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.values.get(&plain(name)).is_some_and(|(_, value)| !is_zero(value))
     }
 
     fn read<T>(
@@ -67,13 +107,30 @@ impl Fields {
         Ok(text.filter(|text| !text.is_empty()))
     }
 
+    /// A text of which spaces at the ends are no part, such as a name or an address.
+    pub(crate) fn word(&self, name: &str) -> Result<Option<String>, String> {
+        Ok(self.text(name)?.map(|text| self.trimmed(text)))
+    }
+
+    pub(crate) fn words(&self, name: &str) -> Result<Vec<String>, String> {
+        Ok(self.texts(name)?.into_iter().map(|text| self.trimmed(text)).collect())
+    }
+
+    fn trimmed(&self, text: String) -> String {
+        if self.is_typed && !text.trim().is_empty() { text.trim().to_owned() } else { text }
+    }
+
     pub(crate) fn flag(&self, name: &str) -> Result<bool, String> {
-        Ok(self.read(name, "true or false", Value::as_bool)?.unwrap_or(false))
+        let flag = self.read(name, "true or false", |value| match value {
+            Value::String(text) => text.trim().to_lowercase().parse().ok(),
+            value => value.as_bool(),
+        })?;
+        Ok(flag.unwrap_or(false))
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<Option<u16>, String> {
         self.read(name, "a number from 0 to 65535", |value| match value {
-            Value::String(text) => text.parse().ok(),
+            Value::String(text) => text.trim().parse().ok(),
             value => value.as_u64()?.try_into().ok(),
         })
     }
@@ -81,8 +138,8 @@ impl Fields {
     /// A duration as text; a number counts nanoseconds, as in Go.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
         let found = self.read(name, "a duration such as \"10s\"", |value| match value {
-            Value::String(text) if text.is_empty() => Some(Duration::ZERO),
-            Value::String(text) => duration::parse(text),
+            Value::String(text) if text.trim().is_empty() => Some(Duration::ZERO),
+            Value::String(text) => duration::parse(&text.to_lowercase().replace(' ', "")),
             value => value.as_u64().map(Duration::from_nanos),
         })?;
         Ok(found.filter(|duration| !duration.is_zero()))
@@ -97,8 +154,9 @@ impl Fields {
 
     pub(crate) fn map(&self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let map = self.read(name, "an object of strings", |value| {
-            let pair = |(key, value): (&String, &Value)| Some((key.clone(), scalar(value)?));
-            value.as_object()?.iter().map(pair).collect()
+            let pair =
+                |(key, value): (&String, &Value)| Some((self.trimmed(key.clone()), scalar(value)?));
+            joined(value).as_object()?.iter().map(pair).collect()
         })?;
         Ok(map.unwrap_or_default())
     }
@@ -106,21 +164,31 @@ impl Fields {
     /// An object inside this one; an empty one counts as missing.
     pub(crate) fn object(&self, name: &str) -> Result<Option<Fields>, String> {
         let Some((path, value)) = self.find(name) else { return Ok(None) };
-        Fields::of(&path, value.clone()).map(|fields| Some(fields).filter(|f| !f.values.is_empty()))
+        let fields = self.inner(&path, joined(value).into_owned())?;
+        Ok(Some(fields).filter(|fields| !fields.is_empty()))
     }
 
+    /// A list of objects, or a single one.
     pub(crate) fn objects(&self, name: &str) -> Result<Vec<Fields>, String> {
         let Some((path, value)) = self.find(name) else { return Ok(Vec::new()) };
-        let items =
-            value.as_array().ok_or_else(|| unexpected(&path, value, "a list of objects"))?;
-        let item = |(i, item): (usize, &Value)| Fields::of(&format!("{path}[{i}]"), item.clone());
-        items.iter().enumerate().map(item).collect()
+        let item = |(i, item): (usize, &Value)| self.inner(&format!("{path}[{i}]"), item.clone());
+        match value {
+            Value::Array(items) => items.iter().enumerate().map(item).collect(),
+            Value::Object(_) => Ok(self.object(name)?.into_iter().collect()),
+            _ => Err(unexpected(&path, value, "a list of objects")),
+        }
+    }
+
+    /// The value of a field as it was written.
+    pub(crate) fn value(&self, name: &str) -> Option<Cow<'_, Value>> {
+        self.find(name).map(|(_, value)| joined(value))
     }
 
     /// All fields that are objects, by their names as written.
     pub(crate) fn members(&self) -> Result<Vec<(String, Fields)>, String> {
         let member = |(name, value): &(String, Value)| {
-            Ok((name.clone(), Fields::of(&format!("{}{name}", self.path), value.clone())?))
+            let fields = self.inner(&format!("{}{name}", self.path), joined(value).into_owned())?;
+            Ok((self.trimmed(name.clone()), fields))
         };
         self.values.values().map(member).collect()
     }
@@ -137,7 +205,7 @@ impl Fields {
             let texts = texts.ok_or_else(|| {
                 unexpected(&format!("{}{name}", self.path), value, "a list of strings")
             })?;
-            headers.extend(texts.into_iter().map(|text| (name.clone(), text)));
+            headers.extend(texts.into_iter().map(|text| (self.trimmed(name.clone()), text)));
         }
         Ok(headers)
     }
@@ -149,10 +217,87 @@ impl Fields {
             None => format!("{}{name} is missing: expected {expected}", self.path),
         }
     }
+
+    /// Warns of a field, in the words of an error.
+    pub(crate) fn warn(&self, name: &str, expected: &str) {
+        self.note(self.refuse(name, expected));
+    }
+
+    /// The names of the fields that are set and that nobody has asked for.
+    pub(super) fn unused(&self) -> Vec<String> {
+        let asked: BTreeSet<String> = locked(&self.asked).iter().map(|name| plain(name)).collect();
+        let unused = self.values.iter().filter(|(key, _)| !asked.contains(*key));
+        unused.filter(|(_, (_, value))| !is_zero(value)).map(|(_, (name, _))| short(name)).collect()
+    }
+
+    /// Warns of each such field. Its value may be secret, and is not repeated.
+    pub(crate) fn warn_of_unused(&self, what: &str) {
+        for name in self.unused().into_iter().take(WARNINGS_MAX + 1) {
+            let hint = self.meant(&name).map(|meant| format!("; did you mean {meant}?"));
+            let (path, hint) = (&self.path, hint.unwrap_or_default());
+            self.note(format!("{path}{name} is ignored: {what} has no such field{hint}"));
+        }
+    }
+
+    /// The known name of which this one is a misspelling.
+    pub(super) fn meant(&self, name: &str) -> Option<String> {
+        let name = plain(name);
+        let distance = |known: &String| strsim::damerau_levenshtein(&plain(known), &name);
+        let nearest = locked(&self.asked).iter().min_by_key(|known| distance(known)).cloned();
+        nearest.filter(|known| distance(known) <= 1 + known.len() / 8)
+    }
+
+    pub(super) fn note(&self, warning: String) {
+        let mut warnings = locked(&self.warnings);
+        match warnings.len() {
+            ..WARNINGS_MAX => warnings.push(warning),
+            WARNINGS_MAX => warnings.push("further warnings are left out".to_owned()),
+            _ => {}
+        }
+    }
+
+    /// The warnings about the whole document so far.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        locked(&self.warnings).clone()
+    }
+}
+
+fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Repeated blocks of HCL are one object, unless they contradict each other.
+fn joined(value: &Value) -> Cow<'_, Value> {
+    let join = |blocks: &Vec<Value>| {
+        let mut all = serde_json::Map::new();
+        for block in blocks {
+            for (name, value) in block.as_object()? {
+                all.insert(name.clone(), value.clone()).is_none().then_some(())?;
+            }
+        }
+        Some(Value::Object(all))
+    };
+    value.as_array().and_then(join).map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty() || text == "0s",
+        Value::Array(items) => items.is_empty(),
+        Value::Object(object) => object.values().all(is_zero),
+    }
+}
+
+/// A user's name for a field, fit for one line of a message.
+pub(super) fn short(name: &str) -> String {
+    name.chars().take(SHOWN_MAX).flat_map(char::escape_debug).collect()
 }
 
 fn plain(name: &str) -> String {
-    name.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
+    name.trim().chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
 }
 
 fn scalar(value: &Value) -> Option<String> {
@@ -173,6 +318,8 @@ fn unexpected(path: &str, value: &Value, expected: &str) -> String {
 
 /// Characters of a wrong value that an error repeats.
 const SHOWN_MAX: usize = 60;
+/// Warnings about one document. One more says that others are left out.
+const WARNINGS_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {

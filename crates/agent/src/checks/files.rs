@@ -1,217 +1,282 @@
-//! Services in files: those that users write, and the one in which the agent keeps what was
-//! registered over HTTP.
+//! Reads the services that users define in files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
-
-use jiff::Timestamp;
-use serde_json::Value;
+use std::{fmt, fs, io};
 
 use super::definition::{CheckDefinition, Definition, Source};
 use super::document::Fields;
-
-/// The agent's own file in its data directory.
-pub(super) const SAVED_FILE: &str = "services.json";
+use super::formats::{self, Content};
 
 /// The content of all service files.
 #[derive(Debug, Default)]
 pub(crate) struct Defined {
-    pub(super) services: Vec<Definition>,
+    pub(super) services: BTreeMap<String, Definition>,
     /// Checks of the node.
     pub(super) checks: Vec<CheckDefinition>,
-    /// Checks outside their services, each with the id of its service. `read` moves them there.
-    separate: Vec<(String, CheckDefinition)>,
+    pub(crate) warnings: Vec<Warning>,
+    pub(super) readable: Readable,
+    /// The file of each service and of each check, by id.
+    service_files: BTreeMap<String, PathBuf>,
+    check_files: BTreeMap<String, PathBuf>,
 }
 
-/// Reads a service file, or all `.json` and `.toml` files of a directory by name. A file is one
-/// service, or it has services in `service` and `services` and checks of the node in `check` and
-/// `checks`, as in Consul.
+/// The last usable content of the files whose errors are only warnings. It stays in use while such
+/// a file is broken, so that a typo and a reload remove no service.
+pub(super) type Readable = BTreeMap<PathBuf, Content>;
+
+/// Something that a file says and that the agent does not use as it is written.
+#[derive(Clone, Debug)]
+pub(crate) struct Warning {
+    pub(crate) file: PathBuf,
+    pub(crate) text: String,
+    /// Whether it only says that the file has other things than services, as Consul's settings are.
+    pub(crate) about_settings: bool,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let file = self.file.display().to_string().replace(char::is_control, "?");
+        write!(f, "{file}{} {}", if self.about_settings { "" } else { ":" }, self.text)
+    }
+}
+
+/// Reads a service file, or all those of a directory. A file is one service, or it has services in
+/// `service` and `services` and checks in `check` and `checks`, as in Consul.
 pub(crate) fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
-    let mut defined = Defined::default();
-    for file in files(path).map_err(|error| format!("{}: {error}", path.display()))? {
-        let found = read_file(&file, Source::File { scripts })
-            .and_then(|found| defined.add(found))
-            .map_err(|error| format!("{}: {error}", file.display()))?;
-        if !found {
-            let file = file.display();
-            tracing::warn!("{file} defines no service and no check: the agent ignores this file");
+    reread(path, scripts, &Readable::new())
+}
+
+pub(super) fn reread(path: &Path, scripts: bool, before: &Readable) -> Result<Defined, String> {
+    let mut files = list(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let is_strict = |file: &Path| file == path || is_strict(file);
+    files.sort_by_key(|file| !is_strict(file));
+    let (mut defined, mut outer_checks) = (Defined::default(), Vec::new());
+    for path in files {
+        let file = File { strict: is_strict(&path), path, scripts };
+        let Some(found) = defined.load(&file, before)? else { continue };
+        defined.warnings.extend(found.warnings);
+        for definition in found.services {
+            let added = defined.add_service(&file.path, definition);
+            defined.judge(&file, added, "this service is ignored")?;
         }
+        outer_checks.push((file, found.checks));
     }
-    for (id, check) in std::mem::take(&mut defined.separate) {
-        let service = defined.services.iter_mut().find(|known| known.service.id == id);
-        let service = service.ok_or_else(|| {
-            let place = path.display();
-            format!("{place}: check {:?} is for service {id:?}: expected its definition", check.id)
-        })?;
-        service.checks.push(check);
-    }
-    let mut ids = BTreeSet::new();
-    let mut checks = defined.services.iter().flat_map(|it| &it.checks).chain(&defined.checks);
-    if let Some(twice) = checks.find(|check| !ids.insert(&check.id)) {
-        let text = format!("{}: check {:?} is defined twice", path.display(), twice.id);
-        return Err(format!("{text}: expected a unique ID for each"));
-    }
-    for Definition { service, checks } in &defined.services {
-        let mut record = service.clone();
-        record.checks = checks.iter().map(|check| check.record(Default::default())).collect();
-        record.check_limits().map_err(|error| format!("{}: {error}", path.display()))?;
+    // A check can belong to a service of a later file.
+    for (file, checks) in outer_checks {
+        for (service, check) in checks {
+            let added = defined.add_check(&file, service, check);
+            defined.judge(&file, added, "this check is ignored")?;
+        }
     }
     Ok(defined)
 }
 
-impl Defined {
-    /// Returns whether the file has defined anything.
-    fn add(&mut self, file: Defined) -> Result<bool, String> {
-        let found =
-            !(file.services.is_empty() && file.checks.is_empty() && file.separate.is_empty());
-        self.separate.extend(file.separate);
-        for definition in file.services {
-            let id = &definition.service.id;
-            if self.services.iter().any(|known| known.service.id == *id) {
-                let text = format!("service {id:?} is defined twice");
-                return Err(format!("{text}: expected a unique ID for each"));
-            }
-            self.services.push(definition);
-        }
-        self.checks.extend(file.checks);
-        Ok(found)
-    }
-}
-
-fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
+/// The file itself, or the `.json`, `.toml` and `.hcl` files of a directory by name.
+pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     let files: io::Result<Vec<PathBuf>> =
         fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path())).collect();
     let mut files = files?;
-    files.retain(|file| file.extension().is_some_and(|e| e == "json" || e == "toml"));
+    files.retain(|file| ["json", "toml", "hcl"].contains(&formats::extension(file).as_str()));
     files.sort();
     Ok(files)
 }
 
-fn read_file(path: &Path, source: Source) -> Result<Defined, String> {
-    let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let document: Value = match path.extension().is_some_and(|extension| extension == "toml") {
-        true => toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?,
-        false => serde_json::from_str(&text).map_err(|error| error.to_string())?,
-    };
-    let fields = Fields::of("", document)?;
-    let services = [items(&fields, "service")?, items(&fields, "services")?].concat();
-    // An empty file is refused, because it can be one that is being written.
-    let is_service = fields.is_empty() || SERVICE_FIELDS.iter().any(|name| fields.has(name));
-    if services.is_empty() && is_service {
-        let services = vec![Definition::read(&fields, source)?];
-        return Ok(Defined { services, ..Defined::default() });
+/// Whether a fault of this file of a directory is an error. Release 0.2 skipped all other files, so
+/// they must not keep an agent from starting, and they lose against these.
+fn is_strict(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "json" || extension == "toml")
+}
+
+struct File {
+    path: PathBuf,
+    strict: bool,
+    scripts: bool,
+}
+
+/// What one file defines.
+#[derive(Default)]
+struct Found {
+    services: Vec<Definition>,
+    /// Checks outside the definition of a service, each with the id of its service if it has one.
+    checks: Vec<(Option<String>, CheckDefinition)>,
+    warnings: Vec<Warning>,
+}
+
+impl Defined {
+    /// The numbers of services and of checks.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.services.len(), self.check_files.len())
     }
-    let services = services.iter().map(|service| Definition::read(service, source));
-    let mut defined =
-        Defined { services: services.collect::<Result<_, _>>()?, ..Defined::default() };
-    for fields in [items(&fields, "check")?, items(&fields, "checks")?].concat() {
-        let check = outer_check(&fields, source)?;
-        match fields.text("ServiceID")? {
-            Some(id) => defined.separate.push((id, check)),
-            None => defined.checks.push(check),
+
+    fn load(&mut self, file: &File, before: &Readable) -> Result<Option<Found>, String> {
+        let parse = |content: Content| Ok((file.parse(&content)?, content));
+        let mut loaded = formats::read(&file.path).and_then(parse);
+        if let Err(error) = loaded.as_ref().map_err(String::clone) {
+            loaded = before.get(&file.path).cloned().ok_or_else(String::new).and_then(parse);
+            let effect = match loaded {
+                Ok(_) => "its earlier content stays in use",
+                Err(_) => "this file is ignored",
+            };
+            self.judge(file, Err(error), effect)?;
         }
+        let Ok((found, content)) = loaded else { return Ok(None) };
+        if !file.strict {
+            self.readable.insert(file.path.clone(), content);
+        }
+        Ok(Some(found))
     }
-    Ok(defined)
+
+    /// Makes a fault of a file an error, or a warning that names its effect.
+    fn judge(
+        &mut self,
+        file: &File,
+        result: Result<(), String>,
+        effect: &str,
+    ) -> Result<(), String> {
+        let Err(fault) = result else { return Ok(()) };
+        if file.strict {
+            return Err(file.warning(fault).to_string());
+        }
+        self.warnings.push(file.warning(format!("{fault}; {effect}")));
+        Ok(())
+    }
+
+    fn add_service(&mut self, file: &Path, definition: Definition) -> Result<(), String> {
+        let id = definition.service.id.clone();
+        if let Some(first) = self.service_files.get(&id) {
+            return Err(twice("service", &id, first));
+        }
+        let mut own = BTreeSet::new();
+        for check in &definition.checks {
+            let first = self.check_files.get(&check.id).map(PathBuf::as_path);
+            if let Some(first) = first.or((!own.insert(&check.id)).then_some(file)) {
+                return Err(twice("check", &check.id, first));
+            }
+        }
+        check_limits(&definition)?;
+        self.check_files.extend(own.into_iter().map(|check| (check.clone(), file.to_owned())));
+        self.service_files.insert(id.clone(), file.to_owned());
+        self.services.insert(id, definition);
+        Ok(())
+    }
+
+    fn add_check(
+        &mut self,
+        file: &File,
+        service: Option<String>,
+        check: CheckDefinition,
+    ) -> Result<(), String> {
+        let id = check.id.clone();
+        if let Some(first) = self.check_files.get(&id).cloned() {
+            if !file.strict || first == file.path || is_strict(&first) {
+                return Err(twice("check", &id, &first));
+            }
+            self.services.values_mut().for_each(|it| it.checks.retain(|lost| lost.id != id));
+            let text = format!("{}; this check is ignored", twice("check", &id, &file.path));
+            self.warnings.push(Warning { file: first, text, about_settings: false });
+        }
+        match service {
+            None => self.checks.push(check),
+            Some(service) => {
+                let missing =
+                    || format!("check {id:?} is for service {service:?}: expected its definition");
+                let definition = self.services.get_mut(&service).ok_or_else(missing)?;
+                definition.checks.push(check);
+                check_limits(definition).inspect_err(|_| drop(definition.checks.pop()))?;
+            }
+        }
+        self.check_files.insert(id, file.path.clone());
+        Ok(())
+    }
+}
+
+impl File {
+    fn parse(&self, content: &Content) -> Result<Found, String> {
+        let source = Source::File { scripts: self.scripts, strict: self.strict };
+        let fields = Fields::typed(content.document.clone())?;
+        for path in &content.repeated {
+            fields.note(format!("{path} occurs more than once: only the last one counts"));
+        }
+        let services = [fields.objects("service")?, fields.objects("services")?].concat();
+        // An empty file is refused, because it can be one that is being written.
+        let is_service = fields.is_empty() || SERVICE_FIELDS.iter().any(|name| fields.has(name));
+        let mut found = Found::default();
+        if services.is_empty() && is_service {
+            found.services.push(Definition::read(&fields, source)?);
+        } else {
+            for service in &services {
+                found.services.push(Definition::read(service, source)?);
+            }
+            for check in [fields.objects("check")?, fields.objects("checks")?].concat() {
+                found.checks.push(outer_check(&check, source)?);
+            }
+            found.warnings.extend(self.other_fields(&fields, &found));
+        }
+        found.warnings.extend(fields.warnings().into_iter().map(|text| self.warning(text)));
+        Ok(found)
+    }
+
+    /// Warns of what a file has besides services and checks.
+    fn other_fields(&self, fields: &Fields, found: &Found) -> Option<Warning> {
+        let mut others = Vec::new();
+        for name in fields.unused() {
+            match fields.meant(&name) {
+                Some(meant) => fields.note(format!("{name} is ignored; did you mean {meant}?")),
+                None => others.push(name),
+            }
+        }
+        if others.len() > NAMED_MAX {
+            others.splice(NAMED_MAX.., [format!("{} more", others.len() - NAMED_MAX)]);
+        }
+        let others = others.join(", ");
+        let text = match (found.services.is_empty() && found.checks.is_empty(), others.is_empty()) {
+            (false, true) => return None,
+            (false, false) => {
+                format!("has more than services and checks: the agent ignores {others}")
+            }
+            (true, true) => "defines no service and no check".to_owned(),
+            (true, false) => format!("defines no service and no check: the agent ignores {others}"),
+        };
+        Some(Warning { about_settings: true, ..self.warning(text) })
+    }
+
+    fn warning(&self, text: String) -> Warning {
+        Warning { file: self.path.clone(), text, about_settings: false }
+    }
+}
+
+/// A check outside the definition of a service, and the id of its service.
+fn outer_check(
+    fields: &Fields,
+    source: Source,
+) -> Result<(Option<String>, CheckDefinition), String> {
+    let name = match fields.word("Name")? {
+        Some(name) => Some(name),
+        None => fields.word("ID")?,
+    };
+    let name = name.ok_or_else(|| fields.refuse("Name", "the name of the check"))?;
+    Ok((fields.word("ServiceID")?, CheckDefinition::read(fields, source, &name, &name)?))
+}
+
+fn check_limits(Definition { service, checks }: &Definition) -> Result<(), String> {
+    let mut record = service.clone();
+    record.checks = checks.iter().map(|check| check.record(Default::default())).collect();
+    record.check_limits().map_err(|error| error.to_string())
+}
+
+fn twice(what: &str, id: &str, other: &Path) -> String {
+    let other = other.file_name().unwrap_or_default();
+    format!("{what} {id:?} is defined twice, also in {other:?}: expected a unique ID for each")
 }
 
 /// Fields of a service that Consul's settings do not have.
 const SERVICE_FIELDS: [&str; 6] = ["Name", "ID", "Port", "Tags", "Address", "Meta"];
-
-/// One object or a list of them.
-fn items(fields: &Fields, name: &str) -> Result<Vec<Fields>, String> {
-    match fields.is_list(name) {
-        true => fields.objects(name),
-        false => Ok(fields.object(name)?.into_iter().collect()),
-    }
-}
-
-/// A check outside the definition of a service.
-fn outer_check(fields: &Fields, source: Source) -> Result<CheckDefinition, String> {
-    let name = match fields.text("Name")? {
-        Some(name) => Some(name),
-        None => fields.text("ID")?,
-    };
-    let name = name.ok_or_else(|| fields.refuse("Name", "the name of the check"))?;
-    CheckDefinition::read(fields, source, &name, &name)
-}
-
-fn one_line(text: &str) -> String {
-    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
-}
-
-/// Replaces a file as a whole, readable only for its owner: headers of checks can be secret.
-pub(super) fn save(path: &Path, document: &Value) -> io::Result<()> {
-    let draft = path.with_extension("new");
-    let mut options = fs::File::options();
-    let mut file = options.create(true).write(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(&serde_json::to_vec_pretty(document)?)?;
-    file.sync_all()?;
-    fs::rename(&draft, path)
-}
-
-/// What was registered over HTTP before the agent restarted.
-#[derive(Debug, Default)]
-pub(crate) struct Saved {
-    pub(super) services: Vec<Definition>,
-    /// Checks of the node.
-    pub(super) checks: Vec<CheckDefinition>,
-    /// Checks of services from files, each with the id of its service.
-    pub(super) added_checks: Vec<(String, CheckDefinition)>,
-    /// How long ago this was saved; zero if that is unknown.
-    pub(super) age: Duration,
-    /// The reason, if the node was in maintenance mode.
-    pub(super) maintenance: Option<String>,
-    /// The services in maintenance mode with their reasons. Some can come from service files.
-    pub(super) maintained: BTreeMap<String, String>,
-}
-
-impl Saved {
-    pub(crate) fn read(data_dir: Option<&Path>) -> Result<Saved, String> {
-        let Some(path) = data_dir.map(|dir| dir.join(SAVED_FILE)) else {
-            return Ok(Saved::default());
-        };
-        let saved = match fs::read(&path) {
-            Ok(text) => Saved::parse(&text),
-            // The node creates the directory, or reports that it cannot.
-            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-                Ok(Saved::default())
-            }
-            Err(error) => Err(format!("unreadable: {error}")),
-        };
-        saved.map_err(|error| format!("{}: {error}", path.display()))
-    }
-
-    fn parse(text: &[u8]) -> Result<Saved, String> {
-        let saved = Fields::parse(text)?;
-        let services = [saved.objects("services")?, saved.objects("tls_services")?].concat();
-        let checks = [saved.objects("checks")?, saved.objects("tls_checks")?].concat();
-        let check = |check: &Fields| CheckDefinition::read(check, Source::Http, "", "");
-        let added = |it: &Fields| Ok((it.text("ServiceID")?.unwrap_or_default(), check(it)?));
-        let saved_at = saved.text("saved_at")?.and_then(|text| text.parse::<Timestamp>().ok());
-        Ok(Saved {
-            services: services
-                .iter()
-                .map(|service| Definition::read(service, Source::Http))
-                .collect::<Result<_, _>>()?,
-            checks: checks.iter().map(check).collect::<Result<_, _>>()?,
-            added_checks: saved
-                .objects("added_checks")?
-                .iter()
-                .map(added)
-                .collect::<Result<_, String>>()?,
-            age: saved_at.and_then(|at| SystemTime::from(at).elapsed().ok()).unwrap_or_default(),
-            maintenance: saved.text("maintenance")?,
-            maintained: saved.map("maintained")?,
-        })
-    }
-}
+/// Ignored settings that one warning names.
+const NAMED_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {
@@ -229,11 +294,11 @@ mod tests {
         write("of-a.json", r#"{"check": {"id": "a1", "service_id": "a", "ttl": "1m"}}"#);
         write("consul.json", r#"{"datacenter": "dc1", "ports": {"dns": 53}}"#);
         let names = |found: Defined| -> Vec<String> {
-            let services = found.services.into_iter().map(|definition| definition.service.name);
+            let services = found.services.into_values().map(|definition| definition.service.name);
             services.chain(found.checks.into_iter().map(|check| check.id)).collect()
         };
         assert_eq!(names(read(dir.path(), true).unwrap()), ["a", "b", "c", "d", "disk"]);
-        assert_eq!(read(dir.path(), true).unwrap().services[0].checks[0].id, "a1");
+        assert_eq!(read(dir.path(), true).unwrap().services["a"].checks[0].id, "a1");
         let refused = read(dir.path(), false).unwrap_err();
         assert!(refused.contains("d.json") && refused.contains("scripts = true"), "{refused}");
         write("e.json", r#"{"name": "a"}"#);

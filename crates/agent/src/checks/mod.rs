@@ -1,14 +1,20 @@
 //! The services that users have registered with this agent. Runs their checks and reports changes of
 //! their health to the cluster; the output of checks stays here.
 
+mod address;
 mod children;
 mod clock;
 mod definition;
 mod document;
 mod files;
+mod formats;
 mod grpc;
+#[cfg(feature = "hcl")]
+mod hcl;
 mod http;
+mod probe;
 mod runner;
+mod saved;
 mod saver;
 mod script;
 #[cfg(feature = "tls")]
@@ -29,7 +35,9 @@ use tokio::task::AbortHandle;
 use clock::Clock;
 pub(crate) use definition::{CheckDefinition, Definition, Probe, Source};
 pub(crate) use document::Fields;
-pub(crate) use files::{Defined, Saved, read as read_files};
+pub(crate) use files::{Defined, list as service_files, read as read_files};
+pub(crate) use formats::read_document;
+pub(crate) use saved::Saved;
 use saver::Saver;
 
 /// Bytes of a check's output that are kept. The rest is cut off.
@@ -56,6 +64,7 @@ struct State {
     checks: BTreeMap<String, Running>,
     /// The reason, while the node is in maintenance mode.
     maintenance: Option<String>,
+    file_warnings: Vec<String>,
 }
 
 impl State {
@@ -197,7 +206,7 @@ impl Registrar {
         let thread = std::thread::Builder::new().name("checks".to_owned());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         children::reap_orphans(&runners)?;
-        let saver = data_dir.map(|dir| Saver::start(dir.join(files::SAVED_FILE), &runners));
+        let saver = data_dir.map(|dir| Saver::start(dir.join(saved::SAVED_FILE), &runners));
         let clock = Arc::new(Clock::new());
         runners.spawn({
             let clock = clock.clone();
@@ -325,8 +334,9 @@ impl Registrar {
 
     /// Returns the ids of the services that have changed, and `None` for the checks of the node.
     fn put_files(self: &Arc<Registrar>, state: &mut State, files: Defined) -> Vec<Option<String>> {
-        let new =
-            |id: &String| files.services.iter().any(|definition| definition.service.id == *id);
+        state.file_warnings = files.warnings.iter().map(ToString::to_string).collect();
+        state.file_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let new = |id: &String| files.services.contains_key(id);
         let old = |(id, registered): (&String, &Registered)| {
             (registered.from_file && !new(id)).then(|| id.clone())
         };
@@ -334,7 +344,7 @@ impl Registrar {
         for id in &changed {
             state.remove(id);
         }
-        for definition in files.services {
+        for definition in files.services.into_values() {
             let id = &definition.service.id;
             let own = |r: &&Running| r.from_file && r.service.as_ref() == Some(id);
             let same = state.services.get(id).is_some_and(|r| r.service == definition.service)
@@ -481,6 +491,11 @@ impl Registrar {
         self.state().checks.get(check)?.service.clone()
     }
 
+    /// What is ignored or unusable in the current definitions.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.state().file_warnings.clone()
+    }
+
     /// The services of this agent, by id.
     pub(crate) fn services(&self) -> Vec<Service> {
         self.state().services.values().map(|registered| registered.service.clone()).collect()
@@ -518,6 +533,10 @@ impl Registrar {
         let before = old.as_ref().map(|old| old.health).or_else(|| self.recorded(&service, &id));
         let health = before.or(new.initial).unwrap_or(Health::Critical);
         let output = old.map_or_else(String::new, |old| old.output);
+        let (health, output) = match new.probe {
+            Probe::Impossible { why, .. } => (Health::Critical, why.to_owned()),
+            _ => (health, output),
+        };
         let (definition, reported) = (Arc::new(new), Arc::new(Notify::new()));
         let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
         let task = runner::run(registrar, clock, definition.clone(), reported.clone());

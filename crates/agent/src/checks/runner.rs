@@ -30,6 +30,9 @@ pub(super) async fn run(
     if let Probe::Alias { node, service } = &check.probe {
         return mirror(registrar, &check, node.as_deref(), service.as_deref()).await;
     }
+    if let Probe::Impossible { .. } = check.probe {
+        return;
+    }
     // Checks that were registered together do not all run at the same moment.
     let mut due = Instant::now() + check.interval.min(FIRST_WAIT_MAX).mul_f64(part_of(&check.id));
     loop {
@@ -123,7 +126,9 @@ async fn mirror(
 
 async fn probe(probe: &Probe) -> (Health, String) {
     let result = match probe {
-        Probe::Ttl(_) | Probe::Alias { .. } => unreachable!("these have loops of their own"),
+        Probe::Ttl(_) | Probe::Alias { .. } | Probe::Impossible { .. } => {
+            unreachable!("these are not periodic")
+        }
         Probe::Script(args) => script::run(args).await,
         Probe::Grpc(target, tls) => grpc::ask(target, tls.as_ref()).await,
         Probe::Tcp(addr, tls) => connect(addr, tls.as_ref(), &[])

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::files;
+use super::saved;
 
 #[derive(Debug)]
 pub(super) struct Saver {
@@ -64,7 +64,7 @@ impl Saver {
 
 async fn write(file: PathBuf, document: Arc<Value>) -> Result<(), String> {
     let save =
-        move || files::save(&file, &document).map_err(|e| format!("{}: {e}", file.display()));
+        move || saved::save(&file, &document).map_err(|e| format!("{}: {e}", file.display()));
     spawn_blocking(save).await.map_err(|error| error.to_string())?
 }
 
