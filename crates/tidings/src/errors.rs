@@ -222,6 +222,14 @@ pub enum Error {
     /// The node has ended.
     #[error("the node has stopped")]
     Stopped,
+    /// An external node that cannot be registered or deregistered like this.
+    #[error("external node {node:?}: expected {expected}")]
+    External {
+        /// The name of the node.
+        node: String,
+        /// What would have been valid.
+        expected: String,
+    },
 }
 
 /// The node has ended.

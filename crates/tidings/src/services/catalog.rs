@@ -2,174 +2,114 @@
 //! take immutable listings from it, and wait for the service that they are interested in.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use tidings_proto::base::policy::SERVICES;
-use tidings_proto::io::{Event, Member, MemberChange, Status};
-use tidings_proto::membership::facts::EXTENDED_SINCE;
-use tidings_proto::{NodeId, View};
+use tidings_proto::NodeId;
 use tokio::sync::watch;
 
-use super::corrections::{Corrections, NODE};
-use super::record::{Check, Health, Service, worst};
+use super::external;
+use super::instance::{Host, Instance, Listing, Names};
+use super::outputs::Outputs;
+use super::record::{Check, Health, Service};
+use super::topics::{Change, Tags, Topics};
 use crate::watch::locked;
-
-/// A node that offers services.
-#[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
-pub struct Host {
-    /// The identity of the member.
-    pub id: NodeId,
-    /// The name of the member.
-    pub name: String,
-    /// Its address for gossip.
-    pub addr: SocketAddr,
-    /// The tags of the member.
-    pub tags: BTreeMap<String, String>,
-    /// False once this node considers it failed.
-    pub alive: bool,
-    /// Checks that concern all services of the node.
-    pub checks: Vec<Check>,
-}
-
-impl Host {
-    /// The worst result of its own checks; critical if the node has failed.
-    pub fn health(&self) -> Health {
-        if self.alive { worst(&self.checks) } else { Health::Critical }
-    }
-}
-
-/// One node's offer of a service.
-#[derive(Clone, Debug, PartialEq)]
-#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
-pub struct Instance {
-    /// The node that offers it.
-    pub host: Arc<Host>,
-    /// What that node has registered.
-    pub service: Arc<Service>,
-    /// The index of the service when this node first saw the instance.
-    pub created: u64,
-    /// The index of the service when the instance changed last.
-    pub modified: u64,
-}
-
-impl Instance {
-    /// The worst result of all checks of the service and its node.
-    pub fn health(&self) -> Health {
-        self.service.health().max(self.host.health())
-    }
-
-    /// The address and port for clients: those of the service, or the address of its node.
-    pub fn target(&self) -> (String, u16) {
-        let own = Some(self.service.address.clone()).filter(|address| !address.is_empty());
-        (own.unwrap_or_else(|| self.host.addr.ip().to_string()), self.service.port)
-    }
-}
-
-/// All instances of one service, by node and id.
-#[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
-pub struct Listing {
-    /// Rises with every change of this service, and with no other. Never 0. It is the time of the
-    /// change in microseconds, so it does not fall when a node restarts, and the indexes of
-    /// different nodes are close to each other.
-    pub index: u64,
-    /// The instances, healthy or not.
-    pub instances: Vec<Arc<Instance>>,
-}
-
-/// The names of all services with the tags of their instances.
-#[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
-pub struct Names {
-    /// Rises when a name or a tag appears or disappears.
-    pub index: u64,
-    /// For each service, the tags that any of its instances has.
-    pub tags: BTreeMap<Arc<str>, BTreeSet<String>>,
-}
 
 /// The services of the cluster as one node knows them. Reading it never waits.
 #[derive(Debug)]
 pub struct Catalog {
     state: Mutex<State>,
+    /// Whether entries of external services have changed that readers do not see yet.
+    pub(super) is_behind: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
 struct State {
     owners: BTreeMap<NodeId, Owner>,
-    topics: BTreeMap<Arc<str>, Topic>,
+    exact: Topics,
+    any_case: Topics,
     /// Empty once the node has stopped.
-    names: Option<watch::Sender<Arc<Names>>>,
-    /// The index of the last change of any service or member.
+    tags: Option<Tags>,
+    /// The index of the last change of any service, check or node.
     latest: watch::Sender<u64>,
-    /// The index of services that this node does not remember.
-    floor: u64,
-    /// Topics opened since those without instances and readers were removed.
-    opened: usize,
+    /// The index of the last change of any instance, apart from its health.
+    registered: watch::Sender<u64>,
+    outputs: Outputs,
 }
 
 /// What one node has published, also while it is away.
 #[derive(Debug, Default)]
 struct Owner {
-    /// `None` while the node is not a member.
+    /// `None` while the node is neither a member nor registered as an external one.
     host: Option<Arc<Host>>,
     checks: Vec<Check>,
     records: BTreeMap<String, Arc<Service>>,
-    /// The instances that readers see: one for each record while the node is a member.
+    /// The instances that readers see: one for each record while there is a host.
     instances: BTreeMap<String, Arc<Instance>>,
 }
 
-#[derive(Debug)]
-struct Topic {
-    instances: BTreeSet<(NodeId, String)>,
-    listing: watch::Sender<Arc<Listing>>,
+/// Changes that readers will see together, under one index.
+pub(super) struct Update<'a> {
+    state: &'a mut State,
+    index: u64,
+    changes: Vec<Change>,
+    /// The owners that may have nothing left.
+    touched: BTreeSet<NodeId>,
+    /// Whether a node or its checks have changed. It may have no instance that would show that.
+    pub(super) nodes_changed: bool,
 }
 
 impl Default for Catalog {
     fn default() -> Catalog {
         let state = State {
             owners: BTreeMap::new(),
-            topics: BTreeMap::new(),
-            names: Some(watch::Sender::new(Arc::new(Names { index: 1, tags: BTreeMap::new() }))),
+            exact: Topics::exact(),
+            any_case: Topics::any_case(),
+            tags: Some(Tags::default()),
             latest: watch::Sender::new(1),
-            floor: 1,
-            opened: 0,
+            registered: watch::Sender::new(1),
+            outputs: Outputs::default(),
         };
-        Catalog { state: Mutex::new(state) }
+        Catalog { state: Mutex::new(state), is_behind: watch::Sender::new(false) }
     }
 }
 
 impl Catalog {
     /// The instances of a service now. Empty if nobody offers it.
     pub fn service(&self, name: &str) -> Arc<Listing> {
-        let state = locked(&self.state);
-        match state.topics.get(name) {
-            Some(topic) => topic.listing.borrow().clone(),
-            None => Arc::new(Listing { index: state.floor, instances: Vec::new() }),
-        }
+        locked(&self.state).exact.listing(name)
+    }
+
+    /// The instances of all services that have this name in any letter case.
+    pub fn service_in_any_case(&self, name: &str) -> Arc<Listing> {
+        locked(&self.state).any_case.listing(name)
     }
 
     /// The instances of a service, now and after each change of this service.
     pub fn follow(&self, name: &str) -> watch::Receiver<Arc<Listing>> {
         let mut state = locked(&self.state);
-        if state.names.is_none() {
-            return watch::channel(Arc::default()).1; // its sender is gone: the node has stopped
-        }
-        state.topic(name).listing.subscribe()
+        if state.tags.is_some() { state.exact.follow(name) } else { stopped() }
+    }
+
+    /// The same for all services that have this name in any letter case.
+    pub fn follow_in_any_case(&self, name: &str) -> watch::Receiver<Arc<Listing>> {
+        let mut state = locked(&self.state);
+        if state.tags.is_some() { state.any_case.follow(name) } else { stopped() }
     }
 
     /// The names and tags of all services, now and after each change of them.
     pub fn names(&self) -> watch::Receiver<Arc<Names>> {
-        match &locked(&self.state).names {
-            Some(names) => names.subscribe(),
-            None => watch::channel(Arc::default()).1,
-        }
+        locked(&self.state).tags.as_ref().map_or_else(stopped, Tags::follow)
     }
 
-    /// The index of the last change of any service or member, now and after each change.
+    /// The index of the last change of any service, check or node, now and after each change.
     pub fn latest(&self) -> watch::Receiver<u64> {
         locked(&self.state).latest.subscribe()
+    }
+
+    /// The index at which an instance last appeared, disappeared, or changed in anything but its
+    /// health, now and after each such change.
+    pub fn registered(&self) -> watch::Receiver<u64> {
+        locked(&self.state).registered.subscribe()
     }
 
     /// All instances on one node, by id.
@@ -183,274 +123,178 @@ impl Catalog {
         locked(&self.state).owners.get(&id).map_or(Vec::new(), |owner| owner.checks.clone())
     }
 
+    /// The external node that has this name in any letter case.
+    pub fn external_host(&self, name: &str) -> Option<Arc<Host>> {
+        let id = external::identity(&name.to_lowercase());
+        locked(&self.state).owners.get(&id)?.external().cloned()
+    }
+
+    /// All external nodes, with or without services, by name.
+    pub fn external_hosts(&self) -> Vec<Arc<Host>> {
+        let mut hosts: Vec<Arc<Host>> =
+            locked(&self.state).owners.values().filter_map(Owner::external).cloned().collect();
+        hosts.sort_by(|a, b| a.name.cmp(&b.name));
+        hosts
+    }
+
     /// Nodes that have published services and are not members.
     pub(super) fn absent_owners(&self) -> BTreeSet<NodeId> {
         let state = locked(&self.state);
         state.owners.iter().filter(|(_, o)| o.host.is_none()).map(|(id, _)| *id).collect()
     }
 
+    /// Makes changes and shows them to readers. `now_ms` is the wall clock, if it is known.
+    pub(super) fn update(&self, now_ms: u64, change: impl FnOnce(&mut Update<'_>)) {
+        let mut state = locked(&self.state);
+        if state.tags.is_none() {
+            return; // the node has stopped
+        }
+        let index = (*state.latest.borrow() + 1).max(now_ms.saturating_mul(1000));
+        let (changes, touched) = Default::default();
+        let mut update =
+            Update { state: &mut state, index, changes, touched, nodes_changed: false };
+        change(&mut update);
+        update.publish();
+    }
+
+    /// See [`Services::set_output`](super::Services::set_output). `id` is empty for the node.
+    pub(super) fn set_output(&self, me: NodeId, id: &str, check: &str, health: Health, text: &str) {
+        self.update(0, |update| {
+            let State { owners, outputs, .. } = &mut *update.state;
+            let Some(owner) = owners.get(&me) else {
+                return drop(outputs.note(id, check, health, text, &[]));
+            };
+            if !outputs.note(id, check, health, text, owner.checks_of(id)) {
+                return;
+            }
+            let host = owner.host.as_deref().cloned();
+            let mut record = match owner.records.get(id) {
+                Some(record) => Service::clone(record),
+                None => Service::of_node(owner.checks.clone()),
+            };
+            update.add_outputs(me, id, Some(&mut record));
+            update.put_record(me, id, Some(record));
+            update.put_host(me, host);
+        });
+    }
+
+    pub(super) fn forget_outputs(&self, id: &str) {
+        locked(&self.state).outputs.forget(id);
+    }
+
     /// Ends all waiting readers, because the node has stopped.
     pub(crate) fn close(&self) {
         let mut state = locked(&self.state);
-        state.topics.clear();
-        state.names = None;
+        state.exact.close();
+        state.any_case.close();
+        state.tags = None;
         state.latest = watch::Sender::new(0);
+        state.registered = watch::Sender::new(0);
+        self.is_behind.send_replace(false);
     }
 }
 
-/// The driver's side of the catalog: collects the events of one turn and applies them together.
-#[derive(Debug, Default)]
-pub(crate) struct Follower {
-    catalog: Arc<Catalog>,
-    keys: BTreeSet<Arc<[u8]>>,
-    /// Members that have changed. One can keep its identity under a new name, and another can take
-    /// over the name under a new identity.
-    members: BTreeSet<NodeId>,
-    names: BTreeSet<String>,
-    /// Whether a change of a member concerns readers. Suspicions do not.
-    members_changed: bool,
-    /// Rises when a node other than the owner has changed an entry of this node, or when a member
-    /// of an older release may be unable to read one.
-    disturbed: watch::Sender<u64>,
+impl Owner {
+    fn external(&self) -> Option<&Arc<Host>> {
+        self.host.as_ref().filter(|host| host.external.is_some())
+    }
+
+    /// The checks of a service or, with an empty id, of the node.
+    fn checks_of(&self, id: &str) -> &[Check] {
+        match id {
+            "" => &self.checks,
+            _ => self.records.get(id).map_or(&[], |record| &record.checks),
+        }
+    }
 }
 
-impl Follower {
-    /// The catalog for readers, and the signal for the publisher.
-    pub(crate) fn links(&self) -> (Arc<Catalog>, watch::Receiver<u64>) {
-        (self.catalog.clone(), self.disturbed.subscribe())
+impl Update<'_> {
+    pub(super) fn knows(&self, owner: NodeId) -> bool {
+        self.state.owners.contains_key(&owner)
     }
 
-    pub(crate) fn note(&mut self, event: &Event, me: NodeId) {
-        match event {
-            Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
-                self.keys.insert(key.clone());
-                if key.starts_with(&me.0) && !dot.is_from(me) {
-                    self.disturbed.send_modify(|count| *count += 1);
-                }
-            }
-            Event::Member { member, change } => {
-                self.members_changed |=
-                    !matches!(change, MemberChange::Suspect | MemberChange::Refute);
-                if member.protocol < EXTENDED_SINCE {
-                    self.disturbed.send_modify(|count| *count += 1);
-                }
-                self.members.insert(member.id);
-                self.names.insert(member.name.clone());
-            }
-            _ => {}
-        }
+    pub(super) fn owners(&self) -> impl Iterator<Item = (NodeId, Option<&Host>)> {
+        self.state.owners.iter().map(|(id, owner)| (*id, owner.host.as_deref()))
     }
 
-    /// Reads everything again, because the core was started or replaced.
-    pub(crate) fn restart(&mut self, view: &View<'_>) {
-        self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
-        for member in view.members() {
-            self.members.insert(member.id);
-            self.names.insert(member.name);
-        }
-        self.disturbed.send_modify(|count| *count += 1);
+    /// Completes a new record of this node with the outputs of its checks.
+    pub(super) fn add_outputs(&mut self, me: NodeId, id: &str, record: Option<&mut Service>) {
+        let State { owners, outputs, .. } = &mut *self.state;
+        let shown = owners.get(&me).map_or(&[][..], |owner| owner.checks_of(id));
+        outputs.add_to(id, record.map_or(&mut [], |record| &mut record.checks), shown);
     }
 
-    /// Whether anything has changed since the last call of `refresh`.
-    pub(crate) fn is_behind(&self) -> bool {
-        !self.keys.is_empty() || !self.members.is_empty()
+    /// The record without an id has the checks of the node, which [`Update::put_host`] applies.
+    pub(super) fn put_record(&mut self, owner_id: NodeId, id: &str, record: Option<Service>) {
+        self.touched.insert(owner_id);
+        let owner = self.state.owners.entry(owner_id).or_default();
+        if id.is_empty() {
+            let checks = record.map_or(Vec::new(), |record| record.checks);
+            self.nodes_changed |= owner.checks != checks;
+            owner.checks = checks;
+            return;
+        }
+        match record {
+            Some(record) if owner.records.get(id).is_some_and(|known| **known == record) => return,
+            Some(record) => drop(owner.records.insert(id.to_owned(), Arc::new(record))),
+            None => drop(owner.records.remove(id)),
+        }
+        self.changes.extend(renew_instance(owner, id, self.index));
     }
 
-    /// Applies what has changed. `now_ms` is the wall clock.
-    pub(crate) fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
-        let mut keys = std::mem::take(&mut self.keys);
-        let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
-        let mut state = locked(&self.catalog.state);
-        if state.names.is_none() {
-            return; // the node has stopped
+    pub(super) fn put_host(&mut self, id: NodeId, host: Option<Host>) {
+        self.touched.insert(id);
+        let owner = self.state.owners.entry(id).or_default();
+        let host = host.map(|host| Host { checks: owner.checks.clone(), ..host });
+        if owner.host.as_deref() == host.as_ref() {
+            return;
         }
-        // The record of a member has the corrections of its entries.
-        for id in &members {
-            keys.extend(view.entries(SERVICES, &id.0).map(|entry| entry.key));
-            if state.owners.contains_key(id) || Corrections::of(view, *id).contains(NODE) {
-                keys.insert(id.0.into());
+        self.nodes_changed |= owner.external().is_some();
+        owner.host = host.map(Arc::new);
+        self.nodes_changed |= owner.external().is_some();
+        let ids: Vec<String> = owner.records.keys().cloned().collect();
+        self.changes.extend(ids.iter().filter_map(|id| renew_instance(owner, id, self.index)));
+    }
+
+    fn publish(self) {
+        let Update { state, index, changes, touched, nodes_changed } = self;
+        let is_empty =
+            |o: &Owner| o.records.is_empty() && o.checks.is_empty() && o.external().is_none();
+        for id in touched {
+            if state.owners.get(&id).is_some_and(is_empty) {
+                state.owners.remove(&id);
             }
         }
-        let index = (*state.latest.borrow() + 1).max(now_ms.saturating_mul(1000));
-        let mut changed = BTreeSet::new();
-        let mut hosts = BTreeSet::new();
-        for key in keys {
-            let Some((owner, id)) = key.split_first_chunk() else { continue };
-            let (owner, Ok(id)) = (NodeId(*owner), std::str::from_utf8(id)) else { continue };
-            let record = record(view, &key, owner, id);
-            if state.owners.entry(owner).or_default().store(id, record) {
-                hosts.insert(owner);
-            }
-            state.renew_instance(owner, id, index, &mut changed);
+        state.exact.apply(&changes, index);
+        state.any_case.apply(&changes, index);
+        state.tags.iter_mut().for_each(|tags| tags.apply(&changes, index));
+        if changes.iter().any(|it| it.new.as_ref().is_none_or(|new| new.registered == index)) {
+            state.registered.send_replace(index);
         }
-        // A member can be unknown when its services arrive.
-        let concerned = |(id, owner): &(&NodeId, &Owner)| {
-            members.contains(*id) || owner.host.as_ref().is_none_or(|h| names.contains(&h.name))
-        };
-        hosts.extend(state.owners.iter().filter(concerned).map(|(id, _)| *id));
-        for id in hosts {
-            state.renew_host(id, host(view, id), index, &mut changed);
-        }
-        state.owners.retain(|_, owner| !owner.records.is_empty() || !owner.checks.is_empty());
-        state.publish(&changed, index);
-        if std::mem::take(&mut self.members_changed) || !changed.is_empty() {
+        if nodes_changed || !changes.is_empty() {
             state.latest.send_replace(index);
         }
     }
 }
 
-impl Drop for Follower {
-    fn drop(&mut self) {
-        self.catalog.close();
-    }
+/// Makes the instance that readers see match the owner's record.
+fn renew_instance(owner: &mut Owner, id: &str, index: u64) -> Option<Change> {
+    let old = owner.instances.get(id).cloned();
+    let Some((host, service)) = owner.host.clone().zip(owner.records.get(id).cloned()) else {
+        return owner.instances.remove(id).map(|old| Change { old: Some(old), new: None });
+    };
+    let is_same = |old: &&Arc<Instance>| {
+        old.host.is_registered_as(&host)
+            && (Arc::ptr_eq(&old.service, &service) || old.service.is_registered_as(&service))
+    };
+    let registered = old.as_ref().filter(is_same).map_or(index, |old| old.registered);
+    let created = old.as_ref().map_or(index, |old| old.created);
+    let new = Arc::new(Instance { host, service, created, modified: index, registered });
+    owner.instances.insert(id.to_owned(), new.clone());
+    Some(Change { old, new: Some(new) })
 }
 
-/// The record that an owner has published, with its correction.
-fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Service> {
-    let written = view.entry(SERVICES, key).and_then(|entry| Service::read(&entry));
-    let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
-    let (seq, record) = written.or_else(no_checks)?;
-    Corrections::of(view, owner).apply(seq, record)
+/// A channel whose sender is gone.
+fn stopped<T: Default>() -> watch::Receiver<T> {
+    watch::channel(T::default()).1
 }
-
-/// The node as a host of services, unless it has left.
-fn host(view: &View<'_>, id: NodeId) -> Option<Host> {
-    let Member { name, addr, mut tags, status, .. } = view.member_by_id(id)?;
-    if matches!(status, Status::Left | Status::Leaving) {
-        return None;
-    }
-    tags.retain(|tag, _| !tag.starts_with('.')); // the others are for this library
-    Some(Host { id, name, addr, tags, alive: status != Status::Failed, checks: Vec::new() })
-}
-
-impl Owner {
-    /// Returns whether the checks of the node have changed; their record has no id.
-    fn store(&mut self, id: &str, record: Option<Service>) -> bool {
-        if id.is_empty() {
-            let checks = record.map_or(Vec::new(), |record| record.checks);
-            return std::mem::replace(&mut self.checks, checks.clone()) != checks;
-        }
-        match record {
-            Some(record) if self.records.get(id).is_some_and(|known| **known == record) => {}
-            Some(record) => drop(self.records.insert(id.to_owned(), Arc::new(record))),
-            None => drop(self.records.remove(id)),
-        }
-        false
-    }
-}
-
-impl State {
-    fn topic(&mut self, name: &str) -> &mut Topic {
-        if !self.topics.contains_key(name) {
-            self.opened += 1;
-            if self.opened > TOPICS_OPENED_MAX {
-                self.close_topics();
-            }
-            let listing = Arc::new(Listing { index: self.floor, instances: Vec::new() });
-            let topic = Topic { instances: BTreeSet::new(), listing: watch::Sender::new(listing) };
-            self.topics.insert(name.into(), topic);
-        }
-        self.topics.get_mut(name).expect("inserted above")
-    }
-
-    /// Removes services without instances that nobody waits for.
-    fn close_topics(&mut self) {
-        let floor = &mut self.floor;
-        self.topics.retain(|_, topic| {
-            let used = !topic.instances.is_empty() || topic.listing.receiver_count() > 0;
-            if !used {
-                *floor = (*floor).max(topic.listing.borrow().index);
-            }
-            used
-        });
-        self.opened = 0;
-    }
-
-    /// Makes the instance that readers see match the owner's record. Adds the names of services
-    /// whose listing has changed.
-    fn renew_instance(
-        &mut self,
-        owner_id: NodeId,
-        id: &str,
-        index: u64,
-        changed: &mut BTreeSet<Arc<str>>,
-    ) {
-        let Some(owner) = self.owners.get_mut(&owner_id) else { return };
-        let old = owner.instances.get(id).cloned();
-        let new = owner.host.as_ref().zip(owner.records.get(id)).map(|(host, service)| {
-            let created = old.as_ref().map_or(index, |old| old.created);
-            let (host, service) = (host.clone(), service.clone());
-            Arc::new(Instance { host, service, created, modified: index })
-        });
-        let same = |a: &Instance, b: &Instance| a.host == b.host && a.service == b.service;
-        match (&old, &new) {
-            (None, None) => return,
-            (Some(old), Some(new)) if same(old, new) => return,
-            _ => {}
-        }
-        match &new {
-            Some(new) => owner.instances.insert(id.to_owned(), new.clone()),
-            None => owner.instances.remove(id),
-        };
-        let name = |instance: &Arc<Instance>| instance.service.name.clone();
-        let (before, after) = (old.as_ref().map(name), new.as_ref().map(name));
-        if let Some(name) = before.as_ref().filter(|name| Some(*name) != after.as_ref()) {
-            self.topic(name).instances.remove(&(owner_id, id.to_owned()));
-        }
-        if let Some(name) = &after {
-            self.topic(name).instances.insert((owner_id, id.to_owned()));
-        }
-        changed.extend(before.into_iter().chain(after).map(Arc::from));
-    }
-
-    fn renew_host(
-        &mut self,
-        id: NodeId,
-        host: Option<Host>,
-        index: u64,
-        changed: &mut BTreeSet<Arc<str>>,
-    ) {
-        let Some(owner) = self.owners.get_mut(&id) else { return };
-        let host = host.map(|host| Host { checks: owner.checks.clone(), ..host });
-        if owner.host.as_deref() == host.as_ref() {
-            return;
-        }
-        owner.host = host.map(Arc::new);
-        let ids: Vec<String> = owner.records.keys().cloned().collect();
-        ids.iter().for_each(|service| self.renew_instance(id, service, index, changed));
-    }
-
-    /// Shows the new listings to their readers.
-    fn publish(&mut self, changed: &BTreeSet<Arc<str>>, index: u64) {
-        if changed.is_empty() {
-            return;
-        }
-        for name in changed {
-            let Some(topic) = self.topics.get(name) else { continue };
-            let find = |(owner, id): &(NodeId, String)| self.owners.get(owner)?.instances.get(id);
-            let mut instances: Vec<Arc<Instance>> =
-                topic.instances.iter().filter_map(find).cloned().collect();
-            instances
-                .sort_by(|a, b| (&a.host.name, &a.service.id).cmp(&(&b.host.name, &b.service.id)));
-            topic.listing.send_replace(Arc::new(Listing { index, instances }));
-        }
-        if let Some(names) = &self.names {
-            let mut tags = names.borrow().tags.clone();
-            for name in changed {
-                match self.topics.get(name).map(|topic| topic.listing.borrow().clone()) {
-                    Some(listing) if !listing.instances.is_empty() => {
-                        let all = listing.instances.iter().flat_map(|i| i.service.tags.clone());
-                        tags.insert(name.clone(), all.collect());
-                    }
-                    _ => drop(tags.remove(name)),
-                }
-            }
-            if names.borrow().tags != tags {
-                names.send_replace(Arc::new(Names { index, tags }));
-            }
-        }
-    }
-}
-
-/// Names that readers can open before those that nobody offers are removed.
-const TOPICS_OPENED_MAX: usize = 1024;

@@ -79,11 +79,11 @@ impl Corrections {
         };
         if health > entry.health() {
             entry.checks.push(Check {
-                id: format!("_unpublished:{}", entry.id),
                 name: "Unpublished change".to_owned(),
                 health,
                 notes: NOTES.to_owned(),
                 kind: "unpublished".to_owned(),
+                ..Check::new(format!("_unpublished:{}", entry.id))
             });
         }
         Some(entry)

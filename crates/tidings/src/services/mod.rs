@@ -25,9 +25,14 @@
 mod catalog;
 mod corrections;
 mod corrector;
+mod external;
+mod follower;
+mod instance;
 mod link;
+mod outputs;
 mod publisher;
 mod record;
+mod topics;
 
 use std::sync::Arc;
 
@@ -36,10 +41,12 @@ use tokio::sync::watch;
 use crate::errors::Error;
 use crate::node::Node;
 
-pub use catalog::{Catalog, Host, Instance, Listing, Names};
+pub use catalog::Catalog;
+pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
+pub use instance::{Host, Instance, Listing, Names};
 pub use record::{Check, Health, Service, Weights};
 
-pub(crate) use catalog::Follower;
+pub(crate) use follower::Follower;
 pub(crate) use link::Link;
 pub(crate) use publisher::{Offers, Own, Publisher};
 
@@ -92,6 +99,7 @@ impl Services {
 
     /// The same without waiting until that is safe on this node.
     pub fn withdraw(&self, id: &str) -> bool {
+        self.node.shared().services.catalog.forget_outputs(id);
         self.offers().send_if_modified(|offers| offers.remove(id))
     }
 
@@ -115,6 +123,20 @@ impl Services {
             return Err(Error::Service { id: id.to_owned(), expected });
         }
         self.stored().await
+    }
+
+    /// Shows what a check of one of this node's services has reported, or a check of the node if
+    /// there is no id. The text appears in the catalog of this node only, as soon as the check has
+    /// this health there. While the health stays the same, one text replaces another at most once a
+    /// minute, so that a text with a time in it does not wake all readers each time.
+    pub fn set_output(&self, id: Option<&str>, check: &str, health: Health, output: &str) {
+        let (me, id) = (self.node.id(), id.unwrap_or_default());
+        self.node.shared().services.catalog.set_output(me, id, check, health, output);
+    }
+
+    /// The nodes that run no Tidings, and their services.
+    pub fn external(&self) -> ExternalServices {
+        ExternalServices::new(self.node.clone())
     }
 
     /// Replaces the checks of this node that concern all its services. Counts from the call on, as

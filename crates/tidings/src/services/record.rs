@@ -32,6 +32,15 @@ pub struct Service {
     /// The service is as healthy as the worst of these. Without checks it is healthy while its node
     /// is alive.
     pub checks: Vec<Check>,
+    /// Its role in a service mesh, such as `connect-proxy`. Empty for an ordinary service. This field
+    /// and the next three are kept for clients of Consul, and have no effect.
+    pub kind: String,
+    /// Consul's `EnableTagOverride`.
+    pub enable_tag_override: bool,
+    /// Consul's `Proxy` as JSON, or empty.
+    pub proxy: String,
+    /// Consul's `Connect` as JSON, or empty.
+    pub connect: String,
 }
 
 /// The share of requests that an instance should get, compared with others.
@@ -64,6 +73,11 @@ pub struct Check {
     pub notes: String,
     /// What does the check, such as `http`.
     pub kind: String,
+    /// What the check has reported. Every change of it is sent to all nodes;
+    /// [`Services::set_output`](super::Services::set_output) shows it only on this one.
+    pub output: String,
+    /// How another program should run the check: Consul's `Definition` as JSON, or empty.
+    pub definition: String,
 }
 
 /// From good to bad, so the worst is the greatest.
@@ -110,6 +124,10 @@ impl Service {
             tagged_addresses: BTreeMap::new(),
             weights: Weights::default(),
             checks: Vec::new(),
+            kind: String::new(),
+            enable_tag_override: false,
+            proxy: String::new(),
+            connect: String::new(),
         }
     }
 
@@ -157,6 +175,12 @@ impl Service {
         Ok(())
     }
 
+    /// Whether both are the same apart from their checks.
+    pub(super) fn is_registered_as(&self, other: &Service) -> bool {
+        let without_checks = |service: &Service| Service { checks: Vec::new(), ..service.clone() };
+        without_checks(self) == without_checks(other)
+    }
+
     /// The record without an id, which has the checks of a node.
     pub(super) fn of_node(checks: Vec<Check>) -> Service {
         Service { checks, ..Service::new("", 0) }
@@ -202,6 +226,12 @@ impl Service {
         for check in &self.checks {
             put_bytes(&mut out, &check.encode());
         }
+        // Without these, the record is the same as in releases that do not know them.
+        let mesh = [&self.kind, &self.proxy, &self.connect];
+        if self.enable_tag_override || mesh.iter().any(|field| !field.is_empty()) {
+            out.push(u8::from(self.enable_tag_override));
+            mesh.iter().for_each(|field| text(&mut out, field));
+        }
         out
     }
 
@@ -227,6 +257,11 @@ impl Service {
         for _ in 0..count(&mut r, "checks")? {
             service.checks.push(Check::decode(r.bytes(RECORD_BYTES_MAX, "check")?)?);
         }
+        if !r.is_empty() {
+            service.enable_tag_override = r.u8("tag override")? & 1 == 1;
+            service.kind = text(&mut r, "kind")?;
+            (service.proxy, service.connect) = (text(&mut r, "proxy")?, text(&mut r, "connect")?);
+        }
         Ok(service)
     }
 }
@@ -241,18 +276,24 @@ impl Check {
             health: Health::Critical,
             notes: String::new(),
             kind: "ttl".to_owned(),
+            output: String::new(),
+            definition: String::new(),
         }
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = vec![self.health as u8];
         for text in [&self.id, &self.name, &self.notes, &self.kind] {
             put_bytes(&mut out, text.as_bytes());
         }
+        if !self.output.is_empty() || !self.definition.is_empty() {
+            put_bytes(&mut out, self.output.as_bytes());
+            put_bytes(&mut out, self.definition.as_bytes());
+        }
         out
     }
 
-    fn decode(bytes: &[u8]) -> Decoded<Check> {
+    pub(super) fn decode(bytes: &[u8]) -> Decoded<Check> {
         let mut r = Reader::new(bytes);
         let health = match r.u8("health")? {
             0 => Health::Passing,
@@ -260,7 +301,12 @@ impl Check {
             _ => Health::Critical,
         };
         let (id, name) = (text(&mut r, "check")?, text(&mut r, "name")?);
-        Ok(Check { id, name, health, notes: text(&mut r, "notes")?, kind: text(&mut r, "kind")? })
+        let (notes, kind) = (text(&mut r, "notes")?, text(&mut r, "kind")?);
+        let (output, definition) = match r.is_empty() {
+            true => Default::default(),
+            false => (text(&mut r, "output")?, text(&mut r, "definition")?),
+        };
+        Ok(Check { id, name, health, notes, kind, output, definition })
     }
 }
 
@@ -269,11 +315,11 @@ pub(super) fn worst(checks: &[Check]) -> Health {
     checks.iter().map(|check| check.health).max().unwrap_or(Health::Passing)
 }
 
-fn text(r: &mut Reader<'_>, what: &'static str) -> Decoded<String> {
+pub(super) fn text(r: &mut Reader<'_>, what: &'static str) -> Decoded<String> {
     r.text(RECORD_BYTES_MAX, what).map(str::to_owned)
 }
 
-fn count(r: &mut Reader<'_>, what: &'static str) -> Decoded<usize> {
+pub(super) fn count(r: &mut Reader<'_>, what: &'static str) -> Decoded<usize> {
     r.count(RECORD_BYTES_MAX, 1, what)
 }
 
@@ -282,14 +328,14 @@ fn number(r: &mut Reader<'_>, what: &'static str) -> Decoded<u16> {
 }
 
 /// Bytes of a service's id, which is part of a key. A longer one is refused.
-const ID_BYTES_MAX: usize = 256;
+pub(super) const ID_BYTES_MAX: usize = 256;
 const _: () = assert!(16 + ID_BYTES_MAX <= KEY_BYTES_MAX);
 /// Bytes of a service's name. A longer one is refused.
-const NAME_BYTES_MAX: usize = 128;
+pub(super) const NAME_BYTES_MAX: usize = 128;
 /// Checks of one service. A service with more is refused.
-const CHECKS_MAX: usize = 64;
+pub(super) const CHECKS_MAX: usize = 64;
 /// Encoded bytes of a service. A longer one is refused.
-const RECORD_BYTES_MAX: usize = 16 * 1024;
+pub(super) const RECORD_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -305,6 +351,9 @@ mod tests {
         web.weights = Weights { passing: 10, warning: 2 };
         web.checks[0].health = Health::Warning;
         web.checks[1].notes = "free space".into();
+        web.checks[1].output = "93 % used".into();
+        (web.kind, web.enable_tag_override) = ("connect-proxy".into(), true);
+        web.proxy = r#"{"DestinationServiceName":"db"}"#.into();
         web
     }
 
@@ -314,6 +363,17 @@ mod tests {
         assert_eq!(Service::decode("web-1", &bytes).unwrap(), web());
         bytes.extend_from_slice(b"a field of a later version");
         assert_eq!(Service::decode("web-1", &bytes).unwrap(), web());
+    }
+
+    #[test]
+    fn the_fields_of_a_mesh_follow_a_record_of_the_first_format() {
+        let mut service = Service::new("a", 1).check("c");
+        let first = b"\x01a\0\0\x01\0\0\x01\x01\x01\x0a\x02\x01c\x01c\0\x03ttl";
+        assert_eq!(service.encode(), first);
+        assert_eq!(Service::decode("a", first).unwrap(), service);
+        service.connect = "{}".into();
+        assert!(service.encode().starts_with(first));
+        assert_eq!(Service::decode("a", &service.encode()).unwrap(), service);
     }
 
     #[test]

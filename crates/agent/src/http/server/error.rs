@@ -82,7 +82,7 @@ impl From<Error> for ApiError {
     fn from(error: Error) -> ApiError {
         let status = match &error {
             Error::Refused(refused) => status_of(refused),
-            Error::Service { .. } => StatusCode::BAD_REQUEST,
+            Error::Service { .. } | Error::External { .. } => StatusCode::BAD_REQUEST,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         let missing = match &error {

@@ -1,0 +1,130 @@
+//! Puts the entries of external nodes together for the catalog. They can arrive in any order: a
+//! service appears once its node is there, and a check once its service is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidings_proto::{NodeId, View};
+
+use super::EXTERNAL_KEYSPACE;
+use super::format::{ExternalNode, Part, identity, split_check};
+use crate::services::catalog::Update;
+use crate::services::record::{Check, Service};
+
+#[derive(Debug, Default)]
+pub(in crate::services) struct Externals {
+    /// By the name in lower case.
+    nodes: BTreeMap<String, Stored>,
+    changed: BTreeSet<Arc<[u8]>>,
+}
+
+/// The entries of one node.
+#[derive(Debug, Default)]
+struct Stored {
+    node: Option<Arc<ExternalNode>>,
+    services: BTreeMap<String, Service>,
+    /// By the id of the service, which is empty for the node, and that of the check.
+    checks: BTreeMap<(String, String), Check>,
+    /// The id of the service of each check.
+    service_of: BTreeMap<String, String>,
+}
+
+impl Externals {
+    pub(in crate::services) fn note(&mut self, key: Arc<[u8]>) {
+        self.changed.insert(key);
+    }
+
+    /// Reads everything again, because the core was started or replaced.
+    pub(in crate::services) fn restart(&mut self, view: &View<'_>) {
+        for (name, stored) in &self.nodes {
+            let services = stored.services.keys().map(|id| Part::Service(id));
+            let parts = services.chain(stored.service_of.keys().map(|id| Part::Check(id)));
+            self.changed.extend(parts.chain([Part::Node]).map(|part| part.key(name).into()));
+        }
+        self.changed.extend(view.entries(EXTERNAL_KEYSPACE, b"").map(|entry| entry.key));
+    }
+
+    pub(in crate::services) fn is_behind(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Applies the entries that have changed. One that cannot be read counts as deleted.
+    pub(in crate::services) fn refresh(&mut self, view: &View<'_>, update: &mut Update<'_>) {
+        let keys = std::mem::take(&mut self.changed);
+        let mut changed: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for key in &keys {
+            let Some((name, part)) = Part::parse(key) else { continue };
+            let value = view.entry(EXTERNAL_KEYSPACE, key).and_then(|entry| entry.value);
+            let stored = self.nodes.entry(name.to_owned()).or_default();
+            let services = changed.entry(name).or_default();
+            stored.put(name, part, value.as_deref(), services);
+        }
+        for (name, services) in changed {
+            let stored = &self.nodes[name];
+            stored.show(identity(name), &services, update);
+            if stored.node.is_none() && stored.services.is_empty() && stored.checks.is_empty() {
+                self.nodes.remove(name);
+            }
+        }
+    }
+}
+
+impl Stored {
+    /// Adds the ids of the services that the entry concerns.
+    fn put(
+        &mut self,
+        name: &str,
+        part: Part<'_>,
+        value: Option<&[u8]>,
+        services: &mut BTreeSet<String>,
+    ) {
+        match part {
+            Part::Node => {
+                let node = value.and_then(|value| ExternalNode::decode(value).ok());
+                let node = node.filter(|node| node.name.to_lowercase() == name);
+                if node.is_some() != self.node.is_some() {
+                    services.extend(self.services.keys().cloned());
+                }
+                self.node = node.map(Arc::new);
+            }
+            Part::Service(id) => {
+                match value.and_then(|value| Service::decode(id, value).ok()) {
+                    Some(service) => self.services.insert(id.to_owned(), service),
+                    None => self.services.remove(id),
+                };
+                services.insert(id.to_owned());
+            }
+            Part::Check(id) => {
+                if let Some(service) = self.service_of.remove(id) {
+                    self.checks.remove(&(service.clone(), id.to_owned()));
+                    services.insert(service);
+                }
+                let Some((service, check)) = value.and_then(split_check) else { return };
+                let Ok(check) = Check::decode(check) else { return };
+                self.checks.insert((service.to_owned(), id.to_owned()), check);
+                self.service_of.insert(id.to_owned(), service.to_owned());
+                services.insert(service.to_owned());
+            }
+        }
+    }
+
+    /// Gives the catalog the node and these of its services.
+    fn show(&self, owner: NodeId, services: &BTreeSet<String>, update: &mut Update<'_>) {
+        let is_there = self.node.is_some();
+        update.put_record(owner, "", is_there.then(|| Service::of_node(self.checks_of(""))));
+        update.put_host(owner, self.node.as_ref().map(ExternalNode::host));
+        for id in services.iter().filter(|id| !id.is_empty()) {
+            let with_checks = |it: &Service| Service { checks: self.checks_of(id), ..it.clone() };
+            update.put_record(
+                owner,
+                id,
+                self.services.get(id).filter(|_| is_there).map(with_checks),
+            );
+        }
+    }
+
+    fn checks_of(&self, id: &str) -> Vec<Check> {
+        let from = self.checks.range((id.to_owned(), String::new())..);
+        from.take_while(|((service, _), _)| service == id).map(|(_, it)| it.clone()).collect()
+    }
+}

@@ -1,0 +1,147 @@
+//! Keeps the catalog up to date with the entries and members of the core.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidings_proto::base::policy::SERVICES;
+use tidings_proto::io::{Event, Member, MemberChange, Status};
+use tidings_proto::membership::facts::EXTENDED_SINCE;
+use tidings_proto::{NodeId, View};
+use tokio::sync::watch;
+
+use super::catalog::Catalog;
+use super::corrections::{Corrections, NODE};
+use super::external::{EXTERNAL_KEYSPACE, Externals};
+use super::instance::Host;
+use super::record::Service;
+
+/// The driver's side of the catalog: collects the events of one turn and applies them together.
+#[derive(Debug, Default)]
+pub(crate) struct Follower {
+    catalog: Arc<Catalog>,
+    /// The identity of this node at the last event.
+    me: Option<NodeId>,
+    keys: BTreeSet<Arc<[u8]>>,
+    /// Members that have changed. One can keep its identity under a new name, and another can take
+    /// over the name under a new identity.
+    members: BTreeSet<NodeId>,
+    names: BTreeSet<String>,
+    /// Whether a change of a member concerns readers. Suspicions do not.
+    members_changed: bool,
+    /// Rises when a node other than the owner has changed an entry of this node, or when a member
+    /// of an older release may be unable to read one.
+    disturbed: watch::Sender<u64>,
+    externals: Externals,
+}
+
+impl Follower {
+    /// The catalog for readers, and the signal for the publisher.
+    pub(crate) fn links(&self) -> (Arc<Catalog>, watch::Receiver<u64>) {
+        (self.catalog.clone(), self.disturbed.subscribe())
+    }
+
+    pub(crate) fn note(&mut self, event: &Event, me: NodeId) {
+        self.me = Some(me);
+        match event {
+            Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
+                self.keys.insert(key.clone());
+                if key.starts_with(&me.0) && !dot.is_from(me) {
+                    self.disturbed.send_modify(|count| *count += 1);
+                }
+            }
+            Event::Key { keyspace, key, .. } if **keyspace == *EXTERNAL_KEYSPACE => {
+                self.externals.note(key.clone());
+                self.catalog.is_behind.send_replace(true);
+            }
+            Event::Member { member, change } => {
+                self.members_changed |=
+                    !matches!(change, MemberChange::Suspect | MemberChange::Refute);
+                if member.protocol < EXTENDED_SINCE {
+                    self.disturbed.send_modify(|count| *count += 1);
+                }
+                self.members.insert(member.id);
+                self.names.insert(member.name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    /// Reads everything again, because the core was started or replaced.
+    pub(crate) fn restart(&mut self, view: &View<'_>) {
+        self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
+        self.me = Some(view.me().id);
+        self.externals.restart(view);
+        for member in view.members() {
+            self.members.insert(member.id);
+            self.names.insert(member.name);
+        }
+        self.disturbed.send_modify(|count| *count += 1);
+    }
+
+    /// Whether anything has changed since the last call of `refresh`.
+    pub(crate) fn is_behind(&self) -> bool {
+        !self.keys.is_empty() || !self.members.is_empty() || self.externals.is_behind()
+    }
+
+    /// Applies what has changed. `now_ms` is the wall clock.
+    pub(crate) fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
+        let mut keys = std::mem::take(&mut self.keys);
+        let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
+        let members_changed = std::mem::take(&mut self.members_changed);
+        self.catalog.update(now_ms, |update| {
+            update.nodes_changed = members_changed;
+            // The record of a member has the corrections of its entries.
+            for id in &members {
+                keys.extend(view.entries(SERVICES, &id.0).map(|entry| entry.key));
+                if update.knows(*id) || Corrections::of(view, *id).contains(NODE) {
+                    keys.insert(id.0.into());
+                }
+            }
+            let mut hosts = BTreeSet::new();
+            for key in keys {
+                let Some((owner, id)) = key.split_first_chunk() else { continue };
+                let (owner, Ok(id)) = (NodeId(*owner), std::str::from_utf8(id)) else { continue };
+                let mut record = record(view, &key, owner, id);
+                if Some(owner) == self.me {
+                    update.add_outputs(owner, id, record.as_mut());
+                }
+                update.put_record(owner, id, record);
+                hosts.extend(id.is_empty().then_some(owner));
+            }
+            // A member can be unknown when its services arrive.
+            let concerned = |(id, host): &(NodeId, Option<&Host>)| {
+                let named = |host: &Host| host.external.is_none() && names.contains(&host.name);
+                members.contains(id) || host.is_none_or(named)
+            };
+            hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
+            hosts.into_iter().for_each(|id| update.put_host(id, host(view, id)));
+            self.externals.refresh(view, update);
+        });
+        self.catalog.is_behind.send_if_modified(std::mem::take);
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.catalog.close();
+    }
+}
+
+/// The record that an owner has published, with its correction.
+fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Service> {
+    let written = view.entry(SERVICES, key).and_then(|entry| Service::read(&entry));
+    let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
+    let (seq, record) = written.or_else(no_checks)?;
+    Corrections::of(view, owner).apply(seq, record)
+}
+
+/// The node as a host of services, unless it has left.
+fn host(view: &View<'_>, id: NodeId) -> Option<Host> {
+    let Member { name, addr, mut tags, status, .. } = view.member_by_id(id)?;
+    if matches!(status, Status::Left | Status::Leaving) {
+        return None;
+    }
+    tags.retain(|tag, _| !tag.starts_with('.')); // the others are for this library
+    let alive = status != Status::Failed;
+    Some(Host { id, name, addr, tags, alive, checks: Vec::new(), external: None })
+}

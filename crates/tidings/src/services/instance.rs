@@ -1,0 +1,104 @@
+//! What readers of the catalog get: instances, their hosts, and lists of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tidings_proto::NodeId;
+
+use super::external::ExternalNode;
+use super::record::{Check, Health, Service, worst};
+
+/// A node that offers services.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub struct Host {
+    /// The identity of the member.
+    pub id: NodeId,
+    /// The name of the member.
+    pub name: String,
+    /// Its address for gossip.
+    pub addr: SocketAddr,
+    /// The tags of the member.
+    pub tags: BTreeMap<String, String>,
+    /// False once this node considers it failed.
+    pub alive: bool,
+    /// Checks that concern all services of the node.
+    pub checks: Vec<Check>,
+    /// What was registered for it, if it is not a member. Then `id` is derived from its name, `addr`
+    /// has no port and is unspecified for a host name, and it is always alive.
+    pub external: Option<Arc<ExternalNode>>,
+}
+
+impl Host {
+    /// Where clients reach it: an IP address or, for an external node, perhaps a host name.
+    pub fn address(&self) -> String {
+        match &self.external {
+            Some(node) => node.address.clone(),
+            None => self.addr.ip().to_string(),
+        }
+    }
+
+    /// Whether both are the same apart from their health.
+    pub(super) fn is_registered_as(&self, other: &Host) -> bool {
+        let Host { id, name, addr, tags, external, alive: _, checks: _ } = self;
+        (id, name, addr, tags, external)
+            == (&other.id, &other.name, &other.addr, &other.tags, &other.external)
+    }
+
+    /// The worst result of its own checks; critical if the node has failed.
+    pub fn health(&self) -> Health {
+        if self.alive { worst(&self.checks) } else { Health::Critical }
+    }
+}
+
+/// One node's offer of a service.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub struct Instance {
+    /// The node that offers it.
+    pub host: Arc<Host>,
+    /// What that node has registered.
+    pub service: Arc<Service>,
+    /// The index of the service when this node first saw the instance.
+    pub created: u64,
+    /// The index of the service when the instance changed last.
+    pub modified: u64,
+    /// The index of the service when anything but the health of the instance changed last.
+    pub registered: u64,
+}
+
+impl Instance {
+    /// The worst result of all checks of the service and its node.
+    pub fn health(&self) -> Health {
+        self.service.health().max(self.host.health())
+    }
+
+    /// The address and port for clients: those of the service, or the address of its node.
+    pub fn target(&self) -> (String, u16) {
+        let own = Some(self.service.address.clone()).filter(|address| !address.is_empty());
+        (own.unwrap_or_else(|| self.host.address()), self.service.port)
+    }
+}
+
+/// All instances of one service, by node and id.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Listing {
+    /// Rises with every change of this service, and with no other. Never 0. It is the time of the
+    /// change in microseconds, so it does not fall when a node restarts, and the indexes of
+    /// different nodes are close to each other.
+    pub index: u64,
+    /// The instances, healthy or not.
+    pub instances: Vec<Arc<Instance>>,
+}
+
+/// The names of all services with the tags of their instances.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Names {
+    /// Rises when a name or a tag appears or disappears.
+    pub index: u64,
+    /// For each service, the tags that any of its instances has.
+    pub tags: BTreeMap<Arc<str>, BTreeSet<String>>,
+}

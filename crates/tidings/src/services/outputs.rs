@@ -1,0 +1,67 @@
+//! What the checks of this node have reported. Only its own catalog shows that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::record::{Check, Health};
+
+/// The last report of each check, by the id of the service and that of the check.
+#[derive(Debug, Default)]
+pub(super) struct Outputs(BTreeMap<String, BTreeMap<String, Output>>);
+
+#[derive(Debug)]
+struct Output {
+    health: Health,
+    text: String,
+    /// When the catalog last took a new text of this check.
+    shown: Option<Instant>,
+}
+
+impl Outputs {
+    /// Returns whether the report should appear now. `shown` are the checks in the catalog.
+    pub(super) fn note(
+        &mut self,
+        id: &str,
+        check: &str,
+        health: Health,
+        text: &str,
+        shown: &[Check],
+    ) -> bool {
+        let of_service = self.0.entry(id.to_owned()).or_default();
+        let since = of_service.get(check).and_then(|output| output.shown);
+        of_service.insert(check.to_owned(), Output { health, text: text.to_owned(), shown: since });
+        // With another health, the text waits for its entry, so that readers see both at once.
+        let is_outdated = |it: &Check| it.id == check && it.health == health && it.output != text;
+        shown.iter().any(is_outdated) && since.is_none_or(|at| at.elapsed() >= SHOWN_MIN)
+    }
+
+    /// Gives the new checks of a service their outputs, and forgets those of checks that are gone.
+    pub(super) fn add_to(&mut self, id: &str, checks: &mut [Check], shown: &[Check]) {
+        let Some(of_service) = self.0.get_mut(id) else { return };
+        for check in checks.iter_mut() {
+            let Some(output) = of_service.get_mut(&check.id) else { continue };
+            let before = shown.iter().find(|it| it.id == check.id).map_or("", |it| &it.output);
+            let text = if output.health == check.health { &output.text } else { before };
+            text.clone_into(&mut check.output);
+            if check.output != before {
+                output.shown = Some(Instant::now()).filter(|_| !check.output.is_empty());
+            }
+        }
+        for gone in shown.iter().filter(|old| checks.iter().all(|check| check.id != old.id)) {
+            of_service.remove(&gone.id);
+        }
+        if of_service.is_empty() {
+            self.0.remove(id);
+        }
+    }
+
+    /// Forgets the reports of a service that is withdrawn, perhaps before it reached the catalog.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.0.remove(id);
+    }
+}
+
+/// How long a text stays although its check reports others with the same health.
+const SHOWN_MIN: Duration = Duration::from_secs(60);
