@@ -143,13 +143,13 @@ impl Catalog {
         state.owners.iter().filter(|(_, o)| o.host.is_none()).map(|(id, _)| *id).collect()
     }
 
-    /// Makes changes and shows them to readers. `now_ms` is the wall clock, if it is known.
-    pub(super) fn update(&self, now_ms: u64, change: impl FnOnce(&mut Update<'_>)) {
+    /// Makes changes and shows them to readers. Their index is `earliest`, or the next one.
+    pub(super) fn update(&self, earliest: u64, change: impl FnOnce(&mut Update<'_>)) {
         let mut state = locked(&self.state);
         if state.tags.is_none() {
             return; // the node has stopped
         }
-        let index = (*state.latest.borrow() + 1).max(now_ms.saturating_mul(1000));
+        let index = (*state.latest.borrow() + 1).max(earliest);
         let (changes, touched) = Default::default();
         let mut update =
             Update { state: &mut state, index, changes, touched, nodes_changed: false };
@@ -162,7 +162,8 @@ impl Catalog {
         self.update(0, |update| {
             let State { owners, outputs, .. } = &mut *update.state;
             let Some(owner) = owners.get(&me) else {
-                return drop(outputs.note(id, check, health, text, &[]));
+                outputs.note(id, check, health, text, &[]);
+                return;
             };
             if !outputs.note(id, check, health, text, owner.checks_of(id)) {
                 return;

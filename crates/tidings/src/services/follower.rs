@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Event, Member, MemberChange, Status};
 use tidings_proto::membership::facts::EXTENDED_SINCE;
@@ -88,7 +89,7 @@ impl Follower {
         let mut keys = std::mem::take(&mut self.keys);
         let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
         let members_changed = std::mem::take(&mut self.members_changed);
-        self.catalog.update(now_ms, |update| {
+        self.catalog.update(index_at(now_ms, self.me), |update| {
             update.nodes_changed = members_changed;
             // The record of a member has the corrections of its entries.
             for id in &members {
@@ -125,6 +126,14 @@ impl Drop for Follower {
     fn drop(&mut self) {
         self.catalog.close();
     }
+}
+
+/// The time in microseconds. Its last three digits depend on the node, so that two nodes rarely give
+/// the same index to different listings.
+fn index_at(now_ms: u64, me: Option<NodeId>) -> u64 {
+    let seed = me.map_or(0, |id| id.as_u128()) ^ u128::from(now_ms);
+    let digits = content_address(&seed.to_be_bytes()) % 1000;
+    now_ms.saturating_mul(1000).saturating_add(digits as u64)
 }
 
 /// The record that an owner has published, with its correction.
