@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use serde::Serialize;
 use tidings::Event;
 use tidings::watch::{Alarm, Change, UserEvent, What};
 use tokio::sync::watch;
@@ -16,13 +15,12 @@ const ALARMS_MAX: usize = 32;
 /// kind does not hide the others.
 const ALARMS_OF_KIND_MAX: usize = 8;
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub(crate) struct AlarmRecord {
     pub(crate) at_ms: u64,
     pub(crate) alarm: &'static str,
     pub(crate) text: String,
     /// The node or address that caused it, if it is about misbehaviour.
-    #[serde(skip)]
     source: Option<String>,
 }
 

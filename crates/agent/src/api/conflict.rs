@@ -2,45 +2,42 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-#[derive(Serialize)]
-pub(crate) struct ConflictRecord<'a> {
-    keyspace: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<&'a str>,
-    #[serde(rename = "KeyB64", skip_serializing_if = "Option::is_none")]
-    key_b64: Option<String>,
+use super::kv::Key;
+use super::writers::{Dot, Writers};
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Conflict {
+    pub(crate) keyspace: String,
+    #[serde(flatten)]
+    pub(crate) key: Key,
     /// `null`: unknown, for example a delete that was garbage-collected.
-    kept: Option<WriteRecord>,
-    discarded: WriteRecord,
-    /// The value that was lost, up to 4,096 bytes; `null`: a delete.
-    value: Option<String>,
-    value_bytes: usize,
+    pub(crate) kept: Option<Write>,
+    pub(crate) discarded: Write,
+    /// The value that was lost, up to 4,096 bytes, in Base64; `null`: a delete.
+    pub(crate) value: Option<String>,
+    pub(crate) value_bytes: usize,
 }
 
-#[derive(Serialize)]
-struct WriteRecord {
-    node: String,
-    seq: u64,
-    stamp: u64,
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Write {
+    #[serde(flatten)]
+    pub(crate) dot: Dot,
+    pub(crate) stamp: u64,
 }
 
-/// The write that lost, and the one that won.
-pub(crate) fn conflict_record(lost: &tidings::kv::Conflict) -> ConflictRecord<'_> {
-    let write = |(dot, stamp): (tidings::kv::Dot, tidings::kv::Hlc)| WriteRecord {
-        node: dot.origin.to_string(),
-        seq: dot.seq,
-        stamp: stamp.0,
-    };
-    let text = std::str::from_utf8(&lost.key).ok();
-    ConflictRecord {
-        keyspace: &lost.keyspace,
-        key: text,
-        key_b64: text.is_none().then(|| BASE64_STANDARD.encode(&lost.key)),
-        kept: lost.kept.map(write),
-        discarded: write(lost.discarded),
-        value: lost.value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
-        value_bytes: lost.value_len,
+impl Conflict {
+    pub(crate) fn of(lost: &tidings::kv::Conflict, writers: &mut Writers) -> Conflict {
+        let mut write =
+            |(dot, stamp): (_, tidings::kv::Hlc)| Write { dot: writers.dot(dot), stamp: stamp.0 };
+        Conflict {
+            keyspace: lost.keyspace.to_string(),
+            key: Key::of(&lost.key),
+            kept: lost.kept.map(&mut write),
+            discarded: write(lost.discarded),
+            value: lost.value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
+            value_bytes: lost.value_len,
+        }
     }
 }

@@ -1,6 +1,4 @@
-//! Former names of metrics and of fields in answers. The agent serves them beside the current ones.
-
-use serde_json::Value;
+//! Former names of metrics. The agent serves them beside the current ones.
 
 /// The name that a metric had in an earlier release.
 pub(crate) fn former_metric(name: &str) -> Option<&'static str> {
@@ -43,13 +41,4 @@ pub(crate) fn former_metric(name: &str) -> Option<&'static str> {
         "tidings_updates_pending" => "tidings_rumours_waiting",
         _ => return None,
     })
-}
-
-/// Adds the former names to the answer of `/v1/tidings/status`.
-pub(crate) fn extend_status(status: &mut Value) {
-    status["rumours_waiting"] = status["updates_pending"].clone();
-    status["timers"]["rumours"] = status["timers"]["gossip"].clone();
-    for (_, topic) in status["delays"].as_object_mut().into_iter().flatten() {
-        topic["by_session"] = topic["by_sync"].clone();
-    }
 }

@@ -1,6 +1,26 @@
 //! The shapes of the JSON that handlers write and commands read.
+//!
+//! Commands also read the answers of older agents, so a field that is added needs a default. With
+//! `--json` they print the answer as it came, which keeps the fields of newer agents.
 
+pub(crate) mod aggregate;
 pub(crate) mod conflict;
 pub(crate) mod deprecated;
+pub(crate) mod events;
+pub(crate) mod flags;
+pub(crate) mod keyspace;
+pub(crate) mod kv;
+pub(crate) mod members;
+pub(crate) mod receipt;
+pub(crate) mod reload;
+pub(crate) mod security;
 pub(crate) mod services;
+pub(crate) mod snapshot;
+pub(crate) mod status;
 pub(crate) mod watch;
+pub(crate) mod writers;
+
+/// The default of a switch that older agents omit because it was always on.
+fn yes() -> bool {
+    true
+}

@@ -14,3 +14,26 @@ pub(crate) struct ServiceSummary {
     pub(crate) warning: usize,
     pub(crate) critical: usize,
 }
+
+/// An instance of a service with its checks.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Instance {
+    pub(crate) node: String,
+    pub(crate) alive: bool,
+    pub(crate) id: String,
+    /// `HOST:PORT`
+    pub(crate) address: String,
+    pub(crate) status: String,
+    pub(crate) checks: Vec<Check>,
+    /// Why the output of its checks is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Check {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) status: String,
+    pub(crate) output: String,
+}

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
 use tidings::errors::CommandError;
 use tidings::flags::Share;
 use tidings::{Error, Keyspace, Node, Stopped};
@@ -13,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::logical::Logical;
 use super::record::{FlagRecord, KeyspaceRecord, MergingRecord, PlainRecord, Record};
+use crate::api::snapshot::Outcome;
 use crate::os;
 
 /// Records that are written at once, so that they share commits of the disk.
@@ -28,15 +28,6 @@ pub(crate) enum Mode {
     /// Plain values are written as by `kv put`: with the lifetime of their keyspace, and never over
     /// a value that merges.
     Import,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Outcome {
-    /// Keys and flags that have the value of their record now.
-    pub(crate) restored: u64,
-    pub(crate) expired: u64,
-    /// The name of each record that was not restored, with the reason.
-    pub(crate) refused: Vec<String>,
 }
 
 /// Continues after a record that is refused, and fails only if the node accepts no more writes.

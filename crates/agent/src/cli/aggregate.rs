@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use hyper::Method;
 use hyper::body::Bytes;
-use serde_json::{Value, json};
 
 use super::client::{Client, segment};
-use super::{block_on, plain, print_json, print_line, read_json};
+use super::{block_on, plain, print_json, print_line, read_json, to_json};
+use crate::api::aggregate::{Contribution, Estimate};
 use crate::failure::Failure;
 
 /// Longer than 10,000 members need with the profile `wan`.
@@ -67,24 +67,25 @@ pub(crate) struct Aggregated {
 
 pub(crate) fn run(agent: &Client, command: Aggregate) -> Result<(), Failure> {
     match command {
-        Aggregate::Sum(of) => print_part(agent, &of.name, "/sum", of.json),
-        Aggregate::Avg(of) => print_part(agent, &of.name, "/avg", of.json),
-        Aggregate::Min(of) => print_part(agent, &of.name, "/min/value", of.json),
-        Aggregate::Max(of) => print_part(agent, &of.name, "/max/value", of.json),
-        Aggregate::Count(of) => print_part(agent, &of.name, "/count", of.json),
-        Aggregate::Variance(of) => print_part(agent, &of.name, "/variance", of.json),
+        Aggregate::Sum(of) => print_part(agent, &of, |it| it.sum),
+        Aggregate::Avg(of) => print_part(agent, &of, |it| it.avg),
+        Aggregate::Min(of) => print_part(agent, &of, |it| Some(it.min?.value)),
+        Aggregate::Max(of) => print_part(agent, &of, |it| Some(it.max?.value)),
+        Aggregate::Count(of) => print_part(agent, &of, |it| it.count),
+        Aggregate::Variance(of) => print_part(agent, &of, |it| it.variance),
         Aggregate::Quantile { of, q } => {
             if !(0.0..=1.0).contains(&q) {
                 return Err(Failure::Misuse(format!("-q {q}: expected a number from 0 to 1")));
             }
             let path = format!("{}?q={q}", path(&of.name));
-            show(agent, &path, &format!("/quantiles/{q}"), of.json)
+            let lacking = "no node contributes to quantiles: use `aggregate put --quantiles`";
+            show(agent, &path, of.json, |it| it.quantiles?.remove(&q.to_string())?, lacking)
         }
         Aggregate::Put { name, value, quantiles } => {
             if !value.is_finite() {
                 return Err(Failure::Misuse(format!("VALUE {value}: expected a finite number")));
             }
-            let asked = json!({ "value": value, "quantiles": quantiles }).to_string();
+            let asked = to_json(&Contribution { value, quantiles })?;
             block_on(agent.call(Method::PUT, &path(&name), asked.into())).map(|_| ())
         }
         Aggregate::Withdraw { name } => {
@@ -101,38 +102,41 @@ pub(crate) fn run(agent: &Client, command: Aggregate) -> Result<(), Failure> {
     }
 }
 
-fn print_part(agent: &Client, name: &str, pointer: &str, json: bool) -> Result<(), Failure> {
-    show(agent, &path(name), pointer, json)
+fn print_part(
+    agent: &Client,
+    of: &Aggregated,
+    part: fn(Estimate) -> Option<f64>,
+) -> Result<(), Failure> {
+    show(agent, &path(&of.name), of.json, part, "the result is not a finite number")
 }
 
-fn show(agent: &Client, path: &str, pointer: &str, json: bool) -> Result<(), Failure> {
+/// `lacking` is the error if the estimate does not have the part.
+fn show(
+    agent: &Client,
+    path: &str,
+    json: bool,
+    part: impl FnOnce(Estimate) -> Option<f64>,
+    lacking: &str,
+) -> Result<(), Failure> {
     if json {
         return print_json(&block_on(agent.get(path))?);
     }
-    let record = block_on(settled(agent, path))?;
-    match record.pointer(pointer).and_then(Value::as_f64) {
-        Some(number) => print_line(&number.to_string()),
-        None => Err(Failure::Failed(
-            "no node contributes to quantiles: use `aggregate put --quantiles`".to_owned(),
-        )),
-    }
+    let number = part(block_on(settled(agent, path))?);
+    print_line(&number.ok_or_else(|| Failure::Failed(lacking.to_owned()))?.to_string())
 }
 
 /// Waits until the members agree. Before that, the estimate can be a value that was never true.
-async fn settled(agent: &Client, path: &str) -> Result<Value, Failure> {
+async fn settled(agent: &Client, path: &str) -> Result<Estimate, Failure> {
     let end = Instant::now() + SETTLED_WITHIN;
     loop {
-        let record: Value = read_json(&agent.get(path).await?)?;
-        if record["settled"] == true {
+        let record: Estimate = read_json(&agent.get(path).await?)?;
+        if record.settled {
             return Ok(record);
         }
         if Instant::now() >= end {
             let text = "the members have not agreed within 30 s: try again, or use --json to see \
                         the current estimate";
-            return Err(Failure::Failed(format!(
-                "{}: {text}",
-                plain(record["name"].as_str().unwrap_or(""))
-            )));
+            return Err(Failure::Failed(format!("{}: {text}", plain(&record.name))));
         }
         tokio::time::sleep(ASKED_EVERY).await;
     }

@@ -1,37 +1,27 @@
 //! `tidings anomalies`: lists how other nodes misbehaved.
 
-use serde::Deserialize;
-
 use super::client::Client;
 use super::flags::Json;
-use super::{block_on, plain, print_json, print_line, read_json, table};
+use super::{block_on, plain, print_json, print_line, read_json, table, timestamp};
+use crate::api::security::Anomaly;
 use crate::failure::Failure;
-
-#[derive(Deserialize)]
-struct Record {
-    kind: String,
-    count: u64,
-    last_ms: Option<i64>,
-    source: Option<String>,
-}
 
 pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     let json = block_on(agent.get("/v1/tidings/anomalies"))?;
     if flags.json {
         return print_json(&json);
     }
-    let records: Vec<Record> = read_json(&json)?;
+    let records: Vec<Anomaly> = read_json(&json)?;
     print_line(&shown(&records))
 }
 
-fn shown(records: &[Record]) -> String {
+fn shown(records: &[Anomaly]) -> String {
     let dash = || "-".to_owned();
     let rows: Vec<Vec<String>> = records
         .iter()
         .filter(|record| record.count > 0)
         .map(|record| {
-            let last = record.last_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-            let last = last.map_or_else(dash, |last| format!("{last:.0}"));
+            let last = record.last_ms.map_or_else(dash, |ms| format!("{:.0}", timestamp(ms)));
             let source = record.source.as_deref().map_or_else(dash, plain);
             vec![plain(&record.kind), record.count.to_string(), last, source]
         })
@@ -48,7 +38,7 @@ mod tests {
 
     #[test]
     fn only_kinds_that_occurred_are_listed() {
-        let record = |count, source: Option<&str>| Record {
+        let record = |count, source: Option<&str>| Anomaly {
             kind: "flood".to_owned(),
             count,
             last_ms: source.map(|_| 1_766_000_000_000),

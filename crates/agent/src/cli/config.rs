@@ -1,9 +1,9 @@
 //! `tidings config show`: prints each setting with its value and origin.
 
 use clap::Subcommand;
-use serde_json::json;
+use serde::Serialize;
 
-use super::{print_json, print_line, table};
+use super::{print_json, print_line, table, to_json};
 use crate::config;
 use crate::config::flags::Agent;
 use crate::failure::Failure;
@@ -20,15 +20,19 @@ pub(crate) enum Config {
     },
 }
 
+#[derive(Serialize)]
+struct Row {
+    key: String,
+    value: String,
+    origin: String,
+}
+
 pub(crate) fn run(command: &Config) -> Result<(), Failure> {
     let Config::Show { agent, json } = command;
     let rows = config::load(agent)?.rows();
     if *json {
-        let rows: Vec<_> = rows
-            .iter()
-            .map(|(key, value, origin)| json!({ "key": key, "value": value, "origin": origin }))
-            .collect();
-        return print_json(json!(rows).to_string().as_bytes());
+        let rows = rows.into_iter().map(|(key, value, origin)| Row { key, value, origin });
+        return print_json(&to_json(&rows.collect::<Vec<_>>())?);
     }
     let rows = rows.into_iter().map(|(key, value, origin)| vec![key, value, origin]).collect();
     print_line(&table(&["SETTING", "VALUE", "ORIGIN"], rows))

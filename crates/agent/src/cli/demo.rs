@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 
 use hyper::Method;
 use hyper::body::Bytes;
-use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::Client;
 use super::{block_on, print_line, read_json, why};
+use crate::api::members::Member;
+use crate::api::status::Status;
 use crate::failure::{Failure, print_error};
 use crate::os;
 
@@ -284,11 +285,11 @@ impl Cluster {
                     return Err(Failure::Failed(format!("demo: {} ended: {code}", agent.name)));
                 }
                 match status {
-                    Some(status) if status["members"]["alive"] == alive => break status,
+                    Some(status) if status.members.alive == alive => break status,
                     _ => tokio::time::sleep(POLL_INTERVAL).await,
                 }
             };
-            agent.id = status["id"].as_str().map(str::to_owned);
+            agent.id = Some(status.id);
         }
         Ok(())
     }
@@ -327,7 +328,7 @@ impl DemoAgent {
         Some(status.to_string())
     }
 
-    async fn status(&self) -> Option<Value> {
+    async fn status(&self) -> Option<Status> {
         let answer = self.client.get("/v1/tidings/status").await.ok()?;
         serde_json::from_slice(&answer).ok()
     }
@@ -344,8 +345,8 @@ impl DemoAgent {
     async fn sees(&self, name: &str, status: &str) {
         eventually(async || {
             let answer = self.client.get("/v1/tidings/members").await.ok()?;
-            let members: Vec<Value> = serde_json::from_slice(&answer).ok()?;
-            members.iter().any(|m| m["name"] == name && m["status"] == status).then_some(())
+            let members: Vec<Member> = serde_json::from_slice(&answer).ok()?;
+            members.iter().any(|m| m.name == name && m.status == status).then_some(())
         })
         .await;
     }

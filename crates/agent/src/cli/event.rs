@@ -4,11 +4,13 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Subcommand;
-use serde_json::Value;
 
 use super::client::{Client, segment};
-use super::monitor::{clock, decoded};
-use super::{block_on, confirm, plain, print_json, print_line, read_json, read_stdin, table};
+use super::monitor::decoded;
+use super::{
+    block_on, confirm, plain, print_json, print_line, read_json, read_stdin, table, timestamp,
+};
+use crate::api::events::UserEvent;
 use crate::failure::Failure;
 
 #[derive(Subcommand, Debug)]
@@ -52,10 +54,10 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(&answer);
     }
-    let events: Vec<Value> = read_json(&answer)?;
+    let events: Vec<UserEvent> = read_json(&answer)?;
     let rows = events.iter().map(|event| {
-        let text = |name: &str| plain(event[name].as_str().unwrap_or(""));
-        vec![clock(event), text("from"), text("name"), decoded(&event["payload"])]
+        let time = format!("{:.3}", timestamp(event.at_ms));
+        vec![time, plain(&event.from), plain(&event.name), decoded(&event.payload)]
     });
     print_line(&table(&["TIME", "FROM", "NAME", "PAYLOAD"], rows.collect()))
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyper::Method;
 use hyper::body::Bytes;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::client::{Client, segment};
 use super::flags::{how_many, timeout};
-use super::{block_on, follow, plain, print_json, print_line, read_json, table};
+use super::{block_on, follow, plain, print_json, print_line, read_json, table, to_json};
+use crate::api::flags::{self as api, AlarmRequest, SetRequest, Stage, StageRequest};
+use crate::api::watch::{Line, Record};
 use crate::failure::{Failure, print_error};
 
 #[derive(Subcommand, Debug)]
@@ -102,56 +103,40 @@ pub(crate) fn run(agent: &Client, command: Flag) -> Result<(), Failure> {
         Flag::List { json } => list(agent, json),
         Flag::Watch { json } => follow(watch(agent, json)),
         Flag::Set { name, value, kind, wait } => {
-            let asked = json!({ "value": value, "type": kind });
-            send_change(agent, (Method::PUT, &path(&name, "")), &asked, &wait)
+            let asked = to_json(&SetRequest { r#type: kind, value: value.into() })?;
+            send_change(agent, (Method::PUT, &path(&name, "")), asked, &wait)
         }
         Flag::Stage { name, value, percent, zone, wait } => {
             if !(0.01..=100.0).contains(&percent) {
                 let text = format!("--percent {percent}: expected 0.01 to 100");
                 return Err(Failure::Misuse(text));
             }
-            let asked = json!({ "value": value, "percent": percent, "zone": zone });
-            send_change(agent, (Method::PUT, &path(&name, "/stage")), &asked, &wait)
+            let asked = to_json(&StageRequest { value: value.into(), percent, zone })?;
+            send_change(agent, (Method::PUT, &path(&name, "/stage")), asked, &wait)
         }
         Flag::Promote { name, wait } => {
-            send_change(agent, (Method::PUT, &path(&name, "/promote")), &Value::Null, &wait)
+            send_change(agent, (Method::PUT, &path(&name, "/promote")), Vec::new(), &wait)
         }
         Flag::Rollback { name, wait } => {
-            send_change(agent, (Method::PUT, &path(&name, "/rollback")), &Value::Null, &wait)
+            send_change(agent, (Method::PUT, &path(&name, "/rollback")), Vec::new(), &wait)
         }
         Flag::Alarm { name, reason } => {
-            let asked = json!({ "reason": reason });
-            send_change(agent, (Method::PUT, &path(&name, "/alarm")), &asked, &Wait::default())
+            let asked = to_json(&AlarmRequest { reason })?;
+            send_change(agent, (Method::PUT, &path(&name, "/alarm")), asked, &Wait::default())
         }
         Flag::Delete { name, wait } => {
-            send_change(agent, (Method::DELETE, &path(&name, "")), &Value::Null, &wait)
+            send_change(agent, (Method::DELETE, &path(&name, "")), Vec::new(), &wait)
         }
     }
-}
-
-#[derive(Deserialize)]
-struct Record {
-    name: String,
-    r#type: String,
-    value: Value,
-    stage: Option<Stage>,
-}
-
-#[derive(Deserialize)]
-struct Stage {
-    value: Value,
-    percent: f64,
-    zone: Option<String>,
-    stopped: Option<Vec<String>>,
 }
 
 fn send_change(
     agent: &Client,
     (method, path): (Method, &str),
-    asked: &Value,
+    body: Vec<u8>,
     wait: &Wait,
 ) -> Result<(), Failure> {
-    let body: Bytes = if asked.is_null() { Bytes::new() } else { asked.to_string().into() };
+    let body = Bytes::from(body);
     match &wait.receipt {
         None => block_on(agent.call(method, path, body)).map(|_| ()),
         Some(receipt) => {
@@ -166,7 +151,7 @@ fn get(agent: &Client, name: &str, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(&answer);
     }
-    let record: Record = read_json(&answer)?;
+    let record: api::Flag = read_json(&answer)?;
     print_line(&shown(&record.value))
 }
 
@@ -175,7 +160,7 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(&answer);
     }
-    let records: Vec<Record> = read_json(&answer)?;
+    let records: Vec<api::Flag> = read_json(&answer)?;
     let rows = records.iter().map(|record| {
         let stage = record.stage.as_ref().map_or(String::new(), describe_stage);
         vec![plain(&record.name), record.r#type.clone(), shown(&record.value), stage]
@@ -184,28 +169,17 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
 }
 
 async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
-    #[derive(Deserialize)]
-    struct Change {
-        name: String,
-        value: Option<String>,
-    }
     let mut events = agent.events("/v1/tidings/watch?types=flag").await?;
     loop {
         let line = events.next().await?;
-        if line.starts_with(b"{\"type\":\"lagged\"") {
-            print_error("some changes were lost: list the flags again");
-        }
-        if !line.starts_with(b"{\"type\":\"flag\"") {
-            continue;
-        }
-        if json {
-            print_json(&line)?;
-            continue;
-        }
-        let change: Change = read_json(&line)?;
-        match change.value {
-            Some(value) => print_line(&plain(&format!("{} = {value}", change.name)))?,
-            None => print_line(&plain(&format!("{} deleted", change.name)))?,
+        match read_json::<Line>(&line)?.record {
+            Record::Lagged { .. } => print_error("some changes were lost: list the flags again"),
+            Record::Flag { .. } if json => print_json(&line)?,
+            Record::Flag { name, value, .. } => print_line(&plain(&match value {
+                Some(value) => format!("{name} = {value}"),
+                None => format!("{name} deleted"),
+            }))?,
+            _ => {}
         }
     }
 }

@@ -1,26 +1,10 @@
 //! Shows which key a cluster uses, and which members lack the others.
 
-use serde::Deserialize;
-
 use super::client::Client;
 use super::flags::Json;
 use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::api::security::KeyStatus;
 use crate::failure::Failure;
-
-#[derive(Deserialize)]
-struct Record {
-    key: String,
-    in_use: bool,
-    held_by: usize,
-    missing: Vec<String>,
-    /// An agent of release 0.1 omits this, because it lists only its own keys.
-    #[serde(default = "yes")]
-    in_keyring: bool,
-}
-
-fn yes() -> bool {
-    true
-}
 
 /// Members named in one line.
 const NAMED_MAX: usize = 3;
@@ -30,7 +14,7 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     if flags.json {
         return print_json(&json);
     }
-    let records: Vec<Record> = read_json(&json)?;
+    let records: Vec<KeyStatus> = read_json(&json)?;
     let rows = records.iter().map(|record| {
         let held_by = match record.in_keyring {
             true => format!("{} of {}", record.held_by, record.held_by + record.missing.len()),
@@ -42,7 +26,7 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     warnings(&records).iter().try_for_each(|warning| print_line(&format!("\n{warning}")))
 }
 
-fn missing(record: &Record) -> String {
+fn missing(record: &KeyStatus) -> String {
     let mut names: Vec<String> = record.missing.iter().take(NAMED_MAX).map(|n| plain(n)).collect();
     if record.missing.len() > NAMED_MAX {
         names.push(format!("{} more", record.missing.len() - NAMED_MAX));
@@ -50,7 +34,7 @@ fn missing(record: &Record) -> String {
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
-fn state(record: &Record) -> &'static str {
+fn state(record: &KeyStatus) -> &'static str {
     match (record.in_use, record.missing.is_empty()) {
         _ if !record.in_keyring => "not in this keyring",
         (true, _) => "in use",
@@ -62,7 +46,7 @@ fn state(record: &Record) -> &'static str {
 /// Stands for plaintext in the list of keys.
 const PLAIN: &str = "plain";
 
-fn warnings(records: &[Record]) -> Vec<&'static str> {
+fn warnings(records: &[KeyStatus]) -> Vec<&'static str> {
     let mut warnings = Vec::new();
     if records.iter().any(|record| !record.in_keyring) {
         warnings.push(
@@ -94,9 +78,9 @@ fn warnings(records: &[Record]) -> Vec<&'static str> {
 mod tests {
     use super::*;
 
-    fn record(key: &str, in_use: bool, missing: &[&str]) -> Record {
+    fn record(key: &str, in_use: bool, missing: &[&str]) -> KeyStatus {
         let missing: Vec<String> = missing.iter().map(|&name| name.to_owned()).collect();
-        Record { key: key.to_owned(), in_use, held_by: 2, missing, in_keyring: true }
+        KeyStatus { key: key.to_owned(), in_use, held_by: 2, missing, in_keyring: true }
     }
 
     #[test]
@@ -112,8 +96,8 @@ mod tests {
     #[test]
     fn each_danger_has_its_warning() {
         let key = || record("5f0a1c", true, &[]);
-        let foreign = || Record { in_keyring: false, ..record("9b11e0", false, &["a"]) };
-        let begins = |records: &[Record]| -> Vec<String> {
+        let foreign = || KeyStatus { in_keyring: false, ..record("9b11e0", false, &["a"]) };
+        let begins = |records: &[KeyStatus]| -> Vec<String> {
             warnings(records).iter().map(|text| text.chars().take(30).collect()).collect()
         };
         assert!(begins(&[key()]).is_empty());

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use hyper::Method;
-use serde::Deserialize;
-use serde_json::json;
 use tidings_settings::duration;
 
 use super::client::{Client, refused, segment};
-use super::{block_on, plain, print_json, print_line, read_json, table};
+use super::{block_on, plain, print_json, print_line, read_json, table, to_json};
+use crate::api::keyspace::{self as api, Declaration};
 use crate::failure::Failure;
 
 const PATH: &str = "/v1/tidings/keyspace";
@@ -43,26 +42,12 @@ pub(crate) enum Keyspace {
     },
 }
 
-#[derive(Deserialize)]
-struct Record {
-    name: String,
-    kind: String,
-    consistency: String,
-    lifetime_ms: Option<u64>,
-    mode: String,
-    hot: bool,
-    declared: bool,
-}
-
-pub(crate) fn run(agent: &Client, command: &Keyspace) -> Result<(), Failure> {
+pub(crate) fn run(agent: &Client, command: Keyspace) -> Result<(), Failure> {
     match command {
-        Keyspace::List { json } => list(agent, *json),
+        Keyspace::List { json } => list(agent, json),
         Keyspace::Set { name, kind, consistency, lifetime, mode, hot } => {
-            let declaration = json!({
-                "kind": kind, "consistency": consistency, "lifetime": lifetime, "mode": mode,
-                "hot": hot,
-            });
-            let (url, body) = (format!("{PATH}/{}", segment(name)), declaration.to_string());
+            let declaration = Declaration { kind, consistency, lifetime, mode, hot };
+            let (url, body) = (format!("{PATH}/{}", segment(&name)), to_json(&declaration)?);
             let answer = block_on(agent.answer(Method::PUT, &url, body.into()))?;
             match answer.status.is_success() {
                 true => Ok(()),
@@ -84,9 +69,9 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(&answer);
     }
-    let records: Vec<Record> = read_json(&answer)?;
+    let records: Vec<api::Keyspace> = read_json(&answer)?;
     let shown = |ms| duration::show(Duration::from_millis(ms));
-    let lifetime = |r: &Record| r.lifetime_ms.map_or("-".to_owned(), shown);
+    let lifetime = |r: &api::Keyspace| r.lifetime_ms.map_or("-".to_owned(), shown);
     let rows = records.iter().map(|r| {
         let declared = if r.declared { "yes" } else { "no" }.to_owned();
         let hot = if r.hot { "on" } else { "off" }.to_owned();

@@ -11,9 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use clap::Subcommand;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::json;
 use tidings::session::Session;
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_settings::duration;
@@ -24,8 +22,11 @@ use super::flags::{Json, how_many, timeout};
 use super::progress::Progress;
 use super::{
     backup, block_on, confirm, counted, follow, print, print_json, print_line, read_json,
-    read_some, read_stdin, table,
+    read_some, read_stdin, shown, table, to_json,
 };
+use crate::api::conflict::{Conflict, Write};
+use crate::api::kv::{Entry, Key, OperationRequest};
+use crate::api::watch::{Line, Record};
 use crate::failure::{Failure, print_error};
 
 #[derive(Subcommand, Debug)]
@@ -271,7 +272,7 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
         Kv::Import(flags) => backup::import(agent, flags),
         Kv::Conflicts { json } => list_conflicts(agent, json.json),
         Kv::Update { key, operation, with, field, keyspace, .. } => {
-            let asked = asked(&operation, with, field)?;
+            let asked = to_json(&asked(operation, with, field)?)?;
             let url = path(&keyspace, &key);
             let answer = block_on(agent.answer(Method::PATCH, &url, asked.into()))?;
             if answer.status.is_success() {
@@ -298,41 +299,6 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry {
-    key: String,
-    #[serde(rename = "KeyB64")]
-    key_b64: Option<String>,
-    value: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Conflict {
-    keyspace: String,
-    key: Option<String>,
-    #[serde(rename = "KeyB64")]
-    key_b64: Option<String>,
-    kept: Option<Write>,
-    discarded: Write,
-    value: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Write {
-    node: String,
-    seq: u64,
-}
-
-#[derive(Deserialize)]
-struct KeyChange {
-    keyspace: String,
-    key: Option<String>,
-    #[serde(rename = "KeyB64")]
-    key_b64: Option<String>,
-    value: Option<String>,
-}
-
 fn fetch(agent: &Client, keyspace: &str, key: &OsStr, json: bool) -> Result<(), Failure> {
     let query = if json { "" } else { "?raw" };
     let url = format!("{}{query}", path(keyspace, key));
@@ -355,17 +321,21 @@ fn fetch(agent: &Client, keyspace: &str, key: &OsStr, json: bool) -> Result<(), 
 }
 
 /// The operation as JSON, with numbers as numbers.
-fn asked(operation: &str, with: Option<String>, field: Option<String>) -> Result<String, Failure> {
-    let with = match (operation, with) {
+fn asked(
+    operation: String,
+    with: Option<String>,
+    field: Option<String>,
+) -> Result<OperationRequest, Failure> {
+    let with = match (operation.as_str(), with) {
         ("add" | "raise" | "lower", Some(text)) => {
             let number: i64 = text.parse().map_err(|_| {
                 Failure::Misuse(format!("WITH {text:?}: expected a 64-bit integer"))
             })?;
-            json!(number)
+            Some(number.into())
         }
-        (_, with) => json!(with),
+        (_, with) => with.map(Into::into),
     };
-    Ok(json!({ "do": operation, "with": with, "field": field }).to_string())
+    Ok(OperationRequest { r#do: operation, with, field, kind: None, read: None })
 }
 
 fn lifetime(text: &str) -> Result<Duration, Failure> {
@@ -431,10 +401,10 @@ fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
     let conflicts: Vec<Conflict> = read_json(&body)?;
     let row = |lost: Conflict| {
         let value = lost.value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
-        let name = |write: Write| format!("{}:{}", write.node, write.seq);
+        let name = |write: Write| format!("{}:{}", write.dot.by.node, write.dot.seq);
         vec![
             super::plain(&lost.keyspace),
-            shown(&key_bytes(lost.key, lost.key_b64)),
+            shown(&lost.key.into_bytes()),
             value.map_or("(delete)".to_owned(), |value| shown(&value).chars().take(40).collect()),
             name(lost.discarded),
             lost.kept.map_or("(an old delete)".to_owned(), name),
@@ -508,7 +478,7 @@ async fn list(
     }
     let entries: Vec<Entry> = read_json(&body)?;
     for entry in entries {
-        let key = shown(&key_bytes(Some(entry.key), entry.key_b64));
+        let key = shown(&Key { key: Some(entry.key), key_b64: entry.key_b64 }.into_bytes());
         let value = BASE64_STANDARD.decode(entry.value.unwrap_or_default()).unwrap_or_default();
         print_line(&if values { format!("{key} = {}", shown(&value)) } else { key })?;
     }
@@ -529,22 +499,21 @@ async fn watch(
     }
     loop {
         let line = events.next().await?;
-        if line.starts_with(b"{\"type\":\"lagged\"") {
-            print_note("some changes were lost: list the keys again");
-            continue;
-        }
-        if !line.starts_with(b"{\"type\":\"key\"") {
-            continue;
-        }
-        let change: KeyChange = read_json(&line)?;
-        let key = key_bytes(change.key, change.key_b64);
-        if change.keyspace != keyspace || !key.starts_with(prefix.as_bytes()) {
+        let (changed, key, value) = match read_json::<Line>(&line)?.record {
+            Record::Key { keyspace, key, value, .. } => (keyspace, key.into_bytes(), value),
+            Record::Lagged { .. } => {
+                print_note("some changes were lost: list the keys again");
+                continue;
+            }
+            _ => continue,
+        };
+        if changed != keyspace || !key.starts_with(prefix.as_bytes()) {
             continue;
         }
         if json {
             print_json(&line)?;
         } else {
-            let value = change.value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
+            let value = value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
             match value {
                 Some(value) => print_line(&format!("{} = {}", shown(&key), shown(&value)))?,
                 None => print_line(&format!("{} deleted", shown(&key)))?,
@@ -555,21 +524,6 @@ async fn watch(
 
 fn print_note(text: &str) {
     print_error(text);
-}
-
-fn key_bytes(key: Option<String>, key_b64: Option<String>) -> Vec<u8> {
-    match key_b64 {
-        Some(encoded) => BASE64_STANDARD.decode(encoded).unwrap_or_default(),
-        None => key.unwrap_or_default().into_bytes(),
-    }
-}
-
-/// Bytes for a terminal. Escapes everything that is not text.
-fn shown(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => super::plain(text),
-        Err(_) => bytes.escape_ascii().to_string(),
-    }
 }
 
 fn path(keyspace: &str, key: &OsStr) -> String {

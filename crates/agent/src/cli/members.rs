@@ -1,6 +1,5 @@
 //! `tidings members`: lists the members.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use serde::Deserialize;
@@ -8,6 +7,7 @@ use serde_json::Value;
 
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::api::members::Member;
 use crate::failure::{Failure, print_error};
 
 #[derive(clap::Args, Debug)]
@@ -24,26 +24,14 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-#[derive(Deserialize)]
-struct Member {
-    name: String,
-    addr: String,
-    status: String,
-    confirmed: bool,
-    #[serde(default)]
-    suppressed: bool,
-    id: String,
-    tags: BTreeMap<String, String>,
-}
-
-impl Member {
-    fn is_wanted(&self, flags: &Flags) -> bool {
+impl Flags {
+    fn select(&self, member: &Member) -> bool {
         let has = |wanted: &String| match wanted.split_once('=') {
-            Some((key, value)) => self.tags.get(key).is_some_and(|own| own == value),
-            None => self.tags.contains_key(wanted),
+            Some((key, value)) => member.tags.get(key).is_some_and(|own| own == value),
+            None => member.tags.contains_key(wanted),
         };
-        flags.status.as_ref().is_none_or(|status| *status == self.status)
-            && flags.tag.iter().all(has)
+        self.status.as_ref().is_none_or(|status| *status == member.status)
+            && self.tag.iter().all(has)
     }
 }
 
@@ -53,8 +41,9 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         return print_json(&json);
     }
     if flags.json {
+        // As trees, the members keep the fields that only a newer agent knows.
         let mut members: Vec<Value> = read_json(&json)?;
-        members.retain(|member| Member::deserialize(member).is_ok_and(|m| m.is_wanted(flags)));
+        members.retain(|member| Member::deserialize(member).is_ok_and(|m| flags.select(&m)));
         return print_json(Value::from(members).to_string().as_bytes());
     }
     let members: Vec<Member> = read_json(&json)?;
@@ -64,7 +53,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     {
         print_error(&format!("this agent is not ready: {}", plain(&why)));
     }
-    let members: Vec<Member> = members.into_iter().filter(|m| m.is_wanted(flags)).collect();
+    let members: Vec<Member> = members.into_iter().filter(|m| flags.select(m)).collect();
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let mut red = vec![false]; // the header
     red.extend(members.iter().map(|member| colours && member.status == "failed"));

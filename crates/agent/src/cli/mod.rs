@@ -37,6 +37,7 @@ use std::io::{ErrorKind, IsTerminal, Read, Write};
 
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 use tokio::sync::oneshot;
@@ -67,7 +68,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Reload(flags) => reload::run(&agent?, &flags),
         Command::Keygen(flags) => keygen::run(&flags),
         Command::Keys(flags) => keys::run(&agent?, &flags),
-        Command::Keyspace(command) => keyspace::run(&agent?, &command),
+        Command::Keyspace(command) => keyspace::run(&agent?, command),
         Command::Kv(flags) => kv::run(&agent?, flags),
         Command::Snapshot(command) => backup::run(&agent?, command),
         Command::Aggregate(command) => aggregate::run(&agent?, command),
@@ -157,6 +158,17 @@ fn read_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
         .map_err(|error| Failure::Failed(format!("cannot parse the agent's response: {error}")))
 }
 
+fn to_json(shape: &impl Serialize) -> Result<Vec<u8>, Failure> {
+    serde_json::to_vec(shape)
+        .map_err(|error| Failure::Failed(format!("cannot write JSON: {error}")))
+}
+
+/// A time that an agent reports in milliseconds since 1970.
+fn timestamp(unix_ms: u64) -> jiff::Timestamp {
+    let at = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    at.unwrap_or_default()
+}
+
 fn read_stdin() -> Result<Vec<u8>, Failure> {
     read_some(std::io::stdin().lock())
         .map_err(|error| Failure::Failed(format!("standard input: {error}")))
@@ -196,6 +208,14 @@ fn plain(text: &str) -> String {
             escaped
         })
         .collect()
+}
+
+/// Bytes for a terminal. Escapes everything that is not text.
+fn shown(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => plain(text),
+        Err(_) => bytes.escape_ascii().to_string(),
+    }
 }
 
 #[cfg(test)]

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use super::client::{Answer, Client, refused, segment, segment_of_bytes};
+use super::client::{Client, refused, segment, segment_of_bytes};
 use super::flags::timeout;
 use super::{block_on, counted, plain, print_json, print_line, read_json, table};
+use crate::api::kv::Written;
+use crate::api::receipt::{Holder, Receipt, Waited};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -26,48 +28,13 @@ pub(crate) struct Trace {
     json: bool,
 }
 
-/// Which members applied a write, and why the others did not.
-#[derive(Deserialize)]
-struct Receipt {
-    applied: usize,
-    elapsed_ms: f64,
-    have: Vec<Holder>,
-    missing: Vec<Missing>,
-}
-
-#[derive(Deserialize)]
-struct Holder {
-    name: String,
-    path: Option<String>,
-    hops: Option<u8>,
-    delay_ms: Option<f64>,
-}
-
-#[derive(Deserialize)]
-struct Missing {
-    name: String,
-    why: String,
-}
-
-#[derive(Deserialize)]
-struct Written {
-    tokens: Vec<String>,
-    receipt: Receipt,
-}
-
-#[derive(Deserialize)]
-struct TimedOut {
-    error: String,
-}
-
 /// Waits until all live members have the same state.
 pub(super) fn agreement(agent: &Client, flags: &super::status::Flags) -> Result<(), Failure> {
     let url = format!("/v1/tidings/agreement?{}", timeout_of(flags.timeout));
-    let answer = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+    let receipt: Receipt = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
     if flags.json {
         return Ok(());
     }
-    let receipt: Receipt = read_json(&answer.body)?;
     let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
     print_line(&format!("{members} in sync after {took:.0} ms"))
 }
@@ -77,11 +44,10 @@ pub(crate) fn trace(agent: &Client, flags: &Trace) -> Result<(), Failure> {
     let keyspace = segment(&flags.keyspace);
     let timeout = timeout_of(flags.timeout);
     let url = format!("/v1/tidings/trace/{key}?keyspace={keyspace}&{timeout}");
-    let answer = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+    let receipt: Receipt = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
     if flags.json {
         return Ok(());
     }
-    let receipt: Receipt = read_json(&answer.body)?;
     let mut rows: Vec<Vec<String>> = receipt.have.iter().map(row).collect();
     rows.sort();
     let missing = receipt.missing.iter();
@@ -111,12 +77,12 @@ pub(super) fn write(
     let durable = if durable { "&durable" } else { "" };
     let next = if path.contains('?') { '&' } else { '?' };
     let url = format!("{path}{next}receipt={}&{}{durable}", segment(receipt), timeout_of(timeout));
-    let answer = ask(agent, timeout, method, &url, body, json)?;
+    let written: Written = ask(agent, timeout, method, &url, body, json)?;
     if json {
         return Ok(());
     }
-    let written: Written = read_json(&answer.body)?;
-    let (members, took) = (counted(written.receipt.applied, "member"), written.receipt.elapsed_ms);
+    let receipt = written.receipt.ok_or_else(|| agent.failed(&"the answer has no receipt"))?;
+    let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
     let token = written.tokens.join(" ");
     print_line(&format!("applied by {members} after {took:.0} ms: {token}"))
 }
@@ -127,14 +93,14 @@ fn timeout_of(timeout: Option<Duration>) -> String {
 
 /// Sends a request and prints the answer if `json` is set. A timeout is a failure, with the agent's
 /// text about the missing members.
-fn ask(
+fn ask<T: DeserializeOwned>(
     agent: &Client,
     timeout: Option<Duration>,
     method: Method,
     url: &str,
     body: Bytes,
     json: bool,
-) -> Result<Answer, Failure> {
+) -> Result<T, Failure> {
     let answer = block_on(agent.with_extra_timeout(timeout).answer(method, url, body))?;
     let timed_out = answer.status == StatusCode::GATEWAY_TIMEOUT;
     if !answer.status.is_success() && !timed_out {
@@ -143,10 +109,8 @@ fn ask(
     if json {
         print_json(&answer.body)?;
     }
-    if timed_out {
-        return Err(Failure::Failed(read_json::<TimedOut>(&answer.body)?.error));
-    }
-    Ok(answer)
+    let Waited { answer, error } = read_json(&answer.body)?;
+    error.map_or(Ok(answer), |error| Err(Failure::Failed(error)))
 }
 
 fn row(holder: &Holder) -> Vec<String> {

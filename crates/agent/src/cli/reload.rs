@@ -1,9 +1,8 @@
 //! `tidings reload`: prints the settings that changed and those that need a restart.
 
-use serde_json::Value;
-
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json};
+use crate::api::reload::Reloaded;
 use crate::daemon::systemd::reload;
 use crate::failure::Failure;
 
@@ -26,12 +25,8 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.json {
         return print_json(&json);
     }
-    let reloaded: Value = read_json(&json)?;
-    let names = |name: &str| {
-        let keys = reloaded[name].as_array().into_iter().flatten().filter_map(Value::as_str);
-        keys.map(plain).collect::<Vec<_>>().join(", ")
-    };
-    let (changed, restart, cut_off) = (names("changed"), names("needs_restart"), names("cut_off"));
+    let Reloaded { changed, restart, cut_off } = read_json(&json)?;
+    let [changed, restart, cut_off] = [changed, restart, cut_off].map(|it| plain(&it.join(", ")));
     print_line(&format!("changed: {}", if changed.is_empty() { "nothing" } else { &changed }))?;
     if !cut_off.is_empty() {
         let todo = "copy this keyring to them, then run `tidings reload` there";

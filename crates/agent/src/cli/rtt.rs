@@ -1,9 +1,8 @@
 //! `tidings rtt`: estimates the round trip between two members.
 
-use serde::Deserialize;
-
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json};
+use crate::api::members::RoundTrip;
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -17,15 +16,6 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-#[derive(Deserialize)]
-struct Rtt {
-    from: String,
-    to: String,
-    estimate_ms: f64,
-    measured_ms: Option<f64>,
-    error: f64,
-}
-
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let mut path = format!("/v1/tidings/rtt/{}", segment(&flags.a));
     if let Some(b) = &flags.b {
@@ -35,7 +25,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.json {
         return print_json(&json);
     }
-    let rtt: Rtt = read_json(&json)?;
+    let rtt: RoundTrip = read_json(&json)?;
     let (from, to) = (plain(&rtt.from), plain(&rtt.to));
     let measured = rtt.measured_ms.map_or(String::new(), |ms| format!(", measured {ms:.1} ms"));
     print_line(&format!(

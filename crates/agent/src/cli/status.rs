@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::client::Client;
 use super::flags::timeout;
-use super::{block_on, counted, plain, print_json, print_line, read_json, receipt};
+use super::{block_on, counted, plain, print_json, print_line, read_json, receipt, timestamp};
+use crate::api::status::{Pace, Protocol, Quiet, StateGroups, Status, Tombstones};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -30,160 +29,106 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.json {
         return print_json(&json);
     }
-    let status: Value = read_json(&json)?;
-    print_line(&screen(&status))
+    print_line(&screen(&read_json(&json)?))
 }
 
-fn screen(status: &Value) -> String {
-    let text = |path: &str| show(status.pointer(path).unwrap_or(&Value::Null));
-    let millis = |path: &str| status.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
+fn screen(status: &Status) -> String {
+    let Status { members, entries, fingerprints, datagrams_per_s: rates, .. } = status;
+    let (alive, failed, left) = (members.alive, members.failed, members.left);
     let mut lines = vec![
-        ("node", format!("{}  {}", text("/name"), text("/status"))),
-        ("ready", ready(status)),
-        ("id", format!("{}  incarnation {}", text("/id"), text("/incarnation"))),
-        ("addresses", format!("gossip {}  http {}", text("/addr"), text("/http"))),
-        ("cluster", format!("{}  profile {}", text("/cluster"), text("/profile"))),
+        ("node", format!("{}  {}", status.name, status.status)),
+        ("ready", status.not_ready.as_ref().map_or("yes".to_owned(), |why| format!("NO: {why}"))),
+        ("id", format!("{}  incarnation {}", status.id, status.incarnation)),
+        ("addresses", format!("gossip {}  http {}", status.addr, status.http)),
+        ("cluster", format!("{}  profile {}", status.cluster, status.profile)),
         ("encryption", encryption(status)),
-        ("protocol", protocol(&status["protocol"])),
-        ("data", text("/data_dir")),
+        ("protocol", protocol(status.protocol.as_ref())),
+        ("data", list(status.data_dir.as_slice())),
         ("process", process(status)),
-        (
-            "members",
-            format!(
-                "{} alive  {} failed  {} left",
-                text("/members/alive"),
-                text("/members/failed"),
-                text("/members/left")
-            ),
-        ),
-        (
-            "entries",
-            format!("{} live  {} deleted", text("/entries/live"), text("/entries/deleted")),
-        ),
-        ("tombstones", tombstones(status)),
-        ("keyspaces", list(status, "keyspaces")),
-        ("seeds", list(status, "seeds")),
+        ("members", format!("{alive} alive  {failed} failed  {left} left")),
+        ("entries", format!("{} live  {} deleted", entries.live, entries.deleted)),
+        ("tombstones", tombstones(&status.tombstones)),
+        ("keyspaces", list(&status.keyspaces)),
+        ("seeds", list(&status.seeds)),
         ("synced", synced(status)),
-        (
-            "fingerprints",
-            format!(
-                "members {}  state {}",
-                text("/fingerprints/members"),
-                text("/fingerprints/state")
-            ),
-        ),
-        ("in sync", in_sync(status)),
+        ("fingerprints", format!("members {}  state {}", fingerprints.members, fingerprints.state)),
+        ("in sync", in_sync(&status.state_groups)),
         ("converged", converged(status)),
-        ("spread", format!("updates reach all nodes in about {:.0} ms", millis("/spread_ms"))),
-        ("gossip", pace(&status["pace"])),
+        ("spread", format!("updates reach all nodes in about {:.0} ms", status.spread_ms)),
+        ("gossip", status.pace.as_ref().map_or("rate as configured".to_owned(), pace)),
         ("partition", partition(status)),
         ("health", health(status)),
-        (
-            "datagrams/s",
-            format!(
-                "{} sent  {} received",
-                text("/datagrams_per_s/sent"),
-                text("/datagrams_per_s/received")
-            ),
-        ),
-        ("backlog", counted(text("/updates_pending"), "update")),
+        ("datagrams/s", format!("{:.1} sent  {:.1} received", rates.sent, rates.received)),
+        ("backlog", counted(status.updates_pending, "update")),
         ("dropped", drops(status)),
     ];
-    for alarm in status["alarms"].as_array().into_iter().flatten() {
-        let at = alarm["at_ms"].as_i64().unwrap_or(0);
-        let at = jiff::Timestamp::from_millisecond(at).unwrap_or_default();
-        lines.push(("alarm", format!("{at:.0} {}", show(&alarm["text"]))));
+    for alarm in &status.alarms {
+        lines.push(("alarm", format!("{:.0} {}", timestamp(alarm.at_ms), alarm.text)));
     }
     let lines: Vec<String> =
-        lines.into_iter().map(|(label, text)| format!("{label:<14}{text}")).collect();
+        lines.into_iter().map(|(label, text)| format!("{label:<14}{}", plain(&text))).collect();
     lines.join("\n")
 }
 
-fn ready(status: &Value) -> String {
-    match &status["not_ready"] {
-        Value::Null => "yes".to_owned(),
-        reason => format!("NO: {}", show(reason)),
+fn process(status: &Status) -> String {
+    let uptime = tidings_settings::duration::show(Duration::from_secs(status.uptime_ms / 1000));
+    let mib = status.resident_bytes as f64 / f64::from(1024 * 1024);
+    format!("version {}  pid {}  up {uptime}  {mib:.1} MiB", status.version, status.pid)
+}
+
+fn protocol(protocol: Option<&Protocol>) -> String {
+    match protocol.map_or((1, 0), |protocol| (protocol.cluster, protocol.older_members)) {
+        (version, 0) => format!("version {version}"),
+        (version, 1) => format!("version {version}: 1 member runs an older release"),
+        (version, older) => format!("version {version}: {older} members run an older release"),
     }
 }
 
-fn process(status: &Value) -> String {
-    let number = |name: &str| status[name].as_f64().unwrap_or(0.0);
-    let uptime = Duration::from_secs((number("uptime_ms") / 1000.0) as u64);
-    let mib = number("resident_bytes") / f64::from(1024 * 1024);
-    format!(
-        "version {}  pid {}  up {}  {mib:.1} MiB",
-        show(&status["version"]),
-        show(&status["pid"]),
-        tidings_settings::duration::show(uptime)
-    )
-}
-
-fn protocol(protocol: &Value) -> String {
-    // An agent of the first release reports no version.
-    let version = protocol["cluster"].as_u64().unwrap_or(1);
-    match protocol["older_members"].as_u64().unwrap_or(0) {
-        0 => format!("version {version}"),
-        1 => format!("version {version}: 1 member runs an older release"),
-        older => format!("version {version}: {older} members run an older release"),
-    }
-}
-
-fn encryption(status: &Value) -> String {
-    match status["encryption"].as_str() {
+fn encryption(status: &Status) -> String {
+    match status.encryption.as_deref() {
         Some("plain") | None => "off".to_owned(),
-        Some(key) => format!("key {}", plain(key)),
+        Some(key) => format!("key {key}"),
     }
 }
 
 /// The gossip rate that the agent chose to reach its target, and whether this is enough.
-fn pace(pace: &Value) -> String {
-    if pace.is_null() {
-        return "rate as configured".to_owned();
-    }
-    let of = |name: &str| show(&pace[name]);
-    let expected = match pace["expected_p99_ms"].as_f64() {
+fn pace(pace: &Pace) -> String {
+    let expected = match pace.expected_p99_ms {
         Some(ms) => format!("all nodes in {ms:.0} ms (p99)"),
         None => "too slow for the rate of changes".to_owned(),
     };
-    let met = if pace["met"] == true { "target met" } else { "TARGET MISSED" };
+    let met = if pace.met { "target met" } else { "TARGET MISSED" };
     format!(
-        "{} peers every {} ms, {} sends: {expected} at {} bytes/s, {met}",
-        of("fanout"),
-        of("interval_ms"),
-        of("sends"),
-        of("expected_bytes_per_second")
+        "{} peers every {:.1} ms, {} sends: {expected} at {:.1} bytes/s, {met}",
+        pace.fanout, pace.interval_ms, pace.sends, pace.expected_bytes_per_second
     )
 }
 
 /// Deletes that are not garbage-collected yet, and the members that delay this.
-fn tombstones(status: &Value) -> String {
-    let of = |name: &str| &status["tombstones"][name];
-    let names: Vec<String> = of("wait_for").as_array().into_iter().flatten().map(show).collect();
-    let mut line = show(of("count"));
-    if !names.is_empty() && of("count").as_u64() != Some(0) {
-        line += &format!(", waiting for {}", names.join(", "));
+fn tombstones(Tombstones { count, ahead, wait_for }: &Tombstones) -> String {
+    let mut line = count.to_string();
+    if !wait_for.is_empty() && *count > 0 {
+        line += &format!(", waiting for {}", wait_for.join(", "));
     }
-    if of("ahead").as_u64().unwrap_or(0) > 0 {
-        line += &format!(" ({} with a timestamp in the future)", show(of("ahead")));
+    if *ahead > 0 {
+        line += &format!(" ({ahead} with a timestamp in the future)");
     }
     line
 }
 
-fn synced(status: &Value) -> String {
-    match status["synced"] == true {
+fn synced(status: &Status) -> String {
+    match status.synced {
         true => "yes".to_owned(),
         false => "no: this node accepts no writes yet".to_owned(),
     }
 }
 
 /// The sizes of the groups of members that have the same state, the largest first.
-fn in_sync(status: &Value) -> String {
-    let groups = status.pointer("/state_groups/groups").and_then(Value::as_array);
-    let groups: Vec<String> = groups.into_iter().flatten().map(|g| show(&g["members"])).collect();
-    let more = if status["state_groups"]["more"].as_u64() > Some(0) { " ..." } else { "" };
-    let unheard = status["state_groups"]["unheard"].as_u64().unwrap_or(0);
-    let unknown = if unheard > 0 { format!(", {unheard} not known yet") } else { String::new() };
-    let sizes = groups.join(", ");
+fn in_sync(StateGroups { groups, more, unheard }: &StateGroups) -> String {
+    let more = if *more > 0 { " ..." } else { "" };
+    let unknown = if *unheard > 0 { format!(", {unheard} not known yet") } else { String::new() };
+    let sizes: Vec<String> = groups.iter().map(|group| group.members.to_string()).collect();
+    let sizes = sizes.join(", ");
     if groups.len() > 1 {
         return format!(
             "states differed at last contact (members per state: {sizes}{more}){unknown}"
@@ -193,13 +138,12 @@ fn in_sync(status: &Value) -> String {
 }
 
 /// The probability that all nodes have all changes, from the rounds without a change.
-fn converged(status: &Value) -> String {
-    let of = |name: &str| &status["quiet"][name];
-    let percent = of("probability").as_f64().unwrap_or(0.0) * 100.0;
-    let rounds = show(of("rounds"));
-    match (of("likely_converged").as_bool(), of("rounds_needed").as_u64()) {
-        _ if status["synced"] == false => "no: this node is not synced".to_owned(),
-        (Some(true), _) => format!("likely ({percent:.2} %), {rounds} rounds without a change"),
+fn converged(status: &Status) -> String {
+    let Quiet { rounds, rounds_needed, probability, likely_converged, .. } = status.quiet;
+    let percent = probability * 100.0;
+    match (likely_converged, rounds_needed) {
+        _ if !status.synced => "no: this node is not synced".to_owned(),
+        (true, _) => format!("likely ({percent:.2} %), {rounds} rounds without a change"),
         (_, Some(needed)) => {
             format!("not confirmed yet: {rounds} of {needed} rounds without a change")
         }
@@ -207,59 +151,40 @@ fn converged(status: &Value) -> String {
     }
 }
 
-fn partition(status: &Value) -> String {
-    match status["owning"].as_str() {
-        Some("yes") => "this side may own shards and singletons".to_owned(),
-        Some("no") => "this side must NOT own shards and singletons".to_owned(),
+fn partition(status: &Status) -> String {
+    match status.owning.as_str() {
+        "yes" => "this side may own shards and singletons".to_owned(),
+        "no" => "this side must NOT own shards and singletons".to_owned(),
         _ => "not decided which side may own shards and singletons".to_owned(),
     }
 }
 
-fn health(status: &Value) -> String {
-    match status["local_health"].as_u64() {
-        Some(0) => "good".to_owned(),
-        _ => {
-            format!(
-                "degraded, score {}: this node is slow or loses packets",
-                show(&status["local_health"])
-            )
-        }
+fn health(status: &Status) -> String {
+    match status.local_health {
+        0 => "good".to_owned(),
+        score => format!("degraded, score {score}: this node is slow or loses packets"),
     }
 }
 
-fn show(value: &Value) -> String {
-    match value {
-        Value::String(text) => plain(text),
-        Value::Null => "-".to_owned(),
-        other => other.to_string(),
-    }
-}
-
-fn list(status: &Value, name: &str) -> String {
-    let items: Vec<String> = status[name].as_array().into_iter().flatten().map(show).collect();
+fn list(items: &[String]) -> String {
     if items.is_empty() { "-".to_owned() } else { items.join(" ") }
 }
 
-fn drops(status: &Value) -> String {
-    let drops: Vec<String> = status["drops"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, count)| format!("{name} {count}"))
-        .collect();
+fn drops(status: &Status) -> String {
+    let drops: Vec<String> =
+        status.drops.iter().map(|(name, count)| format!("{name} {count}")).collect();
     if drops.is_empty() { "nothing".to_owned() } else { drops.join("  ") }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn tombstones_are_shown_with_what_they_wait_for() {
-        let line = |count: u64, ahead: u64, wait_for: &[&str]| {
-            let kept = json!({ "count": count, "ahead": ahead, "wait_for": wait_for });
-            tombstones(&json!({ "tombstones": kept }))
+        let line = |count, ahead, wait_for: &[&str]| {
+            let wait_for = wait_for.iter().map(|&name| name.to_owned()).collect();
+            tombstones(&Tombstones { count, ahead, wait_for })
         };
         assert_eq!(line(0, 0, &["n5"]), "0");
         assert_eq!(line(3, 0, &["n1", "n5"]), "3, waiting for n1, n5");

@@ -2,10 +2,11 @@
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use serde::Deserialize;
 
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json};
+use crate::api::members::Why;
+use crate::api::services::Instance;
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -16,62 +17,6 @@ pub(crate) struct Flags {
     /// Print JSON.
     #[arg(long)]
     json: bool,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Why {
-    name: String,
-    status: String,
-    confirmed: bool,
-    id: String,
-    addr: String,
-    incarnation: u64,
-    rtt_ms: Option<f64>,
-    suspicion: Option<Suspicion>,
-    evidence: Option<Evidence>,
-}
-
-/// The level of a detector that has one.
-#[derive(Deserialize)]
-struct Suspicion {
-    detector: String,
-    level: f64,
-    threshold: f64,
-    silent_ms: f64,
-}
-
-#[derive(Deserialize)]
-struct Evidence {
-    outcome: String,
-    incarnation: u64,
-    accusers: Vec<Accuser>,
-    silent_before_ms: Option<f64>,
-    decided_after_ms: Option<f64>,
-}
-
-#[derive(Deserialize)]
-struct Accuser {
-    name: String,
-    how: String,
-}
-
-/// An instance of a service.
-#[derive(Deserialize)]
-struct Instance {
-    node: String,
-    alive: bool,
-    id: String,
-    status: String,
-    checks: Vec<Check>,
-    /// Why the output of its checks is missing.
-    error: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Check {
-    name: String,
-    status: String,
-    output: String,
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
@@ -100,7 +45,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
 /// The instances, and the output of all checks that do not pass.
 fn describe_service(instances: &[Instance]) -> String {
     let mut lines = Vec::new();
-    for Instance { node, alive, id, status, checks, error } in instances {
+    for Instance { node, alive, id, status, checks, error, .. } in instances {
         let reason = if *alive { "" } else { ": its node has failed" };
         lines.push(format!("{} on {} is {status}{reason}", plain(id), plain(node)));
         for check in checks.iter().filter(|check| check.status != "passing") {
@@ -115,14 +60,16 @@ fn describe_service(instances: &[Instance]) -> String {
 }
 
 pub(super) fn describe(why: &Why) -> String {
-    let unconfirmed = if why.confirmed || why.status != "failed" { "" } else { " (unconfirmed)" };
+    let member = &why.member;
+    let unconfirmed =
+        if member.confirmed || member.status != "failed" { "" } else { " (unconfirmed)" };
     let mut lines = vec![format!(
         "{} is {}{unconfirmed}: id {}, {}, incarnation {}",
-        plain(&why.name),
-        why.status,
-        why.id,
-        why.addr,
-        why.incarnation
+        plain(&member.name),
+        member.status,
+        member.id,
+        member.addr,
+        member.incarnation
     )];
     if let Some(rtt) = why.rtt_ms {
         lines.push(format!("round trip {rtt:.1} ms"));

@@ -14,13 +14,14 @@ use tidings::{Config, Node, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
+use crate::api::reload::Reloaded;
 use crate::checks::{self, Defined, Registrar, Saved};
 use crate::config::flags::Agent;
 use crate::config::{self, Loaded, Settings};
 #[cfg(feature = "dns")]
 use crate::dns::Dns;
 use crate::failure::Failure;
-use crate::http::{self, AgentInfo, App, Guard, ReloadRequest, Reloaded};
+use crate::http::{self, AgentInfo, App, Guard, ReloadRequest};
 use crate::log::{self, Log};
 use crate::os;
 

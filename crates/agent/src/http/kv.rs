@@ -12,8 +12,6 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde::Serialize;
-use serde_json::json as value_of;
 use tidings::Error;
 use tidings::kv::{EntryView, Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
@@ -25,7 +23,9 @@ use super::server::listing::{Entries, InUse};
 use super::server::query::{Query, path_bytes};
 use super::server::receipt::ReceiptRequest;
 use super::server::{ApiError, App, body_within, chunks, json, session, value};
-use crate::api::conflict::conflict_record;
+use crate::api::conflict::Conflict;
+use crate::api::kv::{Entry, OperationRequest, Written};
+use crate::api::writers::Writers;
 
 /// The keyspace that `/v1/kv` uses.
 const CONSUL_KEYSPACE: &str = "kv";
@@ -37,49 +37,6 @@ const DELETE_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Operations that need consensus, which gossip cannot provide.
 const NEEDS_CONSENSUS: [&str; 5] = ["cas", "acquire", "release", "lock", "transaction"];
-
-/// An entry as Consul's clients read it, with additional fields that they ignore.
-#[derive(Serialize)]
-struct Entry {
-    #[serde(rename = "LockIndex")]
-    lock_index: u64,
-    #[serde(rename = "Key")]
-    key: String,
-    #[serde(rename = "KeyB64", skip_serializing_if = "Option::is_none")]
-    key_b64: Option<String>,
-    #[serde(rename = "Flags")]
-    flags: u64,
-    #[serde(rename = "Value")]
-    value: Option<String>,
-    #[serde(rename = "CreateIndex")]
-    create_index: u64,
-    #[serde(rename = "ModifyIndex")]
-    modify_index: u64,
-    #[serde(rename = "Dot", skip_serializing_if = "Option::is_none")]
-    dot: Option<DotRecord>,
-    #[serde(rename = "StampMs", skip_serializing_if = "Option::is_none")]
-    stamp_ms: Option<u64>,
-    /// For a value that merges: its kind, and the context for a later assignment.
-    #[serde(rename = "Kind", skip_serializing_if = "Option::is_none")]
-    kind: Option<&'static str>,
-    #[serde(rename = "Context", skip_serializing_if = "Option::is_none")]
-    context: Option<Vec<(String, u64)>>,
-}
-
-#[derive(Serialize)]
-struct DotRecord {
-    node: String,
-    seq: u64,
-}
-
-/// The answer to a write: its tokens, for receipts and reads in a session.
-#[derive(Serialize)]
-struct TokenRecord {
-    dots: Vec<DotRecord>,
-    stamp: u64,
-    /// One per group of writes, as text.
-    tokens: Vec<String>,
-}
 
 pub(super) async fn consul_read(
     State(app): State<Arc<App>>,
@@ -135,7 +92,7 @@ pub(super) async fn native_write(
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let token = write(&app, &keyspace, key, &query, body).await?;
-    let response = written(&token, wanted, query.pretty()).await?;
+    let response = written(&app, &token, wanted, query.pretty()).await?;
     Ok(session.wrote(&[token], response))
 }
 
@@ -148,7 +105,7 @@ pub(super) async fn native_delete(
     let (keyspace, key) = native_key(&uri)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let tokens = delete(&app, &keyspace, key, &query).await?;
-    let response = json(&token_record(&tokens), query.pretty())?;
+    let response = json(&Written::of(&tokens, &mut app.writers()), query.pretty())?;
     Ok(session.wrote(&tokens, response))
 }
 
@@ -167,26 +124,25 @@ pub(super) async fn native_update(
     }
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
-    let asked =
-        value::OperationRequest::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
+    let asked = OperationRequest::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
     let space = app.node.keyspace(&keyspace);
     let holds = space.entry(&key).await?.and_then(|e| e.merged).map(|merged| merged.kind());
     let (kind, operation) = asked.operation(holds)?;
     let token = space.update(key, kind, operation).await?;
-    let response = written(&token, wanted, query.pretty()).await?;
+    let response = written(&app, &token, wanted, query.pretty()).await?;
     Ok(session.wrote(&[token], response))
 }
 
 /// The answer to a write, with a receipt if the client asked for one.
 pub(super) async fn written(
+    app: &App,
     token: &Token,
     wanted: Option<ReceiptRequest>,
     pretty: bool,
 ) -> Result<Response, ApiError> {
-    let record = token_record(std::slice::from_ref(token));
     match wanted {
-        None => json(&record, pretty),
-        Some(wanted) => wanted.receipt_of(token, value_of!(record), pretty).await,
+        None => json(&Written::of(std::slice::from_ref(token), &mut app.writers()), pretty),
+        Some(wanted) => wanted.receipt_of(token, app.writers(), pretty).await,
     }
 }
 
@@ -195,8 +151,8 @@ pub(super) async fn conflicts(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let conflicts = app.node.conflicts().await?;
-    let records: Vec<_> = conflicts.iter().map(|lost| conflict_record(lost)).collect();
+    let (conflicts, mut writers) = (app.node.conflicts().await?, app.writers());
+    let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
     json(&records, query.pretty())
 }
 
@@ -272,7 +228,9 @@ async fn read(
     let form = match (query.has("keys"), query.has("raw")) {
         (true, _) => Form::Names { prefix_bytes: key.len() },
         (false, true) => return Ok((headers, raw(&reading.value)).into_response()),
-        (false, false) => Form::Entries { native, index_base: app.index_base },
+        (false, false) => {
+            Form::Entries { native: native.then(|| app.writers()), index_base: app.index_base }
+        }
     };
     Ok((headers, render(reading, form, query)?).into_response())
 }
@@ -293,7 +251,7 @@ async fn list(
 /// What a list in JSON contains.
 enum Form {
     Names { prefix_bytes: usize },
-    Entries { native: bool, index_base: u64 },
+    Entries { native: Option<Writers>, index_base: u64 },
 }
 
 fn render(reading: ReadResult<Entries>, form: Form, query: &Query) -> Result<Response, ApiError> {
@@ -308,8 +266,9 @@ fn render(reading: ReadResult<Entries>, form: Form, query: &Query) -> Result<Res
             let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);
             chunks::json_list(names.filter(is_new), query.pretty())
         }
-        Form::Entries { native, index_base } => {
-            let records = places.map(move |at| entry_record(&entries[at], native, index_base));
+        Form::Entries { mut native, index_base } => {
+            let records =
+                places.map(move |at| entry_record(&entries[at], native.as_mut(), index_base));
             chunks::json_list(records, query.pretty())
         }
     };
@@ -361,7 +320,9 @@ fn raw(entries: &[EntryView]) -> Response {
     (headers, bytes).into_response()
 }
 
-fn entry_record(entry: &EntryView, native: bool, index_base: u64) -> Entry {
+/// Only the native interface has `writers`, and the fields that Consul lacks.
+fn entry_record(entry: &EntryView, writers: Option<&mut Writers>, index_base: u64) -> Entry {
+    let native = writers.is_some();
     let text = std::str::from_utf8(&entry.key);
     let value = readable(entry).filter(|value| !value.is_empty());
     let merged = entry.merged.as_ref().filter(|_| native);
@@ -373,9 +334,9 @@ fn entry_record(entry: &EntryView, native: bool, index_base: u64) -> Entry {
         value: value.map(|value| BASE64_STANDARD.encode(value)),
         create_index: index_of(entry.created_index, index_base),
         modify_index: index_of(entry.applied_index, index_base),
-        dot: native.then(|| dot_record(entry.dot)),
+        dot: writers.map(|writers| writers.dot(entry.dot)),
         stamp_ms: native.then(|| entry.timestamp.wall_ms()),
-        kind: merged.map(|merged| merged.kind().as_str()),
+        kind: merged.map(|merged| merged.kind().as_str().to_owned()),
         context: merged.map(|merged| value::context(merged)),
     }
 }
@@ -385,18 +346,6 @@ fn readable(entry: &EntryView) -> Option<Arc<[u8]>> {
     match (&entry.value, &entry.merged) {
         (Some(_), Some(merged)) => Some(value::shown(merged).to_string().into_bytes().into()),
         (value, _) => value.clone(),
-    }
-}
-
-fn dot_record(dot: tidings::kv::Dot) -> DotRecord {
-    DotRecord { node: dot.origin.to_string(), seq: dot.seq }
-}
-
-fn token_record(tokens: &[Token]) -> TokenRecord {
-    TokenRecord {
-        dots: tokens.iter().flat_map(|t| &t.dots).map(|dot| dot_record(*dot)).collect(),
-        stamp: tokens.iter().map(|t| t.timestamp.0).max().unwrap_or(0),
-        tokens: tokens.iter().map(Token::text).collect(),
     }
 }
 

@@ -17,7 +17,7 @@ use self::server::{budget, error, guard};
 
 pub(crate) use native::ready;
 pub(crate) use server::guard::Guard;
-pub(crate) use server::reload::{ReloadRequest, Reloaded};
+pub(crate) use server::reload::ReloadRequest;
 pub(crate) use server::serve::listen;
 pub(crate) use server::{AgentInfo, App};
 

@@ -13,10 +13,10 @@ use tempfile::SpooledTempFile;
 use tidings::kv::{Policy, Values};
 
 use super::{Import, ROUTE, Records};
+use crate::api::snapshot::Outcome;
 use crate::backup::consul;
 use crate::backup::file::{Reader, Writer};
 use crate::backup::record::{KeyspaceRecord, Record, Selection};
-use crate::backup::restore::Outcome;
 use crate::cli::client::Client;
 use crate::cli::progress::Progress;
 use crate::cli::{block_on, confirm, counted, plain, print_line, read_json};

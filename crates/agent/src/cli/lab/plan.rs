@@ -17,6 +17,7 @@ use tidings_settings::duration;
 use tidings_sim::Latency;
 use tidings_sim::work::Work;
 
+use crate::api::status::Status;
 use crate::cli::client::Client;
 use crate::cli::{block_on, print_line, read_json, table};
 use crate::config;
@@ -173,38 +174,30 @@ pub(crate) fn typical_rtt(profile: &str) -> Duration {
 }
 
 /// Reads the timers, the members and the round trips from an agent's status.
-fn reported(status: &Value) -> Result<Source, Failure> {
-    let number = |path: &str| {
-        status.pointer(path).and_then(Value::as_f64).ok_or_else(|| {
-            Failure::Failed(format!(
-                "the agent does not report {path}: does it run the same version?"
-            ))
-        })
-    };
-    let millis = |path: &str| {
-        let ms = number(path)?;
+fn reported(status: &Status) -> Result<Source, Failure> {
+    let timers = status.timers.as_ref().ok_or_else(|| {
+        Failure::Failed("the agent reports no timers: does it run the same version?".to_owned())
+    })?;
+    let millis = |ms: f64| {
         Duration::try_from_secs_f64(ms / 1000.0)
-            .map_err(|_| Failure::Failed(format!("the agent reports {path} {ms}: expected a time")))
+            .map_err(|_| Failure::Failed(format!("the agent reports {ms} ms: expected a time")))
     };
-    let detector = status.pointer("/timers/detector").and_then(Value::as_str).unwrap_or_default();
-    let switch = |path: &str| status.pointer(path).and_then(Value::as_bool).unwrap_or(true);
     let config = Config {
-        tick: millis("/timers/tick_ms")?,
-        batch: millis("/timers/batch_ms")?,
-        fanout: number("/timers/fanout")? as usize,
-        eager_fanout: number("/timers/eager_fanout")? as usize,
-        transmit_factor: number("/timers/transmit_factor")?,
-        probe_period: millis("/timers/probe_period_ms")?,
-        probe_timeout: millis("/timers/probe_timeout_ms")?,
-        gossip: switch("/timers/gossip"),
-        anti_entropy: switch("/timers/anti_entropy"),
-        detector: detector.parse().unwrap_or(Detector::Swim),
+        tick: millis(timers.tick_ms)?,
+        batch: millis(timers.batch_ms)?,
+        fanout: timers.fanout,
+        eager_fanout: timers.eager_fanout,
+        transmit_factor: timers.transmit_factor,
+        probe_period: millis(timers.probe_period_ms)?,
+        probe_timeout: millis(timers.probe_timeout_ms)?,
+        gossip: timers.gossip && timers.rumours,
+        anti_entropy: timers.anti_entropy,
+        detector: timers.detector.parse().unwrap_or(Detector::Swim),
         ..Config::lan()
     };
     // The profile's network, until the agent has measured its own.
-    let profile = status["profile"].as_str().unwrap_or_default();
-    let rtt = millis("/rtt/median_ms").unwrap_or_else(|_| typical_rtt(profile));
-    Ok(Source { config, nodes: Some(number("/members/alive")? as u64), rtt })
+    let rtt = status.rtt.median_ms.map_or(Ok(typical_rtt(&status.profile)), millis)?;
+    Ok(Source { config, nodes: Some(status.members.alive as u64), rtt })
 }
 
 fn ask(flags: &Flags, source: Option<Source>) -> Result<Parameters, Failure> {

@@ -9,14 +9,14 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
-use crate::http::{ReloadRequest, Reloaded};
+use crate::http::ReloadRequest;
 
 const VARIABLE: &str = "TIDINGS_RELOAD_SOCKET";
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
@@ -77,9 +77,7 @@ async fn answer_next(
     let (answer, answered) = oneshot::channel();
     reloads.send(ReloadRequest { force, answer }).await.map_err(io::Error::other)?;
     let result = match answered.await {
-        Ok(Ok(Reloaded { changed, restart, cut_off })) => {
-            Ok(json!({ "changed": changed, "needs_restart": restart, "cut_off": cut_off }))
-        }
+        Ok(Ok(reloaded)) => Ok(reloaded),
         Ok(Err(Failure::Misuse(text) | Failure::Failed(text))) => Err(text),
         Ok(Err(Failure::PipeClosed)) | Err(_) => Err("the agent is shutting down".to_owned()),
     };

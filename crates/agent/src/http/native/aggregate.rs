@@ -1,29 +1,21 @@
 //! Aggregates over HTTP: reads the result, and sets what this node contributes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use tidings::aggregate::{Extreme, Outcome};
 
+use crate::api::aggregate::{self as api, Contribution, Estimate};
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, body_within, json, millis};
 
 const BODY_MAX: usize = 1024;
 /// Quantiles that every answer contains if the aggregate has a distribution.
 const QUANTILES: [f64; 4] = [0.5, 0.9, 0.99, 0.999];
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Put {
-    value: f64,
-    #[serde(default)]
-    quantiles: bool,
-}
 
 pub(super) async fn names(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     json(&app.node.query(|view, _| view.aggregates()).await?, query.pretty())
@@ -62,7 +54,7 @@ pub(super) async fn put(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "aggregate").await?;
-    let asked: Put = serde_json::from_slice(&body)
+    let asked: Contribution = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"value\":…}}")))?;
     let aggregate = app.node.aggregate(name);
     let aggregate = if asked.quantiles { aggregate.with_quantiles() } else { aggregate };
@@ -84,29 +76,29 @@ fn record(
     low: Option<String>,
     high: Option<String>,
     asked: Option<f64>,
-) -> Value {
-    let extreme = |extreme: Option<Extreme>, name: Option<String>| {
-        extreme.map(|e| json!({ "value": e.value, "id": e.who.to_string(), "node": name }))
+) -> Estimate {
+    let extreme = |extreme: Option<Extreme>, node: Option<String>| {
+        extreme.map(|e| api::Extreme { value: e.value, id: e.who.to_string(), node })
     };
-    let quantiles: serde_json::Map<String, Value> = QUANTILES
+    let finite = |number: f64| number.is_finite().then_some(number);
+    let quantiles: BTreeMap<_, _> = QUANTILES
         .into_iter()
         .chain(asked)
-        .filter_map(|q| Some((q.to_string(), json!(outcome.quantile(q)?))))
+        .filter_map(|q| Some((q.to_string(), finite(outcome.quantile(q)?))))
         .collect();
-    json!({
-        "name": name,
-        "settled": outcome.settled,
-        "epoch": outcome.epoch,
-        "age_ms": millis(outcome.age),
-        "population": outcome.population,
-        "count": outcome.count,
-        "sum": outcome.sum,
-        "avg": outcome.mean,
-        "variance": outcome.variance,
-        "min": extreme(outcome.min, low),
-        "max": extreme(outcome.max, high),
-        "quantiles": (!quantiles.is_empty()).then_some(quantiles),
-        // Unknown until this node has exchanged values with three peers.
-        "error": outcome.error.is_finite().then_some(outcome.error),
-    })
+    Estimate {
+        name: name.to_owned(),
+        settled: outcome.settled,
+        epoch: outcome.epoch,
+        age_ms: millis(outcome.age),
+        population: outcome.population,
+        count: finite(outcome.count),
+        sum: finite(outcome.sum),
+        avg: finite(outcome.mean),
+        variance: finite(outcome.variance),
+        min: extreme(outcome.min, low),
+        max: extreme(outcome.max, high),
+        quantiles: (!quantiles.is_empty()).then_some(quantiles),
+        error: finite(outcome.error),
+    }
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use serde_json::json;
 use tidings::stats::Stats;
 use tidings_proto::View;
 
+use crate::api::security::Anomaly;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
@@ -31,9 +31,9 @@ pub(super) async fn anomalies(
     let records = app.node.query(move |view, stats| {
         let rows = KINDS.iter().zip(latest);
         let row = |((kind, count), latest): (&(&str, fn(&Stats) -> u64), Option<_>)| {
-            let (at_ms, source): (Option<u64>, Option<String>) = latest.unzip();
+            let (last_ms, source): (Option<u64>, Option<String>) = latest.unzip();
             let source = source.map(|source| name_of(view, source));
-            json!({ "kind": kind, "count": count(stats), "last_ms": at_ms, "source": source })
+            Anomaly { kind: (*kind).to_owned(), count: count(stats), last_ms, source }
         };
         rows.map(row).collect::<Vec<_>>()
     });

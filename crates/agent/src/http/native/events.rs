@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::json;
 
+use crate::api::events::UserEvent;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
@@ -19,15 +19,13 @@ pub(super) async fn events(
     events.sort_by_key(|event| (event.timestamp, event.origin, event.seq));
     let records: Vec<_> = events
         .iter()
-        .map(|event| {
-            json!({
-                "name": event.name,
-                "payload": BASE64_STANDARD.encode(&event.payload),
-                "from": event.from,
-                "origin": event.origin.to_string(),
-                "seq": event.seq,
-                "at_ms": event.timestamp.wall_ms(),
-            })
+        .map(|event| UserEvent {
+            name: event.name.clone(),
+            payload: BASE64_STANDARD.encode(&event.payload),
+            from: event.from.clone(),
+            origin: event.origin.to_string(),
+            seq: event.seq,
+            at_ms: event.timestamp.wall_ms(),
         })
         .collect();
     json(&records, query.pretty())

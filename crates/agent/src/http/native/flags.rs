@@ -6,11 +6,12 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tidings::flags::{Flag, FlagChange, Share, ValueType};
 
+use crate::api::flags::{self as api, AlarmRequest, SetRequest, StageRequest};
+use crate::api::writers::Writers;
 use crate::http::kv::written;
 use crate::http::server::query::Query;
 use crate::http::server::receipt::ReceiptRequest;
@@ -19,31 +20,9 @@ use crate::http::server::{ApiError, App, body_within, json};
 /// The largest body that is read. The limit of the value itself is much lower.
 const BODY_MAX: usize = 64 * 1024;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Set {
-    /// If omitted: the flag's type, or the type of the JSON value.
-    r#type: Option<String>,
-    value: Value,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Stage {
-    value: Value,
-    percent: f64,
-    zone: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Alarm {
-    reason: String,
-}
-
 pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    let flags = app.node.flags().list();
-    json(&flags.iter().map(|flag| record(flag)).collect::<Vec<_>>(), query.pretty())
+    let (flags, mut writers) = (app.node.flags().list(), app.writers());
+    json(&flags.iter().map(|flag| record(flag, &mut writers)).collect::<Vec<_>>(), query.pretty())
 }
 
 pub(super) async fn read(
@@ -52,7 +31,7 @@ pub(super) async fn read(
     query: Query,
 ) -> Result<Response, ApiError> {
     match app.node.flags().get(&name) {
-        Some(flag) => json(&record(&flag), query.pretty()),
+        Some(flag) => json(&record(&flag, &mut app.writers()), query.pretty()),
         None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
 }
@@ -63,7 +42,7 @@ pub(super) async fn set(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: Set = parse(body, "{\"value\":…,\"type\":…}").await?;
+    let asked: SetRequest = parse(body, "{\"value\":…,\"type\":…}").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
     let kind = match asked.r#type {
         Some(text) => ValueType::parse(&text).ok_or_else(|| {
@@ -81,7 +60,7 @@ pub(super) async fn stage(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: Stage = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}").await?;
+    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}").await?;
     let basis_points = (asked.percent * 100.0).round();
     if !(1.0..=10_000.0).contains(&basis_points) {
         let percent = asked.percent;
@@ -99,7 +78,7 @@ pub(super) async fn alarm(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: Alarm = parse(body, "{\"reason\":…}").await?;
+    let asked: AlarmRequest = parse(body, "{\"reason\":…}").await?;
     change(&app, name, FlagChange::Stop { reason: asked.reason }, &query).await
 }
 
@@ -136,7 +115,7 @@ async fn change(
 ) -> Result<Response, ApiError> {
     let wanted = ReceiptRequest::parse(query)?;
     let token = app.node.flags().change(name, change).await?;
-    written(&token, wanted, query.pretty()).await
+    written(app, &token, wanted, query.pretty()).await
 }
 
 async fn parse<T: DeserializeOwned>(body: Body, expected: &str) -> Result<T, ApiError> {
@@ -172,36 +151,35 @@ fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
     Ok(text)
 }
 
-fn record(flag: &Flag) -> Value {
+fn record(flag: &Flag, writers: &mut Writers) -> api::Flag {
     let shown = |text: &str| typed(text, flag.kind);
     let stage = flag.stage.as_ref().map(|stage| {
-        let stops: Vec<&str> = stage.stops.iter().map(|reason| &**reason).collect();
-        json!({
-            "value": shown(&stage.value),
-            "percent": f64::from(stage.share.basis_points) / 100.0,
-            "zone": stage.share.zone,
-            "here": stage.here,
-            "stopped": (!stops.is_empty()).then_some(&stops),
-        })
+        let stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
+        api::Stage {
+            value: shown(&stage.value),
+            percent: f64::from(stage.share.basis_points) / 100.0,
+            zone: stage.share.zone.clone(),
+            here: stage.here,
+            stopped: (!stops.is_empty()).then_some(stops),
+        }
     });
-    json!({
-        "name": flag.name,
-        "type": flag.kind.as_str(),
-        "value": shown(&flag.value),
-        "base": shown(&flag.base),
-        "stage": stage,
-        "concurrent": flag.concurrent,
-        "revision": flag.revision,
-        "node": flag.dot.origin.to_string(),
-        "seq": flag.dot.seq,
-        "at_ms": flag.timestamp.wall_ms(),
-    })
+    api::Flag {
+        name: flag.name.clone(),
+        r#type: flag.kind.as_str().to_owned(),
+        value: shown(&flag.value),
+        base: shown(&flag.base),
+        stage,
+        concurrent: flag.concurrent,
+        revision: flag.revision,
+        dot: writers.dot(flag.dot),
+        at_ms: flag.timestamp.wall_ms(),
+    }
 }
 
 /// Converts a value to JSON of its type.
 fn typed(text: &str, kind: ValueType) -> Value {
     match kind {
-        ValueType::Text => json!(text),
-        _ => serde_json::from_str(text).unwrap_or_else(|_| json!(text)),
+        ValueType::Text => text.into(),
+        _ => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
     }
 }

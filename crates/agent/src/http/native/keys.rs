@@ -4,23 +4,21 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use serde_json::json;
 
+use crate::api::security::KeyStatus;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
 pub(super) async fn keys(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let keys = app.node.keys().await?;
     let records: Vec<_> = keys
-        .iter()
-        .map(|key| {
-            json!({
-                "key": key.key,
-                "in_use": key.in_use,
-                "held_by": key.held_by,
-                "missing": key.missing,
-                "in_keyring": key.in_keyring,
-            })
+        .into_iter()
+        .map(|key| KeyStatus {
+            key: key.key,
+            in_use: key.in_use,
+            held_by: key.held_by,
+            missing: key.missing,
+            in_keyring: key.in_keyring,
         })
         .collect();
     json(&records, query.pretty())

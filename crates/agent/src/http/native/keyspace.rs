@@ -5,12 +5,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use serde::{Deserialize, Serialize};
 use tidings::Error;
 use tidings::errors::CommandError;
-use tidings::kv::{Policy, Values};
+use tidings::kv::Values;
 use tidings_settings::duration;
 
+use crate::api::keyspace::{Declaration, Keyspace};
 use crate::http::server::query::Query;
 use crate::http::server::session::refused;
 use crate::http::server::{ApiError, App, body_within, json};
@@ -18,42 +18,9 @@ use crate::http::server::{ApiError, App, body_within, json};
 /// The largest body that is read.
 const DECLARATION_BYTES_MAX: usize = 4096;
 
-/// A declaration. Fields that the client omits keep their value.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Declaration {
-    kind: Option<String>,
-    consistency: Option<String>,
-    /// A duration such as 60s; 0s: forever.
-    lifetime: Option<String>,
-    /// push, pull or push-pull.
-    mode: Option<String>,
-    /// on or off.
-    hot: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Record<'a> {
-    name: &'a str,
-    kind: &'static str,
-    consistency: &'static str,
-    lifetime_ms: Option<u64>,
-    mode: &'static str,
-    hot: bool,
-    /// False: the defaults apply because nobody declared the keyspace.
-    declared: bool,
-}
-
-fn record(name: &str, policy: Option<Policy>) -> Record<'_> {
-    let Policy { values, consistency, lifetime_ms, mode, hot } = policy.unwrap_or_default();
-    let (kind, consistency) = (values.as_str(), consistency.as_str());
-    let mode = mode.as_str();
-    Record { name, kind, consistency, lifetime_ms, mode, hot, declared: policy.is_some() }
-}
-
 pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let all = app.node.keyspaces().await?;
-    let records: Vec<_> = all.iter().map(|(name, policy)| record(name, *policy)).collect();
+    let records: Vec<_> = all.iter().map(|(name, policy)| Keyspace::of(name, *policy)).collect();
     json(&records, query.pretty())
 }
 
@@ -64,7 +31,7 @@ pub(super) async fn one(
 ) -> Result<Response, ApiError> {
     let all = app.node.keyspaces().await?;
     match all.iter().find(|(known, _)| *known == name) {
-        Some((name, policy)) => json(&record(name, *policy), query.pretty()),
+        Some((name, policy)) => json(&Keyspace::of(name, *policy), query.pretty()),
         None => Err(Error::Refused(CommandError::UnknownKeyspace { name }).into()),
     }
 }
@@ -101,7 +68,7 @@ pub(super) async fn declare(
         return Err(ApiError::bad(format!("lifetime: a {kind} cannot expire: expected 0s")));
     }
     app.node.declare(&name, policy).await?;
-    json(&record(&name, Some(policy)), query.pretty())
+    json(&Keyspace::of(&name, Some(policy)), query.pretty())
 }
 
 fn lifetime_ms(text: &str) -> Result<String, ApiError> {

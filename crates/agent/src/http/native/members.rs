@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde_json::json;
 use tidings::{Member, NodeId};
 use tidings_proto::node::{Contact, Evidence, SuspicionLevel};
 
+use crate::api::members as api;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json, millis};
 
@@ -16,7 +16,8 @@ pub(super) async fn members(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    json(&app.node.members(), query.pretty())
+    let members: Vec<api::Member> = app.node.members().iter().map(Into::into).collect();
+    json(&members, query.pretty())
 }
 
 pub(super) async fn why(
@@ -41,35 +42,30 @@ pub(super) async fn why(
     json(&record, query.pretty())
 }
 
-/// All times are differences, because the node's clock means nothing elsewhere.
 fn why_record(
     member: &Member,
     evidence: Option<&Evidence>,
     contact: Option<&Contact>,
     level: Option<&SuspicionLevel>,
-) -> serde_json::Value {
-    let mut record = json!(member);
-    record["rtt_ms"] = json!(contact.and_then(|c| c.rtt).map(millis));
-    record["suspicion"] = json!(level.map(|l| {
-        json!({
-            "detector": l.detector.to_string(),
-            // The level of Akka's formula can be infinite; a JSON number cannot.
-            "level": l.level.min(1e9),
-            "threshold": l.threshold,
-            "silent_ms": millis(l.silence),
-        })
-    }));
-    record["evidence"] = json!(evidence.map(|e| {
+) -> api::Why {
+    let suspicion = level.map(|level| api::Suspicion {
+        detector: level.detector.to_string(),
+        // The level of Akka's formula can be infinite; a JSON number cannot.
+        level: level.level.min(1e9),
+        threshold: level.threshold,
+        silent_ms: millis(level.silence),
+    });
+    let evidence = evidence.map(|e| {
         let heard = contact.and_then(|c| c.last_heard).filter(|at| *at <= e.first_accused);
-        let accusers: Vec<_> =
-            e.accusers.iter().map(|(name, how)| json!({ "name": name, "how": how })).collect();
-        json!({
-            "outcome": e.outcome,
-            "incarnation": e.incarnation,
-            "accusers": accusers,
-            "silent_before_ms": heard.map(|at| millis(e.first_accused.since(at))),
-            "decided_after_ms": e.decided.map(|at| millis(at.since(e.first_accused))),
-        })
-    }));
-    record
+        let accusers = e.accusers.iter().cloned();
+        api::Evidence {
+            outcome: e.outcome.to_owned(),
+            incarnation: e.incarnation,
+            accusers: accusers.map(|(name, how)| api::Accuser { name, how: how.into() }).collect(),
+            silent_before_ms: heard.map(|at| millis(e.first_accused.since(at))),
+            decided_after_ms: e.decided.map(|at| millis(at.since(e.first_accused))),
+        }
+    });
+    let rtt_ms = contact.and_then(|c| c.rtt).map(millis);
+    api::Why { member: member.into(), rtt_ms, suspicion, evidence }
 }

@@ -1,5 +1,6 @@
 //! Why a service is not healthy: its checks with their output, which the agents of the service keep.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,12 +8,12 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tidings::questions::Question;
 use tidings::services::{Health, Instance};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::api::services as api;
 use crate::checks::Registrar;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
@@ -29,6 +30,9 @@ struct OutputsOf {
     service: String,
 }
 
+/// The answer: the output of each check, by its id.
+type Outputs = BTreeMap<String, String>;
+
 /// `/v1/tidings/services/NAME`: all instances. Those that are not healthy have the output of their
 /// checks, or the reason why it is missing.
 pub(super) async fn service(
@@ -41,7 +45,7 @@ pub(super) async fn service(
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let mut described: Vec<Value> = listing.instances.iter().map(|i| describe(i)).collect();
+    let mut described: Vec<_> = listing.instances.iter().map(|i| describe(i)).collect();
     let ill = listing.instances.iter().enumerate().filter(|(_, i)| i.health() != Health::Passing);
     let mut asked = JoinSet::new();
     for (at, instance) in ill.filter(|(_, instance)| instance.host.alive).take(ASKED_MAX) {
@@ -51,7 +55,7 @@ pub(super) async fn service(
             if host == node.id() {
                 return (at, Ok(outputs(&own, &id)));
             }
-            let question = json!(OutputsOf { service: id }).to_string().into_bytes();
+            let question = encoded(&OutputsOf { service: id });
             let answer = node.ask(host, question, ANSWER_WAIT).await;
             let read = |text: Vec<u8>| serde_json::from_slice(&text).map_err(|e| e.to_string());
             (at, answer.map_err(|error| error.to_string()).and_then(read))
@@ -60,27 +64,30 @@ pub(super) async fn service(
     while let Some(Ok((at, answer))) = asked.join_next().await {
         let described = &mut described[at];
         match answer {
-            Ok(outputs) => add_outputs(described, &outputs),
-            Err(error) => described["error"] = json!(error),
+            Ok(outputs) => add_outputs(described, outputs),
+            Err(error) => described.error = Some(error),
         }
     }
     json(&described, query.pretty())
 }
 
-fn describe(instance: &Instance) -> Value {
+fn describe(instance: &Instance) -> api::Instance {
     let (host, service) = (&instance.host, &instance.service);
-    let checks = host.checks.iter().chain(&service.checks).map(|check| {
-        let health = check.health.as_str();
-        json!({ "id": check.id, "name": check.name, "status": health, "output": check.notes })
+    let checks = host.checks.iter().chain(&service.checks).map(|check| api::Check {
+        id: check.id.clone(),
+        name: check.name.clone(),
+        status: check.health.as_str().to_owned(),
+        output: check.notes.clone(),
     });
-    json!({
-        "node": host.name,
-        "alive": host.alive,
-        "id": service.id,
-        "address": target(instance),
-        "status": instance.health().as_str(),
-        "checks": checks.collect::<Vec<_>>(),
-    })
+    api::Instance {
+        node: host.name.clone(),
+        alive: host.alive,
+        id: service.id.clone(),
+        address: target(instance),
+        status: instance.health().as_str().to_owned(),
+        checks: checks.collect(),
+        error: None,
+    }
 }
 
 fn target(instance: &Instance) -> String {
@@ -91,19 +98,22 @@ fn target(instance: &Instance) -> String {
 }
 
 /// The output of each check of a service of this agent and of the node, by the id of the check.
-fn outputs(registrar: &Registrar, service: &str) -> Value {
+fn outputs(registrar: &Registrar, service: &str) -> Outputs {
     let mut checks = registrar.checks();
     checks.retain(|view| view.service.as_ref().is_none_or(|own| own.id == service));
-    checks.into_iter().map(|view| (view.check.id, json!(view.output))).collect()
+    checks.into_iter().map(|view| (view.check.id, view.output)).collect()
 }
 
-fn add_outputs(described: &mut Value, outputs: &Value) {
-    for check in described["checks"].as_array_mut().into_iter().flatten() {
-        let id = check["id"].as_str().unwrap_or_default();
-        if let Some(output) = outputs.get(id).filter(|output| output.is_string()) {
-            check["output"] = output.clone();
+fn add_outputs(described: &mut api::Instance, mut outputs: Outputs) {
+    for check in &mut described.checks {
+        if let Some(output) = outputs.remove(&check.id) {
+            check.output = output;
         }
     }
+}
+
+fn encoded(message: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(message).expect("texts are JSON")
 }
 
 /// Answers the questions of other agents.
@@ -111,7 +121,7 @@ pub(crate) async fn answer(registrar: Arc<Registrar>, mut questions: mpsc::Recei
     while let Some(question) = questions.recv().await {
         // An agent of a later version may ask for something else, and gets no answer.
         if let Ok(OutputsOf { service }) = serde_json::from_slice(&question.text) {
-            question.answer(outputs(&registrar, &service).to_string().into_bytes());
+            question.answer(encoded(&outputs(&registrar, &service)));
         }
     }
 }

@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
-use serde_json::json;
-use tidings::Error;
+use axum::response::Response;
 use tidings::kv::{Hlc, Run};
-use tidings::receipt::{Receipt, Receipted, Version};
+use tidings::receipt::{Receipt, Version};
 
 use super::ready::ready;
 use crate::http::server::query::{Query, path_bytes};
-use crate::http::server::receipt::{ReceiptRequest, outcome, timeout};
-use crate::http::server::{ApiError, App, json as answer};
+use crate::http::server::receipt::{ReceiptRequest, outcome, respond, timeout};
+use crate::http::server::{ApiError, App};
 
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.
 const JOINING_MAX: Duration = Duration::from_secs(10);
@@ -43,7 +41,7 @@ pub(super) async fn receipt(
         }
         (None, None) => return Err(ApiError::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
     };
-    respond(wanted.of(waiting).await, query.pretty())
+    respond(&outcome(wanted.of(waiting).await, &mut app.writers())?, query.pretty())
 }
 
 /// Waits until all live members know the same members and have the same state.
@@ -57,7 +55,7 @@ pub(super) async fn agreement(
     let joining = wanted.timeout.unwrap_or(JOINING_MAX);
     let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     ready(&app.node, joining).await.map_err(unavailable)?;
-    respond(wanted.of(app.node.agreement()).await, query.pretty())
+    respond(&outcome(wanted.of(app.node.agreement()).await, &mut app.writers())?, query.pretty())
 }
 
 /// How the latest write of a key reached each member.
@@ -68,13 +66,8 @@ pub(super) async fn trace(
 ) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), TRACE_PREFIX);
     let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
-    respond(app.node.trace(keyspace, key, timeout(&query)?).await, query.pretty())
-}
-
-fn respond(result: Result<Receipted, Error>, pretty: bool) -> Result<Response, ApiError> {
-    let (status, mut receipt, error) = outcome(result)?;
-    if let Some(error) = error {
-        receipt["error"] = json!(error);
-    }
-    Ok((status, answer(&receipt, pretty)?).into_response())
+    respond(
+        &outcome(app.node.trace(keyspace, key, timeout(&query)?).await, &mut app.writers())?,
+        query.pretty(),
+    )
 }

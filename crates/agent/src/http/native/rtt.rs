@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde_json::json;
 use tidings::{Member, NodeId};
 use tidings_proto::View;
 
+use crate::api::members::RoundTrip;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json, millis};
 
@@ -36,32 +36,26 @@ async fn between(app: &App, a: String, b: String, query: &Query) -> Result<Respo
     json(&found?, query.pretty())
 }
 
-fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<serde_json::Value, ApiError> {
+fn estimate(view: &View<'_>, a: &str, b: &str) -> Result<RoundTrip, ApiError> {
     let (a, b) = (member(view, a)?, member(view, b)?);
-    let place = |m: &Member| {
-        let unknown = || {
-            let text = format!(
-                "the coordinate of member {:?} is not known yet; it arrives with the next probes",
-                m.name
-            );
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
-        };
-        view.coordinate(m.id).ok_or_else(unknown)
-    };
-    place(&a)?;
-    place(&b)?;
-    let known = view.rtt(a.id, b.id);
+    let known = view.rtt(a.id, b.id).ok_or_else(|| {
+        let unknown = if view.coordinate(a.id).is_none() { &a.name } else { &b.name };
+        let text = format!(
+            "the coordinate of member {unknown:?} is not known yet; it arrives with the next probes"
+        );
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    })?;
     let me = view.me().id;
     let measured = [(a.id, b.id), (b.id, a.id)]
         .into_iter()
         .find_map(|(x, y)| view.contact(y).filter(|_| x == me).and_then(|c| c.rtt));
-    Ok(json!({
-        "from": a.name,
-        "to": b.name,
-        "estimate_ms": known.map(|rtt| millis(rtt.estimate)),
-        "measured_ms": measured.map(millis),
-        "error": known.map(|rtt| rtt.error),
-    }))
+    Ok(RoundTrip {
+        from: a.name,
+        to: b.name,
+        estimate_ms: millis(known.estimate),
+        measured_ms: measured.map(millis),
+        error: known.error,
+    })
 }
 
 fn member(view: &View<'_>, wanted: &str) -> Result<Member, ApiError> {

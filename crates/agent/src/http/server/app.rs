@@ -13,6 +13,7 @@ use tokio::sync::{Notify, mpsc};
 use super::guard::Guard;
 use super::reload::ReloadRequest;
 use super::{ApiError, blocking, feed, listing, query};
+use crate::api::writers::Writers;
 use crate::checks::Registrar;
 use crate::config::Settings;
 use crate::journal::Journal;
@@ -87,6 +88,11 @@ impl App {
             listings: listing::Listings::default(),
             restoring: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Finds the members that made writes.
+    pub(crate) fn writers(&self) -> Writers {
+        Writers::new(self.node.members())
     }
 
     /// The name that clients of Consul expect.

@@ -11,6 +11,7 @@ use tidings::Members;
 use tidings::watch::{Change, What};
 
 use super::lines::{kind, render, render_snapshot};
+use crate::api::writers::Writers;
 
 /// Limit of the shared buffer. A watcher that falls further behind gets a new snapshot.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -65,11 +66,11 @@ pub(crate) enum Read {
 
 impl Feed {
     /// Adds a change that the node reported.
-    pub(crate) fn add(&self, change: &Change) {
+    pub(crate) fn add(&self, change: &Change, writers: &mut Writers) {
         let mut kept = self.kept();
         match &change.what {
             What::Event(event) if kept.readers > 0 => {
-                let text = render(event, change);
+                let text = render(event, change, writers);
                 kept.bytes += text.len() + LINE_BYTES;
                 kept.lines.push_back(Line { kind: kind(event), text });
                 while kept.bytes > KEPT_BYTES_MAX {
@@ -194,6 +195,10 @@ mod tests {
 
     const REASON_BYTES: usize = 100_000;
 
+    fn add(feed: &Feed, change: &Change) {
+        feed.add(change, &mut Writers::new(Members::default()));
+    }
+
     fn read(feed: &Feed, reader: u64, cursor: &mut Cursor) -> Read {
         feed.read(reader, cursor, &["alarm"], Waker::noop())
     }
@@ -201,12 +206,12 @@ mod tests {
     #[test]
     fn watchers_that_do_not_read_share_one_bounded_store() {
         let feed = Feed::default();
-        feed.add(&alarm(1));
+        add(&feed, &alarm(1));
         assert_eq!(feed.kept().bytes, 0, "nobody watches");
         let readers: Vec<u64> = (0..100).map(|_| feed.enter(100).unwrap()).collect();
         assert_eq!(feed.enter(100), None);
         let mut places = [Cursor { next: 2, restarts: 0 }; 100];
-        (2..400).for_each(|seq| feed.add(&alarm(seq)));
+        (2..400).for_each(|seq| add(&feed, &alarm(seq)));
         let kept = feed.kept().lines.len() as u64;
         assert!(feed.kept().bytes <= KEPT_BYTES_MAX);
         assert_eq!(kept, (KEPT_BYTES_MAX / REASON_BYTES) as u64);
@@ -225,14 +230,14 @@ mod tests {
         let feed = Feed::default();
         let reader = feed.enter(1).unwrap();
         let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
-        feed.add(&alarm(1));
+        add(&feed, &alarm(1));
         assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing, "it was in the snapshot");
-        feed.add(&Change { seq: 1, at_ms: 1, what: What::Lagged { missed: 0 } });
+        add(&feed, &Change { seq: 1, at_ms: 1, what: What::Lagged { missed: 0 } });
         assert_eq!(read(&feed, reader, &mut cursor), Read::Behind);
-        feed.add(&Change { seq: 1, at_ms: 1, what: What::Snapshot(Members::default()) });
+        add(&feed, &Change { seq: 1, at_ms: 1, what: What::Snapshot(Members::default()) });
         let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
         assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing);
-        feed.add(&alarm(2));
+        add(&feed, &alarm(2));
         feed.end();
         assert!(matches!(read(&feed, reader, &mut cursor), Read::Line(_)));
         assert_eq!(read(&feed, reader, &mut cursor), Read::Ended);

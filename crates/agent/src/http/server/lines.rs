@@ -3,86 +3,25 @@
 use axum::body::Bytes;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde::Serialize;
-use tidings::flags::ValueType;
 use tidings::merge::Merged;
 use tidings::watch::Change;
-use tidings::{Event, Member, Members};
+use tidings::{Event, Members};
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::state::flag;
 use tidings_proto::wire::codec::Reader;
 
 use super::value::shown;
-use crate::api::conflict::{ConflictRecord, conflict_record};
-
-/// One line of the stream, with the type first.
-#[derive(Serialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-pub(crate) enum Record<'a> {
-    Snapshot {
-        members: &'a Members,
-    },
-    Member {
-        change: &'static str,
-        #[serde(flatten)]
-        member: &'a Member,
-    },
-    Cut {
-        gone: Vec<&'a str>,
-        alive: usize,
-    },
-    Owning {
-        owning: &'static str,
-    },
-    Event {
-        name: &'a str,
-        payload: String,
-        from: &'a str,
-        origin: String,
-        event_seq: u64,
-    },
-    Key {
-        keyspace: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        key: Option<&'a str>,
-        #[serde(rename = "KeyB64", skip_serializing_if = "Option::is_none")]
-        key_b64: Option<String>,
-        /// Base64; `null` if the key was deleted.
-        value: Option<String>,
-        node: String,
-        dot_seq: u64,
-    },
-    Flag {
-        name: &'a str,
-        /// The flag's value on this node as text; `null` if the flag was deleted.
-        value: Option<&'a str>,
-        #[serde(rename = "value_type")]
-        kind: Option<&'static str>,
-    },
-    Conflict(ConflictRecord<'a>),
-    Alarm {
-        alarm: &'static str,
-        text: String,
-    },
-    Lagged {
-        missed: u64,
-    },
-}
-
-#[derive(Serialize)]
-struct Line<'a> {
-    #[serde(flatten)]
-    record: Record<'a>,
-    at_ms: u64,
-    seq: u64,
-}
+use crate::api::conflict::Conflict;
+use crate::api::kv::Key;
+use crate::api::watch::{Line, Record};
+use crate::api::writers::Writers;
 
 /// Renders an event for watchers.
-pub(crate) fn render(event: &Event, change: &Change) -> Bytes {
-    line(record(event), change)
+pub(crate) fn render(event: &Event, change: &Change, writers: &mut Writers) -> Bytes {
+    line(record(event, writers), change)
 }
 
-pub(crate) fn line(record: Record<'_>, change: &Change) -> Bytes {
+pub(crate) fn line(record: Record, change: &Change) -> Bytes {
     let line = Line { record, at_ms: change.at_ms, seq: change.seq };
     let mut bytes = b"data: ".to_vec();
     serde_json::to_writer(&mut bytes, &line).expect("a record is JSON");
@@ -91,7 +30,7 @@ pub(crate) fn line(record: Record<'_>, change: &Change) -> Bytes {
 }
 
 pub(crate) fn render_snapshot(members: &Members, change: &Change) -> Bytes {
-    line(Record::Snapshot { members }, change)
+    line(Record::Snapshot { members: members.iter().map(Into::into).collect() }, change)
 }
 
 /// The type of an event, one of [`crate::api::watch::TYPES`], or another name for internal events.
@@ -111,37 +50,40 @@ pub(crate) fn kind(event: &Event) -> &'static str {
     }
 }
 
-fn record(event: &Event) -> Record<'_> {
+fn record(event: &Event, writers: &mut Writers) -> Record {
     match event {
-        Event::Member { change, member } => Record::Member { change: change.as_str(), member },
+        Event::Member { change, member } => {
+            let member: &tidings::Member = member;
+            Record::Member { change: change.as_str().to_owned(), member: member.into() }
+        }
         Event::Cut(cut) => Record::Cut {
-            gone: cut.gone.iter().map(|member| member.name.as_str()).collect(),
+            gone: cut.gone.iter().map(|member| member.name.clone()).collect(),
             alive: cut.alive,
         },
-        Event::Ownership(owning) => Record::Owning { owning: owning.as_str() },
+        Event::Ownership(owning) => Record::Owning { owning: owning.as_str().to_owned() },
         Event::User(event) => Record::Event {
-            name: &event.name,
+            name: event.name.clone(),
             payload: BASE64_STANDARD.encode(&event.payload),
-            from: &event.from,
+            from: event.from.clone(),
             origin: event.origin.to_string(),
             event_seq: event.seq,
         },
-        Event::Key { keyspace, key, value, kind, dot, .. } => {
-            let text = std::str::from_utf8(key).ok();
-            Record::Key {
-                keyspace,
-                key: text,
-                key_b64: text.is_none().then(|| BASE64_STANDARD.encode(key)),
-                value: value.as_ref().map(|value| encoded(value, kind.is_some())),
-                node: dot.origin.to_string(),
-                dot_seq: dot.seq,
-            }
+        Event::Key { keyspace, key, value, kind, dot, .. } => Record::Key {
+            keyspace: keyspace.to_string(),
+            key: Key::of(key),
+            value: value.as_ref().map(|value| encoded(value, kind.is_some())),
+            by: writers.author(dot.origin),
+            dot_seq: dot.seq,
+        },
+        Event::Flag { name, kind, value } => Record::Flag {
+            name: name.to_string(),
+            value: value.as_deref().map(str::to_owned),
+            value_type: kind.map(|kind| kind.as_str().to_owned()),
+        },
+        Event::Conflict(lost) => Record::Conflict(Conflict::of(lost, writers)),
+        Event::Alarm(alarm) => {
+            Record::Alarm { alarm: alarm.name().to_owned(), text: alarm.to_string() }
         }
-        Event::Flag { name, kind, value } => {
-            Record::Flag { name, value: value.as_deref(), kind: kind.map(ValueType::as_str) }
-        }
-        Event::Conflict(lost) => Record::Conflict(conflict_record(lost)),
-        Event::Alarm(alarm) => Record::Alarm { alarm: alarm.name(), text: alarm.to_string() },
     }
 }
 

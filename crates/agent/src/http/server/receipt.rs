@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::Token;
@@ -12,7 +12,10 @@ use tidings::receipt::{Receipt, Receipted, Waiting};
 use tidings_settings::duration;
 
 use super::query::Query;
-use super::{ApiError, json as answer, millis};
+use super::{ApiError, json, millis};
+use crate::api::kv::Written;
+use crate::api::receipt::{self as api, Waited};
+use crate::api::writers::Writers;
 
 /// The longest wait that the core accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
@@ -42,21 +45,20 @@ impl ReceiptRequest {
         }
     }
 
-    /// Adds the receipt of a completed write to its answer.
+    /// The answer to a completed write, with its receipt.
     pub(crate) async fn receipt_of(
         self,
         token: &Token,
-        mut written: Value,
+        mut writers: Writers,
         pretty: bool,
     ) -> Result<Response, ApiError> {
         let need = self.receipt;
-        let (status, receipt, error) = outcome(self.of(token.receipt(need)).await)?;
-        written["receipt"] = receipt;
-        if let Some(error) = error {
-            written["error"] =
-                json!(format!("{error}; the write was not rolled back (token {})", token.text()));
-        }
-        Ok((status, answer(&written, pretty)?).into_response())
+        let Waited { answer, error } = outcome(self.of(token.receipt(need)).await, &mut writers)?;
+        let written = Written::of(std::slice::from_ref(token), &mut writers);
+        let error = error.map(|error| {
+            format!("{error}; the write was not rolled back (token {})", token.text())
+        });
+        respond(&Waited { answer: Written { receipt: Some(answer), ..written }, error }, pretty)
     }
 }
 
@@ -68,58 +70,58 @@ pub(crate) fn timeout(query: &Query) -> Result<Option<Duration>, ApiError> {
     parsed.map(Some).ok_or_else(bad)
 }
 
-/// The status code, the JSON record, and an error text after a timeout.
+/// A timeout is no error here, because its answer lists the members too.
 pub(crate) fn outcome(
     result: Result<Receipted, Error>,
-) -> Result<(StatusCode, Value, Option<String>), ApiError> {
+    writers: &mut Writers,
+) -> Result<Waited<api::Receipt>, ApiError> {
     match result {
-        Ok(receipted) => Ok((StatusCode::OK, record(&receipted), None)),
+        Ok(receipted) => Ok(Waited { answer: record(&receipted, writers), error: None }),
         Err(Error::Refused(CommandError::NotEnough(receipted))) => {
-            let record = record(&receipted);
-            let error = CommandError::NotEnough(receipted).to_string();
-            Ok((StatusCode::GATEWAY_TIMEOUT, record, Some(error)))
+            let answer = record(&receipted, writers);
+            Ok(Waited { answer, error: Some(CommandError::NotEnough(receipted).to_string()) })
         }
         Err(error) => Err(error.into()),
     }
 }
 
-fn record(receipted: &Receipted) -> Value {
-    let have: Vec<Value> = receipted
-        .have
-        .iter()
-        .map(|holder| {
-            json!({
-                "name": holder.name,
-                "id": holder.id.to_string(),
-                "durable": holder.durable,
-                "path": holder.path.map(|path| path.as_str()),
-                "hops": holder.hops,
-                "delay_ms": holder.delay.map(millis),
-            })
-        })
-        .collect();
-    let missing: Vec<Value> = receipted
-        .missing
-        .iter()
-        .map(|m| json!({ "name": m.name, "id": m.id.to_string(), "why": m.why.as_str() }))
-        .collect();
-    let certificate = receipted.certificate.as_ref().map(|certificate| {
-        json!({
-            "members": certificate.members.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            "fingerprint": format!("{:016x}", certificate.fingerprint),
-            "at_ms": certificate.at_ms,
-        })
+pub(crate) fn respond(waited: &Waited<impl Serialize>, pretty: bool) -> Result<Response, ApiError> {
+    let status = if waited.error.is_some() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::OK };
+    Ok((status, json(waited, pretty)?).into_response())
+}
+
+fn record(receipted: &Receipted, writers: &mut Writers) -> api::Receipt {
+    let have = receipted.have.iter().map(|holder| api::Holder {
+        name: holder.name.clone(),
+        id: holder.id.to_string(),
+        durable: holder.durable,
+        path: holder.path.map(|path| path.as_str().to_owned()),
+        hops: holder.hops,
+        delay_ms: holder.delay.map(millis),
     });
-    json!({
-        "writes": receipted.writes.map(|run| {
-            json!({ "node": run.origin.to_string(), "from": run.from, "to": run.to })
+    let missing = receipted.missing.iter().map(|missing| api::Missing {
+        name: missing.name.clone(),
+        id: missing.id.to_string(),
+        why: missing.why.as_str().to_owned(),
+    });
+    let certificate = receipted.certificate.as_ref().map(|certificate| api::Certificate {
+        members: certificate.members.iter().map(ToString::to_string).collect(),
+        fingerprint: format!("{:016x}", certificate.fingerprint),
+        at_ms: certificate.at_ms,
+    });
+    let writes = receipted.writes;
+    api::Receipt {
+        writes: writes.map(|run| api::Writes {
+            by: writers.author(run.origin),
+            from: run.from,
+            to: run.to,
         }),
-        "applied": receipted.have.len(),
-        "needed": receipted.needed,
-        "elapsed_ms": millis(receipted.elapsed),
-        "have": have,
-        "missing": missing,
-        "unreachable": receipted.unreachable,
-        "certificate": certificate,
-    })
+        applied: receipted.have.len(),
+        needed: receipted.needed,
+        elapsed_ms: millis(receipted.elapsed),
+        have: have.collect(),
+        missing: missing.collect(),
+        unreachable: receipted.unreachable.clone(),
+        certificate,
+    }
 }

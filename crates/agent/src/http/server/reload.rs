@@ -5,6 +5,7 @@ use tokio::sync::oneshot;
 
 use super::publication::all_published;
 use super::{ApiError, App};
+use crate::api::reload::Reloaded;
 use crate::failure::Failure;
 
 /// A request for a reload. The agent's main loop answers one after another.
@@ -12,17 +13,6 @@ pub(crate) struct ReloadRequest {
     /// Loads the keyring even if this cuts off a live member.
     pub(crate) force: bool,
     pub(crate) answer: oneshot::Sender<Result<Reloaded, Failure>>,
-}
-
-/// The result of a reload.
-#[derive(Debug, Default)]
-pub(crate) struct Reloaded {
-    /// Settings that changed.
-    pub(crate) changed: Vec<String>,
-    /// Settings that need a restart.
-    pub(crate) restart: Vec<String>,
-    /// Live members that have no key in common with this node any more.
-    pub(crate) cut_off: Vec<String>,
 }
 
 pub(crate) async fn reloaded(app: &App, force: bool) -> Result<Reloaded, ApiError> {

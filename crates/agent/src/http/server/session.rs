@@ -8,7 +8,6 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
 use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::{EntryView, Policy, PolicyError, Token};
@@ -17,6 +16,7 @@ use tidings_settings::duration;
 
 use super::query::Query;
 use super::{ApiError, App};
+use crate::api::kv::Stale;
 use crate::os;
 
 const HEADER: HeaderName = HeaderName::from_static("x-tidings-session");
@@ -152,7 +152,5 @@ fn wait(query: &Query) -> Result<Duration, ApiError> {
 pub(crate) fn stale(missing: &[tidings::kv::Dot], text: &str) -> Response {
     let missing: Vec<String> =
         missing.iter().map(|dot| format!("{}:{}", dot.origin, dot.seq)).collect();
-    let body = json!({ "error": text, "missing": missing }).to_string();
-    let kind = [(axum::http::header::CONTENT_TYPE, "application/json")];
-    (StatusCode::CONFLICT, kind, body).into_response()
+    (StatusCode::CONFLICT, super::json(&Stale { error: text, missing }, false)).into_response()
 }

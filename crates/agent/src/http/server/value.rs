@@ -1,26 +1,12 @@
 //! Values that merge, as JSON, and operations on them: `{"do":"add","with":5}`,
 //! `{"do":"insert","with":"x","field":"tags"}`.
 
-use serde::Deserialize;
 use serde_json::Value;
 use tidings::merge::{Context, Kind, Merged, Operation};
 
 use super::ApiError;
+use crate::api::kv::OperationRequest;
 use crate::backup::logical::Logical;
-
-/// A requested operation. It determines the kind of the value or of the field.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct OperationRequest {
-    r#do: String,
-    with: Option<Value>,
-    /// A field of a map.
-    field: Option<String>,
-    /// The kind that `clear` creates if the key has no value yet.
-    kind: Option<String>,
-    /// The context of an earlier read: an assignment replaces only what was read.
-    read: Option<Vec<(String, u64)>>,
-}
 
 const OPERATIONS: &str =
     "assign, add, insert, remove, enable, disable, raise, lower, clear or remove-field";

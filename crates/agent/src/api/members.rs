@@ -1,0 +1,83 @@
+//! The answers of `/v1/tidings/members`, `why` and `rtt`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) status: String,
+    pub(crate) id: String,
+    pub(crate) addr: String,
+    pub(crate) incarnation: u64,
+    pub(crate) confirmed: bool,
+    #[serde(default)]
+    pub(crate) suppressed: bool,
+    #[serde(default)]
+    pub(crate) protocol: u8,
+    pub(crate) tags: BTreeMap<String, String>,
+}
+
+impl From<&tidings::Member> for Member {
+    fn from(member: &tidings::Member) -> Member {
+        Member {
+            name: member.name.clone(),
+            status: member.status.to_string(),
+            id: member.id.to_string(),
+            addr: member.addr.to_string(),
+            incarnation: member.incarnation,
+            confirmed: member.confirmed,
+            suppressed: member.suppressed,
+            protocol: member.protocol,
+            tags: member.tags.clone(),
+        }
+    }
+}
+
+/// A member with the evidence for its status. All times are differences, because the node's clock
+/// means nothing elsewhere.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Why {
+    #[serde(flatten)]
+    pub(crate) member: Member,
+    pub(crate) rtt_ms: Option<f64>,
+    pub(crate) suspicion: Option<Suspicion>,
+    pub(crate) evidence: Option<Evidence>,
+}
+
+/// The level of a detector that has one.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Suspicion {
+    pub(crate) detector: String,
+    pub(crate) level: f64,
+    pub(crate) threshold: f64,
+    pub(crate) silent_ms: f64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    pub(crate) outcome: String,
+    pub(crate) incarnation: u64,
+    pub(crate) accusers: Vec<Accuser>,
+    pub(crate) silent_before_ms: Option<f64>,
+    pub(crate) decided_after_ms: Option<f64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Accuser {
+    pub(crate) name: String,
+    pub(crate) how: String,
+}
+
+/// The round trip between two members.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RoundTrip {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) estimate_ms: f64,
+    /// Only if one of them is the agent's own node.
+    pub(crate) measured_ms: Option<f64>,
+    /// The relative error of the estimate.
+    pub(crate) error: f64,
+}

@@ -1,0 +1,12 @@
+//! The answer to a restore through `/v1/tidings/snapshot`.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    /// Keys and flags that have the value of their record now.
+    pub(crate) restored: u64,
+    pub(crate) expired: u64,
+    /// The name of each record that was not restored, with the reason.
+    pub(crate) refused: Vec<String>,
+}

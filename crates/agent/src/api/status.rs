@@ -1,0 +1,199 @@
+//! The answer of `/v1/tidings/status`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Status {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) addr: String,
+    pub(crate) status: String,
+    pub(crate) incarnation: u64,
+    pub(crate) tags: BTreeMap<String, String>,
+    pub(crate) cluster: String,
+    pub(crate) profile: String,
+    pub(crate) http: String,
+    pub(crate) data_dir: Option<String>,
+    /// The id of the key in use, or `plain`.
+    pub(crate) encryption: Option<String>,
+    pub(crate) version: String,
+    /// An agent of the first release reports none.
+    pub(crate) protocol: Option<Protocol>,
+    pub(crate) pid: u32,
+    pub(crate) uptime_ms: u64,
+    pub(crate) resident_bytes: u64,
+    pub(crate) members: MemberCounts,
+    pub(crate) entries: EntryCounts,
+    pub(crate) tombstones: Tombstones,
+    pub(crate) keyspaces: Vec<String>,
+    pub(crate) fingerprints: Fingerprints,
+    pub(crate) spread_ms: f64,
+    pub(crate) timers: Option<Timers>,
+    /// `null`: the rate of gossip is as configured.
+    pub(crate) pace: Option<Pace>,
+    pub(crate) rtt: RoundTrips,
+    pub(crate) owning: String,
+    pub(crate) local_health: u32,
+    pub(crate) updates_pending: usize,
+    /// The former name of `updates_pending`.
+    pub(crate) rumours_waiting: usize,
+    pub(crate) seeds: Vec<String>,
+    pub(crate) state_groups: StateGroups,
+    pub(crate) quiet: Quiet,
+    /// By topic.
+    pub(crate) delays: BTreeMap<String, Delays>,
+    pub(crate) synced: bool,
+    /// The reason; `null` if the agent is ready.
+    pub(crate) not_ready: Option<String>,
+    pub(crate) left: bool,
+    pub(crate) writes_refused: bool,
+    /// The counters of dropped things that are above zero.
+    pub(crate) drops: BTreeMap<String, u64>,
+    pub(crate) datagrams_per_s: Rates,
+    pub(crate) log_lines_dropped: u64,
+    pub(crate) alarms: Vec<Alarm>,
+}
+
+/// The version of the protocol that all members understand, and how many run an older release.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Protocol {
+    pub(crate) cluster: u8,
+    pub(crate) own: u8,
+    pub(crate) older_members: usize,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct MemberCounts {
+    pub(crate) alive: usize,
+    pub(crate) failed: usize,
+    pub(crate) left: usize,
+    pub(crate) suppressed: usize,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct EntryCounts {
+    pub(crate) live: usize,
+    pub(crate) deleted: usize,
+}
+
+/// Deletes that are not garbage-collected yet, and the failed members that delay this.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Tombstones {
+    pub(crate) count: usize,
+    /// Those with a timestamp in the future.
+    pub(crate) ahead: usize,
+    pub(crate) wait_for: Vec<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Fingerprints {
+    pub(crate) members: String,
+    pub(crate) state: String,
+}
+
+/// The timers that `tidings plan --agent` needs.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Timers {
+    pub(crate) tick_ms: f64,
+    pub(crate) batch_ms: f64,
+    pub(crate) fanout: usize,
+    pub(crate) eager_fanout: usize,
+    pub(crate) transmit_factor: f64,
+    pub(crate) probe_period_ms: f64,
+    pub(crate) probe_timeout_ms: f64,
+    #[serde(default = "super::yes")]
+    pub(crate) gossip: bool,
+    /// The former name of `gossip`.
+    #[serde(default = "super::yes")]
+    pub(crate) rumours: bool,
+    #[serde(default = "super::yes")]
+    pub(crate) anti_entropy: bool,
+    #[serde(default)]
+    pub(crate) detector: String,
+}
+
+/// The adaptive gossip rate: the target, the chosen values, and the expected result.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Pace {
+    pub(crate) spread_target_ms: f64,
+    pub(crate) bytes_per_second: usize,
+    pub(crate) interval_ms: f64,
+    pub(crate) fanout: u32,
+    pub(crate) sends: u32,
+    pub(crate) changes_per_second: f64,
+    pub(crate) change_bytes: f64,
+    /// `null`: there are more changes than the budget allows to send.
+    pub(crate) expected_p99_ms: Option<f64>,
+    pub(crate) expected_bytes_per_second: f64,
+    pub(crate) met: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct RoundTrips {
+    /// How many members this agent has measured.
+    pub(crate) members: usize,
+    pub(crate) median_ms: Option<f64>,
+}
+
+/// How many live members have which state, according to their last reports.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StateGroups {
+    /// The largest first.
+    pub(crate) groups: Vec<StateGroup>,
+    /// How many groups are not listed.
+    pub(crate) more: usize,
+    pub(crate) unheard: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StateGroup {
+    pub(crate) state: String,
+    pub(crate) members: usize,
+}
+
+/// The probability that all nodes have all changes, because none arrived for a while.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Quiet {
+    pub(crate) for_ms: f64,
+    pub(crate) rounds: u32,
+    pub(crate) rounds_needed: Option<u32>,
+    pub(crate) probability: f64,
+    pub(crate) likely_converged: bool,
+}
+
+/// How long the updates of one topic took to arrive here.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Delays {
+    pub(crate) count: u64,
+    pub(crate) by_sync: u64,
+    /// The former name of `by_sync`.
+    pub(crate) by_session: u64,
+    pub(crate) mean_hops: f64,
+    pub(crate) p50_ms: Option<f64>,
+    pub(crate) p90_ms: Option<f64>,
+    pub(crate) p99_ms: Option<f64>,
+    #[serde(rename = "p99.9_ms")]
+    pub(crate) p999_ms: Option<f64>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Rates {
+    pub(crate) sent: f64,
+    pub(crate) received: f64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Alarm {
+    pub(crate) at_ms: u64,
+    pub(crate) alarm: String,
+    pub(crate) text: String,
+}

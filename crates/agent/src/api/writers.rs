@@ -1,0 +1,55 @@
+//! Names the member that made a write. A dot has only the writer, which is one process of a member.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+use tidings::{Members, NodeId};
+
+/// Who made a write.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Author {
+    /// The id of the member; that of the writer if this agent does not know the member.
+    pub(crate) node: String,
+    /// The id under which the write is numbered. Older agents omit it, as it equals `node` there.
+    #[serde(default)]
+    pub(crate) writer: String,
+}
+
+/// The identity of a write.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Dot {
+    #[serde(flatten)]
+    pub(crate) by: Author,
+    pub(crate) seq: u64,
+}
+
+/// Finds the members of writers. It searches once per writer, as a long list has few of them.
+pub(crate) struct Writers {
+    members: Members,
+    found: HashMap<NodeId, NodeId>,
+}
+
+impl Writers {
+    pub(crate) fn new(members: Members) -> Writers {
+        Writers { members, found: HashMap::new() }
+    }
+
+    pub(crate) fn member(&mut self, writer: NodeId) -> NodeId {
+        *self.found.entry(writer).or_insert_with(|| {
+            let dot = tidings::kv::Dot { origin: writer, seq: 0 };
+            self.members
+                .iter()
+                .map(|member| member.id)
+                .find(|&id| dot.is_from(id))
+                .unwrap_or(writer)
+        })
+    }
+
+    pub(crate) fn author(&mut self, writer: NodeId) -> Author {
+        Author { node: self.member(writer).to_string(), writer: writer.to_string() }
+    }
+
+    pub(crate) fn dot(&mut self, dot: tidings::kv::Dot) -> Dot {
+        Dot { by: self.author(dot.origin), seq: dot.seq }
+    }
+}
