@@ -1,113 +1,234 @@
 //! Asks a server for its health with the gRPC health protocol (`grpc.health.v1.Health/Check`).
-//!
-//! The request is always the same and the answer is one small message, so this speaks the little of
-//! HTTP/2 that it needs instead of using a library. It never reads the headers of the answer: a
-//! healthy server sends the message `SERVING`, and all others are critical.
 
 use std::io;
 
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Request, StatusCode};
+use percent_encoding::percent_decode;
 use tidings::services::Health;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinSet;
 
 use super::definition::Tls;
-use super::runner::connect;
-
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const GOAWAY: u8 = 7;
-/// Flags: the last frame of the stream (for settings and pings: an acknowledgement), and the end of
-/// the headers.
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
-/// Bytes of a frame that are accepted: the default of HTTP/2, which no server may exceed.
-const FRAME_BYTES_MAX: usize = 16_384;
+use super::runner::{Stream, connect};
 
 /// `target` is `HOST:PORT` or `HOST:PORT/SERVICE`.
 pub(super) async fn ask(target: &str, tls: Option<&Tls>) -> io::Result<(Health, String)> {
     let (addr, service) = target.split_once('/').unwrap_or((target, ""));
-    let mut stream = connect(addr, tls, &["h2"]).await?;
+    let stream = connect(addr, tls, &["h2"]).await?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    stream.write_all(&request(scheme, addr, service)?).await?;
+    let (health, text) = match call(stream, &format!("{scheme}://{addr}"), service).await {
+        Ok(SERVING) => (Health::Passing, "SERVING".to_owned()),
+        Ok(2) => (Health::Critical, "NOT_SERVING".to_owned()),
+        Ok(3) => (Health::Critical, "SERVICE_UNKNOWN".to_owned()),
+        Ok(_) => (Health::Critical, "UNKNOWN".to_owned()),
+        Err(error) => (Health::Critical, error.to_string()),
+    };
+    Ok((health, format!("{target}: {text}")))
+}
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Returns the serving status.
+async fn call(stream: Box<dyn Stream>, origin: &str, service: &str) -> Result<u64, Error> {
+    let mut client = h2::client::Builder::new();
+    client.enable_push(false).max_header_list_size(ANSWER_BYTES_MAX as u32);
+    let (sender, connection) = client.handshake(stream).await?;
+    let mut tasks = JoinSet::new(); // ends with this check, also after a timeout
+    tasks.spawn(connection);
+    let request = Request::post(format!("{origin}/grpc.health.v1.Health/Check"))
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(())?;
+    let mut sender = sender.ready().await?;
+    let (response, mut upload) = sender.send_request(request, false)?;
+    upload.send_data(request_message(service), true)?;
+    let (head, mut body) = response.await?.into_parts();
+    if head.headers.contains_key("grpc-status") {
+        succeeded(&head.headers)?; // an answer without a message has its status here
+    }
+    if head.status != StatusCode::OK {
+        return Err(format!("HTTP status {}: expected a gRPC server", head.status).into());
+    }
     let mut message = Vec::new();
-    loop {
-        stream.flush().await?;
-        let mut head = [0; 9];
-        stream.read_exact(&mut head).await?;
-        let len = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
-        let (kind, flags) = (head[3], head[4]);
-        if len > FRAME_BYTES_MAX {
-            return Err(io::Error::other(format!("{addr}: this is not a gRPC server")));
-        }
-        let mut payload = vec![0; len];
-        stream.read_exact(&mut payload).await?;
-        match kind {
-            SETTINGS if flags & END_STREAM == 0 => {
-                stream.write_all(&frame(SETTINGS, END_STREAM, 0, &[])?).await?;
-            }
-            PING if flags & END_STREAM == 0 => {
-                stream.write_all(&frame(PING, END_STREAM, 0, &payload)?).await?;
-            }
-            DATA => message.extend_from_slice(&payload),
-            RST_STREAM | GOAWAY => {
-                return Err(io::Error::other(format!("{addr}: the server refused the request")));
-            }
-            _ => {}
-        }
-        if matches!(kind, DATA | HEADERS) && flags & END_STREAM != 0 || message.len() >= 7 {
-            break;
+    while let Some(data) = body.data().await {
+        message.extend_from_slice(&data?);
+        if message.len() > ANSWER_BYTES_MAX {
+            return Err(format!("expected an answer of at most {ANSWER_BYTES_MAX} bytes").into());
         }
     }
-    // One byte for compression and four for the length, then the field `status`.
-    Ok(match message.get(5..) {
-        Some([8, 1, ..]) => (Health::Passing, format!("{target}: SERVING")),
-        Some(_) => (Health::Critical, format!("{target}: NOT_SERVING")),
-        None => (Health::Critical, format!("{target}: the server does not know this service")),
-    })
+    succeeded(&body.trailers().await?.unwrap_or(head.headers))?;
+    Ok(serving_status(&message).ok_or("expected one uncompressed HealthCheckResponse")?)
 }
 
-/// Everything that a client sends for one request.
-fn request(scheme: &str, authority: &str, service: &str) -> io::Result<Vec<u8>> {
-    let mut headers = Vec::new();
-    for (name, value) in [
-        (":method", "POST"),
-        (":scheme", scheme),
-        (":path", "/grpc.health.v1.Health/Check"),
-        (":authority", authority),
-        ("content-type", "application/grpc"),
-        ("te", "trailers"),
-    ] {
-        headers.push(0); // a literal that no table remembers
-        for text in [name, value] {
-            headers.push(short(text.len())?);
-            headers.extend_from_slice(text.as_bytes());
-        }
-    }
-    let mut message = vec![0, 0, 0, 0, 0];
+/// The result of a call is in `grpc-status`, whatever message came before.
+fn succeeded(fields: &HeaderMap) -> Result<(), Error> {
+    let status = fields.get("grpc-status").ok_or("no grpc-status: expected a gRPC server")?;
+    let status = String::from_utf8_lossy(status.as_bytes());
+    let name = match status.parse::<usize>() {
+        Ok(0) => return Ok(()),
+        Ok(code) if code <= ERRORS.len() => ERRORS[code - 1],
+        _ => &status,
+    };
+    let reason = fields.get("grpc-message").map(|text| percent_decode(text.as_bytes()));
+    let reason = reason.map(|text| format!(": {}", text.decode_utf8_lossy()));
+    Err(format!("gRPC status {name}{}", reason.unwrap_or_default()).into())
+}
+
+/// A `HealthCheckRequest`, after the flag for compression and the length.
+fn request_message(service: &str) -> Bytes {
+    let mut fields = Vec::new();
     if !service.is_empty() {
-        message[4] = short(service.len() + 2)?;
-        message.extend([10, short(service.len())?]);
-        message.extend_from_slice(service.as_bytes());
+        fields.push(10); // field 1, with a length
+        let mut length = service.len();
+        while length >= 0x80 {
+            fields.push(length as u8 | 0x80);
+            length >>= 7;
+        }
+        fields.push(length as u8);
+        fields.extend_from_slice(service.as_bytes());
     }
-    Ok([
-        PREFACE,
-        &frame(SETTINGS, 0, 0, &[])?,
-        &frame(HEADERS, END_HEADERS, 1, &headers)?,
-        &frame(DATA, END_STREAM, 1, &message)?,
-    ]
-    .concat())
+    [&[0][..], &(fields.len() as u32).to_be_bytes(), &fields].concat().into()
 }
 
-fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> io::Result<Vec<u8>> {
-    let len = u16::try_from(payload.len()).map_err(io::Error::other)?.to_be_bytes();
-    Ok([&[0, len[0], len[1], kind, flags, 0, 0, 0, stream], payload].concat())
+/// Field 1 of a `HealthCheckResponse`. Other fields are skipped, as Protocol Buffers require.
+fn serving_status(message: &[u8]) -> Option<u64> {
+    let (length, mut fields) = message.strip_prefix(&[0])?.split_first_chunk()?;
+    if u32::from_be_bytes(*length) as usize != fields.len() {
+        return None;
+    }
+    let mut status = 0;
+    while !fields.is_empty() {
+        let key = varint(&mut fields)?;
+        let skipped = match key & 7 {
+            0 => {
+                let value = varint(&mut fields)?;
+                status = if key >> 3 == 1 { value } else { status };
+                0
+            }
+            1 => 8,
+            2 => usize::try_from(varint(&mut fields)?).ok()?,
+            5 => 4,
+            _ => return None,
+        };
+        fields = fields.get(skipped..)?;
+    }
+    Some(status)
 }
 
-/// A length that fits one byte in both encodings.
-fn short(len: usize) -> io::Result<u8> {
-    let fits = u8::try_from(len).ok().filter(|len| *len < 127);
-    fits.ok_or_else(|| io::Error::other("expected names of at most 124 bytes"))
+fn varint(bytes: &mut &[u8]) -> Option<u64> {
+    let last = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)?;
+    let digits = bytes.split_off(..=last)?;
+    Some(digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+}
+
+const SERVING: u64 = 1;
+/// Of the headers and of the message. It is less than the first window of HTTP/2, so the server never
+/// waits for a larger one.
+const ANSWER_BYTES_MAX: usize = 16 * 1024;
+/// The names of the status codes, from 1.
+const ERRORS: [&str; 16] = [
+    "CANCELLED",
+    "UNKNOWN",
+    "INVALID_ARGUMENT",
+    "DEADLINE_EXCEEDED",
+    "NOT_FOUND",
+    "ALREADY_EXISTS",
+    "PERMISSION_DENIED",
+    "RESOURCE_EXHAUSTED",
+    "FAILED_PRECONDITION",
+    "ABORTED",
+    "OUT_OF_RANGE",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+    "UNAUTHENTICATED",
+];
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const HEALTHY: [u8; 7] = [0, 0, 0, 0, 2, 8, 1];
+
+    fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
+    }
+
+    fn headers(fields: &[(&str, &str)], is_last: bool) -> Vec<u8> {
+        let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
+        let literal = |(name, value): &(&str, &str)| [vec![0], text(name), text(value)].concat();
+        frame(1, 4 | u8::from(is_last), 1, &fields.iter().flat_map(literal).collect::<Vec<_>>())
+    }
+
+    /// The result of a check of a server that answers with these frames.
+    async fn check(frames: &[Vec<u8>]) -> (Health, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = format!("{}/web", listener.local_addr().unwrap());
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.windows(5).any(|bytes| bytes == b"\n\x03web") {
+                assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+            }
+            stream.write_all(&[frame(4, 0, 0, &[]), frames.concat()].concat()).await.unwrap();
+            stream
+        };
+        let (result, _open) = tokio::join!(ask(&target, None), serve);
+        let (health, output) = result.unwrap();
+        (health, output.strip_prefix(&format!("{target}: ")).unwrap().to_owned())
+    }
+
+    #[tokio::test]
+    async fn a_graceful_goaway_padding_and_split_messages_leave_a_server_healthy() {
+        let (head, end) =
+            (headers(&[(":status", "200")], false), headers(&[("grpc-status", "0")], true));
+        let goaway = frame(7, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0]);
+        let padded = frame(0, 8, 1, &[&[3][..], &HEALTHY, &[0; 3]].concat());
+        let split = [frame(0, 0, 1, &HEALTHY[..3]), frame(0, 0, 1, &HEALTHY[3..])].concat();
+        for frames in [
+            [goaway, head.clone(), frame(0, 0, 1, &HEALTHY), end.clone()],
+            [Vec::new(), head.clone(), padded, end.clone()],
+            [Vec::new(), head, split, end],
+        ] {
+            assert_eq!(check(&frames).await, (Health::Passing, "SERVING".to_owned()));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_status_of_the_call_decides_and_is_named() {
+        let (head, healthy) = (headers(&[(":status", "200")], false), frame(0, 0, 1, &HEALTHY));
+        let end = |status| headers(&[("grpc-status", status)], true);
+        let denied = [(":status", "200"), ("grpc-status", "16"), ("grpc-message", "no%20token")];
+        for (frames, output) in [
+            (vec![head.clone(), healthy, end("13")], "gRPC status INTERNAL"),
+            (vec![headers(&denied, true)], "gRPC status UNAUTHENTICATED: no token"),
+            (vec![head.clone(), frame(0, 0, 1, &[0, 0, 0, 0, 2, 8, 2]), end("0")], "NOT_SERVING"),
+            (vec![head.clone(), frame(0, 0, 1, &[0; 5]), end("0")], "UNKNOWN"),
+            (vec![head.clone(), end("0")], "expected one uncompressed HealthCheckResponse"),
+            (vec![head, frame(0, 1, 1, &HEALTHY)], "no grpc-status: expected a gRPC server"),
+            (
+                vec![headers(&[(":status", "502")], true)],
+                "HTTP status 502 Bad Gateway: expected a gRPC server",
+            ),
+        ] {
+            assert_eq!(check(&frames).await, (Health::Critical, output.to_owned()));
+        }
+    }
+
+    #[test]
+    fn unknown_fields_are_skipped_and_random_ones_cause_no_panic() {
+        let message = |fields: &[u8]| [&[0, 0, 0, 0, fields.len() as u8], fields].concat();
+        assert_eq!(serving_status(&message(&[18, 2, 8, 2, 8, 0x81, 0, 24, 2])), Some(SERVING));
+        assert_eq!(serving_status(&request_message(&"x".repeat(300))), Some(0));
+        for seed in 0..5000_usize {
+            let random = blake3::hash(&seed.to_be_bytes());
+            let message = message(&random.as_bytes()[..seed % 32]);
+            serving_status(&message);
+            assert_eq!(serving_status(&message[..message.len() - 1]), None);
+        }
+    }
 }

@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use tidings::services::Health;
 use tokio::task::JoinSet;
+use url::{Position, Url};
 
 use super::OUTPUT_BYTES_MAX;
 use super::definition::{HttpProbe, Tls};
@@ -115,25 +116,13 @@ async fn result(request: &str, response: Response<Incoming>) -> (Health, String)
     (health, format!("HTTP {request}: {status} Output: {text}"))
 }
 
-/// The URL of a redirect, which can be relative to the one before.
+/// The URL of a redirect, which can be relative to the one before (RFC 3986, 5.2).
 fn resolve(base: &Uri, location: &str) -> io::Result<Uri> {
-    let scheme = scheme_of(base);
-    let authority = base.authority().map_or("", Authority::as_str);
-    let directory = base.path().rsplit_once('/').map_or("", |(directory, _)| directory);
-    let absolute = location
-        .split_once("://")
-        .is_some_and(|(scheme, _)| scheme.chars().all(|c| c.is_ascii_alphanumeric()));
-    let url = match location.as_bytes() {
-        _ if absolute => location.to_owned(),
-        [b'/', b'/', ..] => format!("{scheme}:{location}"),
-        [b'/', ..] => format!("{scheme}://{authority}{location}"),
-        [b'?', ..] => format!("{scheme}://{authority}{}{location}", base.path()),
-        _ => format!("{scheme}://{authority}{directory}/{location}"),
-    };
-    let target = match url.parse::<Uri>() {
-        Ok(uri) if is_http(&uri) => return Ok(uri),
-        Ok(uri) => shown(&uri),
-        Err(_) => "a malformed URL".to_owned(), // any part of it can be a password
+    let joined = Url::parse(&base.to_string()).and_then(|base| base.join(location));
+    let target = match joined.ok().and_then(|url| url[..Position::AfterQuery].parse().ok()) {
+        Some(uri) if is_http(&uri) => return Ok(uri),
+        Some(uri) => shown(&uri),
+        None => "a malformed URL".to_owned(), // any part of it can be a password
     };
     let expected = "a URL that begins with http:// or https://";
     Err(io::Error::other(format!("{} redirects to {target}: expected {expected}", shown(base))))
@@ -147,7 +136,14 @@ pub(super) fn is_http(uri: &Uri) -> bool {
 /// Whether a URL may receive the private headers of a check: it has the same host, and does not give
 /// up TLS.
 fn is_trusted(uri: &Uri, first: &Uri) -> bool {
-    host_of(uri) == host_of(first) && (scheme_of(first), scheme_of(uri)) != ("https", "http")
+    // A redirect spells the same host in its normal form: in lower case, without the default port.
+    let place = |uri: &Uri| {
+        let url = Url::parse(&uri.to_string()).ok()?;
+        Some((url.host()?.to_owned(), url.port()))
+    };
+    let is_same =
+        host_of(uri) == host_of(first) || place(uri).is_some_and(|p| Some(p) == place(first));
+    is_same && (scheme_of(first), scheme_of(uri)) != ("https", "http")
 }
 
 fn scheme_of(uri: &Uri) -> &str {
@@ -253,12 +249,16 @@ mod tests {
     #[test]
     fn a_redirect_gives_away_no_password() {
         let base = "https://u:secret@h/".parse().unwrap();
-        for location in ["ftp://u:secret@x/", "http://u:secret @x/", "/a b"] {
+        for location in ["ftp://u:secret@x/", "http://u:secret@x y/", "//u:secret@[/"] {
             let error = resolve(&base, location).unwrap_err().to_string();
             assert!(!error.contains("secret"), "{error}");
         }
         assert!(is_trusted(&resolve(&base, "/b").unwrap(), &base));
-        assert!(!is_trusted(&resolve(&base, "http://h/").unwrap(), &base));
+        for elsewhere in ["http://h/", "//h:444/", "\\\\x/", "//h@x/"] {
+            assert!(!is_trusted(&resolve(&base, elsewhere).unwrap(), &base), "{elsewhere}");
+        }
+        let spelt_out = "http://Web.Test:80/".parse().unwrap();
+        assert!(is_trusted(&resolve(&spelt_out, "/b").unwrap(), &spelt_out));
     }
 
     #[test]
@@ -269,5 +269,9 @@ mod tests {
         assert_eq!(to("c"), "http://u:p@h:1/a/c");
         assert_eq!(to("?c"), "http://u:p@h:1/a/b?c");
         assert_eq!(to("//x/c"), "http://x/c");
+        assert_eq!(to("../ok"), "http://u:p@h:1/ok");
+        assert_eq!(to("./c/../../../d#top"), "http://u:p@h:1/d");
+        assert_eq!(to("/a b/é"), "http://u:p@h:1/a%20b/%C3%A9");
+        assert_eq!(to("HTTPS://[::1]/"), "https://[::1]/");
     }
 }

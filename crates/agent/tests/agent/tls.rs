@@ -14,10 +14,20 @@ use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 use crate::support::{Agent, eventually, tidings};
 
 const CERTIFICATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/certificate.pem");
+/// The same as `openssl req -x509` makes it by default: marked as an authority.
+const AUTHORITY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/authority.pem");
+
+/// Frames of HTTP/2: settings, the status 200, the message SERVING, and the status of the call.
+const SERVING: [&[u8]; 4] = [
+    &[0, 0, 0, 4, 0, 0, 0, 0, 0],
+    &[0, 0, 1, 1, 4, 0, 0, 0, 1, 0x88],
+    &[0, 0, 7, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 2, 8, 1],
+    b"\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010",
+];
 
 /// Starts a server that is healthy over HTTP and gRPC.
-fn serve() -> SocketAddr {
-    let chain = vec![CertificateDer::from_pem_file(CERTIFICATE).unwrap()];
+fn serve(certificate: &str) -> SocketAddr {
+    let chain = vec![CertificateDer::from_pem_file(certificate).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("tls/key.pem")).unwrap();
     let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
@@ -40,7 +50,16 @@ fn serve() -> SocketAddr {
 fn answer(mut stream: StreamOwned<ServerConnection, TcpStream>) -> io::Result<u64> {
     stream.read_exact(&mut [0])?;
     let answer: &[u8] = match stream.conn.alpn_protocol() {
-        Some(b"h2") => &[0, 0, 7, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 2, 8, 1], // a frame with SERVING
+        Some(b"h2") => {
+            // HTTP/2 allows an answer only after the request, whose empty message ends it.
+            let mut request = Vec::new();
+            while !request.ends_with(&[0, 0, 5, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0]) {
+                let mut byte = [0];
+                stream.read_exact(&mut byte)?;
+                request.extend(byte);
+            }
+            &SERVING.concat()
+        }
         _ => b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
     };
     stream.write_all(answer)?;
@@ -62,7 +81,7 @@ fn expect(agent: &Agent, service: &str, status: &str) {
 
 #[test]
 fn checks_verify_the_certificate_unless_told_otherwise_and_survive_a_restart() {
-    let (addr, dir) = (serve(), tempfile::tempdir().unwrap());
+    let (addr, dir) = (serve(CERTIFICATE), tempfile::tempdir().unwrap());
     let (url, flags) = (format!("https://{addr}/"), ["--data-dir", dir.path().to_str().unwrap()]);
     let mut trusting = tidings();
     trusting.env("SSL_CERT_FILE", CERTIFICATE);
@@ -86,4 +105,18 @@ fn checks_verify_the_certificate_unless_told_otherwise_and_survive_a_restart() {
     let agent = Agent::start("a", &flags); // with the roots of the system only
     expect(&agent, "named", "critical");
     expect(&agent, "skipped", "passing");
+}
+
+#[test]
+fn a_default_self_signed_certificate_of_openssl_is_accepted_if_it_is_trusted() {
+    let url = format!("https://{}/", serve(AUTHORITY));
+    for (trusted, status) in [(AUTHORITY, "passing"), (CERTIFICATE, "critical")] {
+        let mut command = tidings();
+        command.env("SSL_CERT_FILE", trusted);
+        let agent = Agent::start_by(command, "a", &[]);
+        let check = json!({ "HTTP": url, "TLSServerName": "web.test", "Interval": "200ms" });
+        let service = json!({ "Name": "web", "Check": check }).to_string();
+        assert_eq!(agent.put("/v1/agent/service/register", service.as_bytes()).status, 200);
+        expect(&agent, "web", status);
+    }
 }
