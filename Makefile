@@ -109,8 +109,8 @@ reconcile: build            ## measures each method of sync with 10^6 keys
 bench-core:                 ## compares the hot path with foca
 	./bench/core/run --page docs/results/core.md
 
-bench-discovery: build      ## lookups, registrations and parked requests with real agents
-	./bench/discovery/run --page docs/results/discovery.md
+bench-discovery: build      ## lookups beside a real Consul, registrations and parked requests; ONLY=rates for a part
+	./bench/discovery/run $(or $(ONLY),--page docs/results/discovery.md)
 
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md

@@ -27,7 +27,7 @@ fn main() {
 fn lookups(tidings: &str) {
     const RATE: u32 = 2000;
     const SECONDS: u32 = 2;
-    const RUNS: usize = 20;
+    const RUNS: usize = 5;
     let all = [Agent::start(tidings, "n1", None, Some("0"))];
     let [agent] = &all;
     for number in 0..200 {
@@ -37,6 +37,8 @@ fn lookups(tidings: &str) {
     for process in [agent.process.id(), std::process::id()] {
         schedule(process, &["--rr", "1"]);
     }
+    println!("\n## Latency\n\nAgent and client each have their own core, at top priority.");
+    println!("Latency counts from a lookup's scheduled start.");
     println!(
         "\n| {RATE} lookups per second, 50 services with 4 instances | p50 | p99 | p99.9 | CPU per lookup | others used |"
     );
@@ -103,6 +105,7 @@ fn spread(tidings: &str) {
         std::thread::sleep(Duration::from_millis(50));
     }
     let others = others.share(&agents);
+    println!("\n## Spread and failures");
     println!(
         "\n| {AGENTS} agents, {SERVICES} services; others used {others} | p50 | p99 | p99.9 |"
     );
@@ -179,6 +182,7 @@ fn parked(tidings: &str) {
         waiting.iter_mut().enumerate().partition(|(number, _)| number % SERVICES == 0);
     let answered = theirs.iter().filter(|(_, client)| !client.is_waiting()).count();
     let wrong = others.iter().filter(|(_, client)| !client.is_waiting()).count();
+    println!("\n## Blocking queries");
     println!("\n| {REQUESTS} parked requests for {SERVICES} services | |");
     println!("|---|--:|");
     println!("| memory of the agent | {memory} MB, {before} MB without them |");

@@ -1,0 +1,41 @@
+"""Installs Consul into target/clients, and runs its agents on loopback."""
+
+import json
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+
+from support import INSTALLED, call, once
+
+VERSION = "1.7.3"
+
+
+def install() -> Path:
+    """Returns the program, which is installed first if necessary."""
+    name = f"consul-{VERSION}"
+
+    def fetch(to: Path) -> None:
+        if not shutil.which("micromamba"):
+            raise SystemExit(
+                f"FAILED: Consul {VERSION} is installed from conda-forge with micromamba. Install "
+                f"micromamba, or put that version of Consul at {INSTALLED / name / 'bin/consul'}."
+            )
+        to.rmdir()  # micromamba makes the directory itself
+        create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", to]
+        call([*create, "--channel", "conda-forge", f"consul={VERSION}"])
+
+    once(name, fetch)
+    return Path(INSTALLED / name / "bin/consul")
+
+
+def command(directory: Path, settings: Mapping[str, object]) -> list[str]:
+    """Writes the settings of an agent into its directory, and returns the command that runs it."""
+    common = {
+        "data_dir": str(directory / "data"),
+        "disable_update_check": True,
+        "disable_host_node_id": True,
+        "performance": {"raft_multiplier": 1},  # as advised for production; elects a leader sooner
+    }
+    file = directory / "consul.json"
+    file.write_text(json.dumps({**common, **settings}))
+    return [str(install()), "agent", "-config-file", str(file)]
