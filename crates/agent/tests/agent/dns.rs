@@ -1,33 +1,29 @@
 //! Tests DNS queries about services and nodes.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, UdpSocket};
+mod client;
+mod records;
+mod recursors;
+#[cfg(target_os = "linux")]
+mod sockets;
 
-use hickory_proto::op::{Message, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, RecordType};
+use std::collections::BTreeSet;
+use std::net::TcpStream;
 
-use crate::support::{Agent, PATIENCE, eventually};
+use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::rr::{RData, RecordType};
+
+use self::client::{address_of, over_tcp, over_udp, query};
+use crate::support::{Agent, eventually};
 
 /// An agent that answers DNS, and the address for queries.
 fn start(name: &str, flags: &[&str]) -> (Agent, String) {
     let agent = Agent::start(name, &[&["--dns", "127.0.0.1:0"], flags].concat());
-    let line = eventually("the agent answers DNS", || {
-        agent.log().lines().find(|line| line.contains("dns=")).map(str::to_owned)
-    });
-    let addr = line.split("dns=").nth(1).unwrap().split_whitespace().next().unwrap().to_owned();
+    let addr = address_of(&agent);
     (agent, addr)
 }
 
 fn ask(addr: &str, name: &str, kind: RecordType) -> Message {
-    let mut query = Message::query();
-    query.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    socket.send_to(&query.to_vec().unwrap(), addr).unwrap();
-    let mut bytes = [0; 2048];
-    let size = socket.recv(&mut bytes).unwrap();
-    assert!(size <= 512, "{size} bytes without EDNS");
-    Message::from_vec(&bytes[..size]).unwrap()
+    over_udp(addr.parse().unwrap(), &query(name, kind, None))
 }
 
 fn answers(addr: &str, name: &str, kind: RecordType) -> Vec<String> {
@@ -76,8 +72,8 @@ fn a_service_of_another_node_is_found_until_its_agent_dies() {
     });
 }
 
-/// Each datagram holds a part of the instances; TCP returns all of them, even if another client has
-/// more idle connections than the agent accepts.
+/// Each small datagram holds the same part of the instances. TCP returns all of them, even if another
+/// client has more idle connections than the agent accepts.
 #[test]
 fn long_answers_are_truncated_over_udp_and_complete_over_tcp() {
     let (agent, dns) = start("crowded", &[]);
@@ -86,21 +82,22 @@ fn long_answers_are_truncated_over_udp_and_complete_over_tcp() {
             format!(r#"{{"Name": "web", "ID": "web-{n}", "Port": 80, "Address": "10.0.0.{n}"}}"#);
         assert_eq!(agent.put("/v1/agent/service/register", web.as_bytes()).status, 200);
     }
-    let part = answers(&dns, "web.service.consul.", RecordType::A).len();
-    assert!((20..100).contains(&part), "{part}");
+    let (addr, name) = (dns.parse().unwrap(), "web.service.consul.");
+    let whole = eventually("all fit into a large datagram", || {
+        let reply = over_udp(addr, &query(name, RecordType::SRV, Some(8192)));
+        (reply.answers.len() == 100).then_some(reply)
+    });
+    assert!(whole.additionals.len() == 100 && !whole.metadata.truncation);
 
-    let mut query = Message::query();
-    query.add_query(Query::query(Name::from_ascii("web.service.consul.").unwrap(), RecordType::A));
-    let bytes = query.to_vec().unwrap();
+    let part = || {
+        assert!(ask(&dns, name, RecordType::A).metadata.truncation);
+        BTreeSet::from_iter(answers(&dns, name, RecordType::A))
+    };
+    assert_eq!(part().len(), 29);
+    assert_eq!(part(), part());
+
     let _idle: Vec<_> = (0..280).map(|_| TcpStream::connect(&dns).unwrap()).collect();
-    let mut stream = TcpStream::connect(&dns).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(&[&(bytes.len() as u16).to_be_bytes()[..], &bytes].concat()).unwrap();
-    let mut size = [0; 2];
-    stream.read_exact(&mut size).unwrap();
-    let mut reply = vec![0; usize::from(u16::from_be_bytes(size))];
-    stream.read_exact(&mut reply).unwrap();
-    assert_eq!(Message::from_vec(&reply).unwrap().answers.len(), 100);
+    assert_eq!(over_tcp(addr, &query(name, RecordType::A, None)).answers.len(), 100);
 }
 
 #[test]

@@ -1,0 +1,178 @@
+//! Looks up services, nodes and addresses in the catalog and the member table.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ipnet::IpNet;
+use tidings::services::{Catalog, Health, Instance};
+use tidings::{Member, Node, NodeId, Status};
+
+use super::addresses::Addresses;
+use super::names::below;
+
+pub(super) struct Directory {
+    pub(super) node: Node,
+    catalog: Arc<Catalog>,
+    /// The worst health of an instance that is found.
+    health_max: Health,
+    distances: Mutex<Distances>,
+    owners: Mutex<Owners>,
+}
+
+/// A member or an external node.
+pub(super) struct Machine {
+    pub(super) addresses: Option<Addresses>,
+    pub(super) tags: BTreeMap<String, String>,
+}
+
+/// Whose an address is: a name, and `node` or `service`.
+pub(super) type Owner = (String, &'static str);
+
+/// Round trips from this node, kept for a while so that most queries need not wait for its task.
+struct Distances {
+    since: Instant,
+    known: HashMap<NodeId, Duration>,
+}
+
+/// The owners of all addresses when the catalog had this index. Only reverse queries build it.
+#[derive(Default)]
+struct Owners {
+    index: Option<u64>,
+    by_address: BTreeMap<IpAddr, Owner>,
+}
+
+impl Directory {
+    pub(super) fn new(node: Node, only_passing: bool) -> Directory {
+        Directory {
+            catalog: node.catalog(),
+            node,
+            health_max: if only_passing { Health::Passing } else { Health::Warning },
+            distances: Mutex::new(Distances { since: Instant::now(), known: HashMap::new() }),
+            owners: Mutex::default(),
+        }
+    }
+
+    /// The healthy instances. The nearest come first, in random order.
+    pub(super) async fn instances(&self, service: &str, tag: Option<&str>) -> Vec<Arc<Instance>> {
+        let has_tag =
+            |i: &Instance| tag.is_none_or(|tag| i.service.tags.iter().any(|t| same(t, tag)));
+        let usable = |i: &&Arc<Instance>| i.health() <= self.health_max && has_tag(i);
+        let listing = self.catalog.service_in_any_case(service);
+        let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
+        fastrand::shuffle(&mut instances);
+        if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
+            self.measure(&instances).await;
+            let known = &locked(&self.distances).known;
+            let distance = |i: &Arc<Instance>| known.get(&i.host.id).copied();
+            let nearest = instances.iter().filter_map(distance).min().unwrap_or_default();
+            let near = nearest.saturating_add(EQUALLY_NEAR);
+            instances.sort_by_cached_key(|i| distance(i).is_some_and(|d| d > near));
+        }
+        instances
+    }
+
+    pub(super) fn machine(&self, name: &str) -> Option<Machine> {
+        let members = self.node.members();
+        let exact = members.get(name).filter(is_present);
+        let others = members.iter().filter(|m| is_present(m) && same(&m.name, name));
+        if let Some(member) = exact.or_else(|| others.min_by_key(|member| member.status)) {
+            let addresses = Some(Addresses::of_ip(member.addr.ip()));
+            return Some(Machine { addresses, tags: member.tags.clone() });
+        }
+        let host = self.catalog.external_host(name)?;
+        Some(Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() })
+    }
+
+    /// The owner of the first known address in a network. A node comes before a service.
+    pub(super) fn owner(&self, network: IpNet) -> Option<Owner> {
+        let (mut owners, index) = (locked(&self.owners), *self.catalog.latest().borrow());
+        if owners.index != Some(index) {
+            *owners = Owners { index: Some(index), by_address: self.all_owners() };
+        }
+        let mut inside = owners.by_address.range(network.network()..=network.broadcast());
+        inside.next().map(|(_, owner)| owner.clone())
+    }
+
+    /// Whether the name of a service, with or without a tag, ends with these labels.
+    pub(super) fn has_services_below(&self, labels: &str) -> bool {
+        let names = self.catalog.names().borrow().clone();
+        names.tags.iter().any(|(name, tags)| {
+            let is_end_of_a_tag = |end| tags.iter().any(|tag| below(tag, end).is_some());
+            below(name, labels).is_some() || below(labels, name).is_some_and(is_end_of_a_tag)
+        })
+    }
+
+    pub(super) fn has_tag(&self, tag: &str) -> bool {
+        let names = self.catalog.names().borrow().clone();
+        names.tags.values().flatten().any(|known| same(known, tag))
+    }
+
+    pub(super) fn has_machines_below(&self, labels: &str) -> bool {
+        self.node.members().iter().any(|m| is_present(&m) && below(&m.name, labels).is_some())
+            || self.catalog.external_hosts().iter().any(|h| below(&h.name, labels).is_some())
+    }
+
+    fn all_owners(&self) -> BTreeMap<IpAddr, Owner> {
+        let mut owners = BTreeMap::new();
+        let mut add = |ip: IpAddr, name: &str, kind| {
+            owners.entry(ip.to_canonical()).or_insert_with(|| (name.to_owned(), kind));
+        };
+        let members = self.node.members();
+        for member in members.healthy().chain(members.iter().filter(is_present)) {
+            add(member.addr.ip(), &member.name, "node");
+        }
+        for host in self.catalog.external_hosts() {
+            let addresses = Addresses::of_host(&host);
+            addresses.iter().flat_map(Addresses::ips).for_each(|ip| add(ip, &host.name, "node"));
+        }
+        let names = self.catalog.names().borrow().clone();
+        for name in names.tags.keys() {
+            for instance in &self.catalog.service(name).instances {
+                Addresses::ips_of_service(&instance.service)
+                    .for_each(|ip| add(ip, name, "service"));
+            }
+        }
+        owners
+    }
+
+    /// Learns the distances of the members among these hosts. External nodes have none.
+    async fn measure(&self, instances: &[Arc<Instance>]) {
+        let missing: HashSet<NodeId> = {
+            let mut distances = locked(&self.distances);
+            if distances.since.elapsed() > DISTANCES_KEPT {
+                *distances = Distances { since: Instant::now(), known: HashMap::new() };
+            }
+            let members = instances.iter().filter(|i| i.host.external.is_none()).map(|i| i.host.id);
+            members.filter(|id| !distances.known.contains_key(id)).collect()
+        };
+        if missing.is_empty() {
+            return;
+        }
+        let me = self.node.id();
+        let found = self.node.query(move |view, _| {
+            let far = |id| view.rtt(me, id).map_or(Duration::MAX, |rtt| rtt.estimate);
+            missing.into_iter().map(|id| (id, far(id))).collect::<Vec<_>>()
+        });
+        let found = found.await.unwrap_or_default(); // the node has stopped
+        locked(&self.distances).known.extend(found);
+    }
+}
+
+/// Instances whose round trip is at most this much longer than the shortest are equally near.
+const EQUALLY_NEAR: Duration = Duration::from_millis(2);
+const DISTANCES_KEPT: Duration = Duration::from_secs(1);
+
+fn is_present(member: &&Member) -> bool {
+    member.status != Status::Left
+}
+
+/// Whether a name is the one that was asked for, which is in lower case.
+fn same(name: &str, asked: &str) -> bool {
+    name.eq_ignore_ascii_case(asked) || (!name.is_ascii() && name.to_lowercase() == asked)
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

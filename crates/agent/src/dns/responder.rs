@@ -1,0 +1,140 @@
+//! Reads a query, and has the zone or the recursors answer it.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::pin::Pin;
+
+use hickory_proto::op::{Message, OpCode, ResponseCode};
+use hickory_proto::rr::{DNSClass, RecordType};
+
+use super::recursors::Recursors;
+use super::reply::{Answer, Reply, Transport};
+use super::zone::Zone;
+
+pub(super) struct Responder {
+    zone: Zone,
+    recursors: Recursors,
+    /// Chooses the records of truncated replies. It differs between agents, which spreads the load.
+    seed: u64,
+}
+
+pub(super) enum Outcome {
+    /// The bytes are no query.
+    Silence,
+    Ready(Vec<u8>),
+    /// The reply waits for a recursor, which must not delay other queries.
+    Later {
+        bytes_max: usize,
+        reply: Pin<Box<dyn Future<Output = Vec<u8>> + Send>>,
+    },
+}
+
+impl Responder {
+    pub(super) fn new(zone: Zone, recursors: Recursors) -> Responder {
+        let mut hasher = DefaultHasher::new();
+        zone.node_name().hash(&mut hasher);
+        Responder { zone, recursors, seed: hasher.finish() }
+    }
+
+    pub(super) async fn respond(&self, bytes: &[u8], transport: Transport) -> Outcome {
+        let query = match read(bytes) {
+            Ok(query) => query,
+            Err(outcome) => return outcome,
+        };
+        let reply = self.reply_to(&query, transport);
+        let bytes_max = reply.bytes_max();
+        if let Some(code) = refusal(&query) {
+            return Outcome::Ready(reply.encode(Answer::error(code)));
+        }
+        let asked = &query.queries[0];
+        let answer = match asked.query_class {
+            DNSClass::IN | DNSClass::ANY => self.zone.answer(asked, self.recursors.exist()).await,
+            _ => Some(Answer::error(ResponseCode::Refused)),
+        };
+        let needs_recursor = answer.as_ref().is_none_or(|answer| !answer.outside.is_empty());
+        let turn = needs_recursor.then(|| self.recursors.turn()).flatten();
+        match (answer, turn) {
+            (Some(answer), None) => Outcome::Ready(reply.encode(answer)),
+            (Some(mut answer), Some(turn)) => {
+                let kind = asked.query_type;
+                let reply = Box::pin(async move {
+                    turn.complete(&mut answer, kind).await;
+                    reply.encode(answer)
+                });
+                Outcome::Later { bytes_max, reply }
+            }
+            (None, Some(turn)) => {
+                let reply = Box::pin(async move {
+                    match turn.ask(query, transport).await {
+                        Some(foreign) => reply.relay(foreign),
+                        None => reply.encode(Answer::error(ResponseCode::ServFail)),
+                    }
+                });
+                Outcome::Later { bytes_max, reply }
+            }
+            (None, None) if self.recursors.exist() => {
+                Outcome::Ready(reply.encode(Answer::error(ResponseCode::ServFail)))
+            }
+            (None, None) => Outcome::Ready(reply.encode(Answer::error(ResponseCode::Refused))),
+        }
+    }
+
+    /// An empty, truncated reply, after which the client asks again over TCP.
+    pub(super) fn send_to_tcp(&self, bytes: &[u8]) -> Outcome {
+        match read(bytes) {
+            Ok(query) => Outcome::Ready(self.reply_to(&query, Transport::Datagram).truncated()),
+            Err(outcome) => outcome,
+        }
+    }
+
+    fn reply_to(&self, query: &Message, transport: Transport) -> Reply {
+        Reply::to(query, transport, self.recursors.exist(), self.seed)
+    }
+}
+
+/// Reads a query, or says what the sender of other bytes gets.
+fn read(bytes: &[u8]) -> Result<Message, Outcome> {
+    let Some(&[id_high, id_low, flags, ..]) = bytes.first_chunk::<12>() else {
+        return Err(Outcome::Silence);
+    };
+    if flags & 0x80 != 0 {
+        return Err(Outcome::Silence); // two servers would answer each other for ever
+    }
+    Message::from_vec(bytes).map_err(|_| {
+        let id = u16::from_be_bytes([id_high, id_low]);
+        let refusal = Message::error_msg(id, OpCode::Query, ResponseCode::FormErr);
+        refusal.to_vec().map_or(Outcome::Silence, Outcome::Ready)
+    })
+}
+
+/// Why a message is not the one kind that is answered: a query with one question.
+fn refusal(query: &Message) -> Option<ResponseCode> {
+    let [asked] = &query.queries[..] else { return Some(ResponseCode::FormErr) };
+    let transfer = matches!(asked.query_type, RecordType::AXFR | RecordType::IXFR);
+    if query.metadata.op_code != OpCode::Query || transfer {
+        return Some(ResponseCode::NotImp);
+    }
+    query.edns.as_ref().is_some_and(|edns| edns.version() > 0).then_some(ResponseCode::BADVERS)
+}
+
+#[cfg(test)]
+mod tests {
+    use hickory_proto::op::Query;
+    use hickory_proto::rr::Name;
+
+    use super::*;
+
+    #[test]
+    fn malformed_queries_get_an_error_and_responses_nothing() {
+        let mut query = Message::query();
+        query.add_query(Query::query(Name::from_ascii("consul.").unwrap(), RecordType::A));
+        let bytes = query.to_vec().unwrap();
+        assert!(read(&bytes).is_ok());
+        let Err(Outcome::Ready(refusal)) = read(&bytes[..bytes.len() - 1]) else { panic!() };
+        let refusal = Message::from_vec(&refusal).unwrap();
+        assert_eq!(refusal.metadata.response_code, ResponseCode::FormErr);
+        assert_eq!(refusal.metadata.id, query.metadata.id);
+        let is_ignored = |bytes: &[u8]| matches!(read(bytes), Err(Outcome::Silence));
+        assert!(is_ignored(&query.into_response().to_vec().unwrap()));
+        assert!((0..12).all(|size| is_ignored(&bytes[..size])));
+    }
+}
