@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use tidings::Service;
 use tidings::services::{Check, Health, Weights};
-use tidings_settings::duration;
+use tidings::{Error, Service};
 
 use super::document::Fields;
-use super::{address, probe};
+use super::{address, mesh, probe};
 
 /// A service with the checks that its agent runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -108,7 +106,7 @@ impl Probe {
         }
     }
 
-    fn tls(&self) -> Option<&Tls> {
+    pub(super) fn tls(&self) -> Option<&Tls> {
         match self {
             Probe::Http(probe) => Some(&probe.tls),
             Probe::Tcp(_, tls) | Probe::Grpc(_, tls) => tls.as_ref(),
@@ -160,31 +158,11 @@ impl Definition {
             }
             checks.push(read);
         }
+        let records = || checks.iter().map(|check| check.record(Health::Critical));
+        mesh::read(fields, &mut service, |service| admit(service, records()).is_ok());
         fields.warn_of_unused("a service");
         Ok(Definition { service, checks })
     }
-}
-
-/// A service as a document that `Definition::read` accepts.
-pub(super) fn document<'a>(
-    service: &Service,
-    checks: impl Iterator<Item = &'a CheckDefinition>,
-) -> Value {
-    let address = |(tag, (address, port)): (&String, &(String, u16))| {
-        (tag.clone(), json!({ "Address": address, "Port": port }))
-    };
-    json!({
-        "ID": service.id,
-        "Name": service.name,
-        "Tags": service.tags,
-        "Address": service.address,
-        "Port": service.port,
-        "Meta": service.meta,
-        "TaggedAddresses":
-            service.tagged_addresses.iter().map(address).collect::<serde_json::Map<_, _>>(),
-        "Weights": { "Passing": service.weights.passing, "Warning": service.weights.warning },
-        "Checks": checks.map(CheckDefinition::document).collect::<Vec<_>>(),
-    })
 }
 
 impl CheckDefinition {
@@ -240,53 +218,6 @@ impl CheckDefinition {
         Ok(check)
     }
 
-    /// The check as a document that `read` accepts.
-    pub(crate) fn document(&self) -> Value {
-        let mut document = json!({
-            "CheckID": self.id,
-            "Name": self.name,
-            "Notes": self.notes,
-            "Interval": duration::show(self.interval),
-            "Timeout": duration::show(self.timeout),
-            "SuccessBeforePassing": self.passing_after,
-            "FailuresBeforeWarning": self.warning_after,
-            "FailuresBeforeCritical": self.critical_after,
-            "DeregisterCriticalServiceAfter": self.deregister_after.map(duration::show),
-            "Status": self.initial.map(Health::as_str),
-        });
-        match &self.probe {
-            Probe::Ttl(ttl) => document["TTL"] = json!(duration::show(*ttl)),
-            Probe::Tcp(addr, tls) => {
-                document["TCP"] = json!(addr);
-                document["TCPUseTLS"] = json!(tls.is_some());
-            }
-            Probe::Impossible { .. } => {}
-            Probe::Script(args) => document["Args"] = json!(args),
-            Probe::Grpc(addr, tls) => {
-                document["GRPC"] = json!(addr);
-                document["GRPCUseTLS"] = json!(tls.is_some());
-            }
-            Probe::Alias { node, service } => {
-                document["AliasNode"] = json!(node);
-                document["AliasService"] = json!(service);
-            }
-            Probe::Http(HttpProbe { url, method, headers, body, redirects, .. }) => {
-                let mut lists: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-                headers.iter().for_each(|(name, value)| lists.entry(name).or_default().push(value));
-                document["HTTP"] = json!(url);
-                document["Method"] = json!(method);
-                document["Header"] = json!(lists);
-                document["Body"] = json!(body);
-                document["DisableRedirects"] = json!(!redirects);
-            }
-        }
-        if let Some(tls) = self.probe.tls() {
-            document["TLSSkipVerify"] = json!(tls.skip_verify);
-            document["TLSServerName"] = json!(tls.server_name);
-        }
-        document
-    }
-
     /// The check as other nodes see it.
     pub(crate) fn record(&self, health: Health) -> Check {
         let mut check = Check::new(&self.id);
@@ -296,6 +227,12 @@ impl CheckDefinition {
         check.health = health;
         check
     }
+}
+
+/// Refuses a service that is too large with these checks. Of equal ids, the last one counts.
+pub(super) fn admit(service: &Service, checks: impl Iterator<Item = Check>) -> Result<(), Error> {
+    let checks: BTreeMap<String, Check> = checks.map(|check| (check.id.clone(), check)).collect();
+    Service { checks: checks.into_values().collect(), ..service.clone() }.check_limits()
 }
 
 fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, String> {
@@ -317,7 +254,10 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::checks::store::StoredService;
 
     fn read(text: &str) -> Result<Definition, String> {
         Definition::read(&Fields::parse(text.as_bytes()).unwrap(), Source::Http)
@@ -326,7 +266,7 @@ mod tests {
     #[test]
     fn documents_of_both_spellings_give_the_same_definition() {
         let short =
-            r#"{"name": "web", "port": 80, "check": {"ttl": "10s"}, "enabletagoverride": true}"#;
+            r#"{"name": "web", "port": 80, "check": {"ttl": "10s"}, "enabletagoverride": false}"#;
         let long =
             r#"{"Name": "web", "ID": "web", "Port": 80, "Checks": [{"TTL": "10s"}], "Check": {}}"#;
         let definition = read(short).unwrap();
@@ -353,12 +293,17 @@ mod tests {
         ];
         let text = format!(
             r#"{{"Name": "web", "Tags": ["a"], "Meta": {{"k": "v"}}, "Weights": {{"Passing": 5}},
+                "Kind": "connect-proxy", "Proxy": {{"local_service_port": 1}},
+                "Connect": {{"Native": true}}, "EnableTagOverride": true,
                 "TaggedAddresses": {{"wan": {{"Address": "1.1.1.1", "Port": 1}}}}, "Checks": [{}]}}"#,
             checks.join(",")
         );
         let definition = read(&text).unwrap();
-        let document = document(&definition.service, definition.checks.iter());
-        assert_eq!(read(&document.to_string()).unwrap(), definition);
+        assert_eq!(definition.service.proxy, r#"{"LocalServicePort":1}"#);
+        let stored = StoredService::new(&definition.service, definition.checks.iter());
+        let fields = Fields::parse(&serde_json::to_vec(&stored).unwrap()).unwrap();
+        assert_eq!(Definition::read(&fields, Source::Http).unwrap(), definition);
+        assert_eq!(fields.warnings(), [""; 0]);
     }
 
     #[test]

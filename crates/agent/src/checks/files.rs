@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
-use super::definition::{CheckDefinition, Definition, Source};
+use super::definition::{CheckDefinition, Definition, Source, admit};
 use super::document::Fields;
 use super::formats::{self, Content};
 
@@ -263,9 +263,8 @@ fn outer_check(
 }
 
 fn check_limits(Definition { service, checks }: &Definition) -> Result<(), String> {
-    let mut record = service.clone();
-    record.checks = checks.iter().map(|check| check.record(Default::default())).collect();
-    record.check_limits().map_err(|error| error.to_string())
+    let records = checks.iter().map(|check| check.record(Default::default()));
+    admit(service, records).map_err(|error| error.to_string())
 }
 
 fn twice(what: &str, id: &str, other: &Path) -> String {

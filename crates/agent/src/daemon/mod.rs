@@ -4,6 +4,7 @@
 pub(crate) mod systemd;
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,7 +98,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let wanted = loaded.settings.http;
     let guard = Guard::new(&loaded, wanted)?;
-    let services = service_files(&loaded.settings)?;
+    let services = service_files(&loaded.settings, checks::read_files)?;
     let data_dir = loaded.settings.data_dir.clone();
     let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
     let listener = http::listen(wanted).map_err(|error| {
@@ -157,6 +158,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
             },
         }
     }
+    app.registrar.close().await;
     node.stop().await;
     tracing::info!("agent ended");
     Ok(())
@@ -175,9 +177,12 @@ fn warn_about(settings: &Settings, node: &Node) {
 }
 
 /// The services and checks that are defined in files.
-fn service_files(settings: &Settings) -> Result<Defined, Failure> {
+fn service_files(
+    settings: &Settings,
+    read: impl FnOnce(&Path, bool) -> Result<Defined, String>,
+) -> Result<Defined, Failure> {
     let Some(path) = &settings.services else { return Ok(Defined::default()) };
-    checks::read_files(path, settings.scripts).map_err(Failure::Misuse)
+    read(path, settings.scripts).map_err(Failure::Misuse)
 }
 
 async fn start(settings: &Settings) -> Result<Node, Failure> {
@@ -275,7 +280,8 @@ async fn reload_settings(
     log: &Log,
 ) -> Result<Reloaded, Failure> {
     let guard = Guard::new(&newer, running.settings.http)?;
-    let services = service_files(&newer.settings)?;
+    let services =
+        service_files(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
     let (mut changed, restart) = running.differing(&newer);
     apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
         |error| match error {

@@ -33,9 +33,11 @@ mod network;
 mod overload;
 mod plan;
 mod receipts;
+mod registration;
 mod releases;
 #[cfg(target_os = "linux")]
 mod rollback;
+mod service_files;
 mod services;
 mod sessions;
 mod sim_epidemic;

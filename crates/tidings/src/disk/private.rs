@@ -9,9 +9,16 @@ use std::path::Path;
 use super::files::{DATA_FILE, LOCK_FILE, TEMP_FILE};
 use super::{last_key, sector};
 
-/// The last one belongs to the agent.
-const FILES: [&str; 6] =
-    [LOCK_FILE, DATA_FILE, TEMP_FILE, sector::FILE, last_key::FILE, "services.json"];
+/// The last two belong to the agent.
+const FILES: [&str; 7] = [
+    LOCK_FILE,
+    DATA_FILE,
+    TEMP_FILE,
+    sector::FILE,
+    last_key::FILE,
+    "services.json",
+    "services.journal",
+];
 
 /// Options to open a file for reading and writing. A new file is private.
 pub(super) fn file() -> OpenOptions {

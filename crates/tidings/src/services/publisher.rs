@@ -2,7 +2,7 @@
 //! from what this node offers: after a refusal, under a new identity, or when another node has
 //! changed them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,16 @@ use crate::errors::{Error, Stopped};
 pub(crate) struct Offers {
     pub(super) services: BTreeMap<String, Arc<Service>>,
     pub(super) revision: u64,
+    /// The ids that the last revisions have changed, the oldest first.
+    recent: VecDeque<String>,
+}
+
+/// The offers that one turn of the publisher compares with their entries.
+#[derive(Default)]
+struct Scope {
+    offers: BTreeMap<String, Arc<Service>>,
+    /// The ids whose entries it reads. Without them, it reads all entries of this node.
+    ids: Option<BTreeSet<String>>,
 }
 
 impl Offers {
@@ -46,15 +56,36 @@ impl Offers {
         if self.services.get(&service.id).is_some_and(|known| **known == service) {
             return false;
         }
+        self.note(&service.id);
         self.services.insert(service.id.clone(), Arc::new(service));
-        self.revision += 1;
         true
     }
 
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let known = self.services.remove(id).is_some();
-        self.revision += u64::from(known);
+        if known {
+            self.note(id);
+        }
         known
+    }
+
+    fn note(&mut self, id: &str) {
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(id.to_owned());
+        self.revision += 1;
+    }
+
+    /// What has changed after this revision; everything, if there is none or it is too old.
+    fn since(&self, revision: Option<u64>) -> Scope {
+        let count = revision.and_then(|since| usize::try_from(self.revision - since).ok());
+        let Some(first) = count.and_then(|count| self.recent.len().checked_sub(count)) else {
+            return Scope { offers: self.services.clone(), ids: None };
+        };
+        let ids: BTreeSet<String> = self.recent.range(first..).cloned().collect();
+        let offer = |id: &String| Some((id.clone(), self.services.get(id)?.clone()));
+        Scope { offers: ids.iter().filter_map(offer).collect(), ids: Some(ids) }
     }
 }
 
@@ -107,10 +138,19 @@ impl Publisher {
     ) {
         let (mut absent, mut swept) = (BTreeSet::new(), Instant::now());
         let (mut me, mut former) = (*self.id.borrow(), None);
+        // The revision that the entries match, unless they were disturbed or the identity is new.
+        let mut matched = None;
         loop {
-            self.disturbed.borrow_and_update();
-            let offers = offered.borrow_and_update().clone();
-            let written = self.write(&offers.services).await;
+            let conditions = (*self.disturbed.borrow_and_update(), *self.id.borrow());
+            let since = matched.filter(|(_, then)| *then == conditions).map(|(since, _)| since);
+            let (revision, scope) = {
+                let offers = offered.borrow_and_update();
+                (offers.revision, offers.since(since))
+            };
+            let written = self.write(scope).await;
+            if written.is_ok() {
+                matched = Some((revision, conditions));
+            }
             if let Err(Error::Refused(CommandError::Full { .. })) = written {
                 self.make_room().await;
             }
@@ -132,7 +172,7 @@ impl Publisher {
                 Err(Error::Stopped) => return,
                 Err(Error::Refused(refused)) if is_transient(&refused) => {}
                 written => {
-                    let written = Written { upto: offers.revision, error: written.err() };
+                    let written = Written { upto: revision, error: written.err() };
                     progress.iter().for_each(|to| drop(to.send_replace(written.clone())));
                 }
             }
@@ -144,21 +184,26 @@ impl Publisher {
                 () = tokio::time::sleep(retry) => {}
             }
             if swept.elapsed() >= SWEEP_INTERVAL {
-                swept = Instant::now();
+                (swept, matched) = (Instant::now(), None);
                 absent = self.sweep(&absent).await;
             }
         }
         if !self.durable {
             // The other members see that this node has left, even if this fails.
-            let _ = self.write(&BTreeMap::new()).await;
+            let _ = self.write(Scope::default()).await;
         }
     }
 
     /// Writes and deletes entries until they match the offers.
-    async fn write(&self, offers: &BTreeMap<String, Arc<Service>>) -> Result<(), Error> {
+    async fn write(&self, Scope { offers, ids }: Scope) -> Result<(), Error> {
         let me = *self.id.borrow();
         let known = self.link.query(move |view| {
-            (view.entries(SERVICES, &me.0).collect::<Vec<_>>(), view.has_older_member())
+            let entry = |id: &String| view.entry(SERVICES, &[&me.0, id.as_bytes()].concat());
+            let entries: Vec<EntryView> = match ids {
+                Some(ids) => ids.iter().filter_map(entry).filter(|it| it.value.is_some()).collect(),
+                None => view.entries(SERVICES, &me.0).collect(),
+            };
+            (entries, view.has_older_member())
         });
         let (known, has_older_member) = known.await?;
         let mut known: BTreeMap<Vec<u8>, EntryView> =
@@ -275,3 +320,25 @@ const FORMER_WAIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const WRITES_IN_FLIGHT_MAX: usize = 64;
+/// Changes that are remembered. If the publisher is further behind, it compares all offers.
+const RECENT_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_compares_only_what_has_changed_unless_it_is_far_behind() {
+        let mut offers = Offers::default();
+        (0..2000).for_each(|n| assert!(offers.put(Service::new(format!("s{n}"), 1))));
+        let before = offers.revision;
+        assert!(offers.put(Service::new("s1", 2)) && offers.remove("s2"));
+        let scope = offers.since(Some(before));
+        assert_eq!(scope.ids, Some(["s1".to_owned(), "s2".to_owned()].into()));
+        assert_eq!(scope.offers.keys().collect::<Vec<_>>(), ["s1"]);
+        for since in [None, Some(offers.revision - RECENT_MAX as u64 - 1)] {
+            let scope = offers.since(since);
+            assert_eq!((scope.ids, scope.offers.len()), (None, 1999));
+        }
+    }
+}

@@ -6,6 +6,7 @@ mod coordinates;
 mod events;
 mod filter;
 mod health;
+mod local_health;
 mod services;
 mod shape;
 mod status;
@@ -46,9 +47,11 @@ fn discovery() -> Router<Arc<App>> {
         .route("/v1/agent/checks", get(services::checks))
         .route("/v1/agent/maintenance", put(services::maintain_node))
         .route("/v1/agent/service/register", put(services::register))
-        .route("/v1/agent/service/{id}", get(services::service))
+        .route("/v1/agent/service/{*id}", get(services::service))
         .route("/v1/agent/service/deregister/{*id}", put(services::deregister))
         .route("/v1/agent/service/maintenance/{*id}", put(services::maintain_service))
+        .route("/v1/agent/health/service/name/{*name}", get(local_health::by_name))
+        .route("/v1/agent/health/service/id/{*id}", get(local_health::by_id))
         .route("/v1/agent/check/register", put(services::register_check))
         .route("/v1/agent/check/deregister/{*id}", put(services::deregister_check))
         .route("/v1/agent/check/pass/{*id}", put(services::pass))

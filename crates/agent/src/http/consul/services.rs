@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::filter::{Element, Filter};
 use super::shape;
-use crate::checks::{CheckDefinition, Definition, Fields, Source};
+use crate::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use crate::http::server::blocking::{IndexKind, ReadResult, Wait};
 use crate::http::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
 use crate::http::server::query::Query;
@@ -38,9 +38,7 @@ pub(super) async fn service(
     query: Query,
 ) -> Result<Response, ApiError> {
     let read = || async {
-        let services = app.registrar.services();
-        let own = services.iter().find(|service| service.id == id);
-        let own = own.ok_or_else(|| unknown("service", &id))?;
+        let own = &app.registrar.service(&id).ok_or_else(|| unknown("service", &id))?;
         let value = shape::service(own, 1, 1);
         let hash = blake3::hash(value.to_string().as_bytes());
         let hash = u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"));
@@ -71,17 +69,20 @@ pub(super) async fn register(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let definition = Definition::read(&fields(body).await?, Source::Http).map_err(ApiError::bad)?;
-    let only = query.has("replace-existing-checks");
+    const REPLACE: &str = "replace-existing-checks";
+    let fields = fields(body).await?;
+    let definition = Definition::read(&fields, Source::Http).map_err(ApiError::bad)?;
+    let only = truth(&query, REPLACE).unwrap_or(query.has(REPLACE));
     let id = definition.service.id.clone();
-    changed(&app, app.registrar.register(definition, only)?, Some(&id)).await
+    app.registrar.register(definition, only, fields.warnings())?;
+    changed(&app, true, Some(&id)).await
 }
 
 pub(super) async fn deregister(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    changed(&app, app.registrar.deregister(&id)?, Some(&id)).await
+    changed(&app, app.registrar.deregister(&id), Some(&id)).await
 }
 
 pub(super) async fn register_check(
@@ -96,7 +97,7 @@ pub(super) async fn register_check(
     };
     let check =
         CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
-    let known = app.registrar.add_check(check, service.as_deref())?;
+    let known = app.registrar.add_check(check, service.as_deref(), fields.warnings())?;
     changed(&app, known, service.as_deref()).await
 }
 
@@ -105,7 +106,7 @@ pub(super) async fn deregister_check(
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
     let service = app.registrar.service_of(&id);
-    if !app.registrar.remove_check(&id)? {
+    if !app.registrar.remove_check(&id) {
         return Err(unknown("check", &id));
     }
     changed(&app, true, service.as_deref()).await
@@ -150,9 +151,14 @@ pub(super) async fn update(
 }
 
 async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, ApiError> {
-    if !app.registrar.report(id, health, output) {
-        return Err(unknown("check", id));
-    }
+    app.registrar.report(id, health, output).map_err(|refusal| match refusal {
+        Unreported::Unknown => unknown("check", id),
+        // Clients of Consul recognise this status and the start of the text.
+        Unreported::Contradicted(found) => ApiError::internal(format!(
+            "CheckID {id:?} does not have associated TTL: this agent runs it, and its result is {}",
+            found.as_str()
+        )),
+    })?;
     published(app, app.registrar.service_of(id).as_deref()).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -177,10 +183,19 @@ pub(super) async fn maintain_node(
 /// The reason, or `None` to end the maintenance.
 fn maintenance(query: &Query) -> Result<Option<String>, ApiError> {
     let reason = query.text("reason").filter(|reason| !reason.is_empty());
-    match query.text("enable").as_deref() {
-        Some("true" | "1") => Ok(Some(reason.unwrap_or_else(|| NO_REASON.to_owned()))),
-        Some("false" | "0") => Ok(None),
-        _ => Err(ApiError::bad("enable: expected enable=true or enable=false")),
+    match truth(query, "enable") {
+        Some(true) => Ok(Some(reason.unwrap_or_else(|| NO_REASON.to_owned()))),
+        Some(false) => Ok(None),
+        None => Err(ApiError::bad("enable: expected enable=true or enable=false")),
+    }
+}
+
+/// The value of a parameter that says yes or no, in the words of any client.
+fn truth(query: &Query, name: &str) -> Option<bool> {
+    match query.text(name)?.to_lowercase().as_str() {
+        "true" | "t" | "1" | "yes" | "on" => Some(true),
+        "false" | "f" | "0" | "no" | "off" => Some(false),
+        _ => None,
     }
 }
 

@@ -1,0 +1,230 @@
+//! The services and checks of this agent. No change looks at other services than its own.
+//!
+//! The *owner* of a check is the id of its service, or [`NODE`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidings::services::{Check, Health};
+use tidings::{Error, Service};
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+
+use super::definition::{CheckDefinition, Probe};
+use super::files::Readable;
+use super::store::Record;
+
+/// The owner of the checks that concern the whole node. No service has this id.
+pub(super) const NODE: &str = "";
+/// Consul's ids for the checks that stand for maintenance mode. The second precedes a service's id.
+pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
+pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    services: BTreeMap<String, Registered>,
+    checks: BTreeMap<String, Running>,
+    /// The ids of the checks of each owner.
+    owned: BTreeMap<String, BTreeSet<String>>,
+    /// The reason of each owner that is in maintenance mode.
+    maintenance: BTreeMap<String, String>,
+    /// The owners that have changed since `take_changed`.
+    changed: BTreeSet<String>,
+    /// The warnings about each registration over HTTP that has any.
+    pub(super) warnings: BTreeMap<Subject, Vec<String>>,
+    pub(super) file_warnings: Vec<String>,
+    pub(super) readable: Readable,
+}
+
+#[derive(Debug)]
+pub(super) struct Registered {
+    /// Without checks.
+    pub(super) service: Service,
+    /// Whether it comes from a service file.
+    pub(super) from_file: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Running {
+    pub(super) definition: Arc<CheckDefinition>,
+    pub(super) owner: String,
+    /// Whether it comes from a service file.
+    pub(super) from_file: bool,
+    pub(super) health: Health,
+    pub(super) output: String,
+    /// The last result that the agent has found itself.
+    pub(super) found: Option<Health>,
+    /// Results in a row that were good or bad.
+    pub(super) successes: u16,
+    pub(super) failures: u16,
+    /// Wakes the check if the service has reported its health itself.
+    pub(super) reported: Arc<Notify>,
+    pub(super) _runner: Task,
+    /// Deregisters the service if it stays critical.
+    pub(super) removal: Option<Task>,
+}
+
+/// What a request has registered.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Service(String),
+    Check(String),
+}
+
+/// A task that ends when this is dropped.
+#[derive(Debug)]
+pub(super) struct Task(pub(super) AbortHandle);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl State {
+    pub(super) fn services(&self) -> &BTreeMap<String, Registered> {
+        &self.services
+    }
+
+    pub(super) fn checks(&self) -> &BTreeMap<String, Running> {
+        &self.checks
+    }
+
+    /// For results. The owner must stay the same.
+    pub(super) fn check_mut(&mut self, id: &str) -> Option<&mut Running> {
+        self.checks.get_mut(id)
+    }
+
+    pub(super) fn checks_of(&self, owner: &str) -> impl Iterator<Item = &Running> {
+        self.owned.get(owner).into_iter().flatten().map(|id| &self.checks[id])
+    }
+
+    pub(super) fn has_owner(&self, owner: &str) -> bool {
+        owner == NODE || self.services.contains_key(owner)
+    }
+
+    pub(super) fn put_service(&mut self, service: Service, from_file: bool) {
+        self.changed.insert(service.id.clone());
+        if from_file {
+            self.warnings.remove(&Subject::Service(service.id.clone()));
+        }
+        self.services.insert(service.id.clone(), Registered { service, from_file });
+    }
+
+    /// Removes a service with its checks. Returns false if there is no such service.
+    pub(super) fn remove_service(&mut self, id: &str) -> bool {
+        if self.services.remove(id).is_none() {
+            return false;
+        }
+        self.retain_checks(id, |_| false);
+        self.set_maintenance(id, None);
+        self.warnings.remove(&Subject::Service(id.to_owned()));
+        true
+    }
+
+    /// Replaces the check with the same id, whoever owns it.
+    pub(super) fn put_check(&mut self, running: Running) {
+        let id = running.definition.id.clone();
+        self.unlist(&id);
+        self.changed.insert(running.owner.clone());
+        self.owned.entry(running.owner.clone()).or_default().insert(id.clone());
+        self.checks.insert(id, running);
+    }
+
+    /// Returns false if there is no such check.
+    pub(super) fn remove_check(&mut self, id: &str) -> bool {
+        self.warnings.remove(&Subject::Check(id.to_owned()));
+        self.unlist(id).is_some()
+    }
+
+    fn unlist(&mut self, id: &str) -> Option<()> {
+        let owner = self.checks.remove(id)?.owner;
+        if self.owned.get_mut(&owner).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
+            self.owned.remove(&owner);
+        }
+        self.changed.insert(owner);
+        Some(())
+    }
+
+    pub(super) fn retain_checks(&mut self, owner: &str, keep: impl Fn(&Running) -> bool) {
+        let ended = self.checks_of(owner).filter(|running| !keep(running));
+        for id in ended.map(|running| running.definition.id.clone()).collect::<Vec<_>>() {
+            self.remove_check(&id);
+        }
+    }
+
+    pub(super) fn set_maintenance(&mut self, owner: &str, reason: Option<String>) {
+        match reason {
+            Some(reason) => self.maintenance.insert(owner.to_owned(), reason),
+            None => self.maintenance.remove(owner),
+        };
+        self.changed.insert(owner.to_owned());
+    }
+
+    /// The check that takes an owner out of use while it is in maintenance mode.
+    pub(super) fn maintenance_check(&self, owner: &str) -> Option<Check> {
+        self.maintenance.get(owner).map(|reason| maintenance_check(owner, reason))
+    }
+
+    pub(super) fn take_changed(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// The checks of an owner as other nodes see them.
+    pub(super) fn results(&self, owner: &str) -> Vec<Check> {
+        let results = self.checks_of(owner).map(|it| it.definition.record(it.health));
+        results.chain(self.maintenance_check(owner)).collect()
+    }
+
+    /// What has to survive a restart of an owner.
+    pub(super) fn record(&self, owner: &str) -> Record {
+        let service = self.services.get(owner).filter(|registered| !registered.from_file);
+        // A request can replace the service of a file and leave its checks. Some run only from files.
+        let is_kept = |check: &&Running| match check.definition.probe {
+            Probe::Script(_) | Probe::Impossible { .. } => false,
+            _ => service.is_some() || !check.from_file,
+        };
+        let checks = self.checks_of(owner).filter(is_kept);
+        Record {
+            service: service.map(|registered| registered.service.clone()),
+            checks: checks.map(|running| running.definition.clone()).collect(),
+            maintenance: self.maintenance.get(owner).cloned(),
+        }
+    }
+
+    /// Refuses a check that would replace one of another owner, which would look healthy then.
+    pub(super) fn admit_check(&self, owner: &str, id: &str) -> Result<(), Error> {
+        let other = match self.checks.get(id).map(|running| running.owner.as_str()) {
+            Some(NODE) if owner != NODE => "the node".to_owned(),
+            Some(other) if other != owner => format!("{other:?}"),
+            _ => return Ok(()),
+        };
+        let expected = format!("a check ID other than {id:?}, which belongs to {other}");
+        Err(Error::Service { id: owner.to_owned(), expected })
+    }
+}
+
+pub(super) fn maintenance_check(owner: &str, reason: &str) -> Check {
+    let (id, name) = match owner {
+        NODE => (NODE_MAINTENANCE.to_owned(), "Node Maintenance Mode"),
+        id => (format!("{SERVICE_MAINTENANCE}{id}"), "Service Maintenance Mode"),
+    };
+    let mut check = Check::new(id);
+    (check.name, check.notes) = (name.to_owned(), reason.to_owned());
+    check.kind = "maintenance".to_owned();
+    check
+}
+
+/// The id of the service, unless the owner is the node.
+pub(super) fn service_id(owner: &str) -> Option<&str> {
+    Some(owner).filter(|owner| *owner != NODE)
+}
+
+impl Subject {
+    pub(super) fn warning(&self, text: &str) -> String {
+        match self {
+            Subject::Service(id) => format!("service {id:?}, registered over HTTP: {text}"),
+            Subject::Check(id) => format!("check {id:?}, over HTTP: {text}"),
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The JSON of `services.json`, and of each write in its journal. Services and checks are written as
+//! clients register them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::Value;
+use tidings::Service;
+use tidings::services::Health;
+use tidings_settings::duration;
+
+use super::{Record, Records, Saved};
+use crate::checks::state::NODE;
+use crate::checks::{CheckDefinition, Definition, Fields, Probe, Source};
+
+#[derive(Default, Serialize)]
+pub(super) struct Document<'a> {
+    saved_at: String,
+    /// In the journal: the services whose records this replaces or deletes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    replaces: Vec<&'a str>,
+    services: Vec<StoredService<'a>>,
+    /// Checks of the node.
+    checks: Vec<StoredCheck<'a>>,
+    /// Release 0.1 does not start if it finds a check with TLS in the lists that it knows.
+    tls_services: Vec<StoredService<'a>>,
+    tls_checks: Vec<StoredCheck<'a>>,
+    /// Checks that were added to services from files.
+    added_checks: Vec<StoredCheck<'a>>,
+    /// The reasons for maintenance mode: that of the node, and those of services.
+    maintenance: Option<&'a str>,
+    maintained: BTreeMap<&'a str, &'a str>,
+}
+
+impl<'a> Document<'a> {
+    pub(super) fn of(records: &'a Records, at: Timestamp) -> Document<'a> {
+        let mut document = Document { saved_at: at.to_string(), ..Document::default() };
+        records.iter().for_each(|(owner, record)| document.add(owner, record));
+        document
+    }
+
+    pub(super) fn of_changes(changes: &'a Records, at: Timestamp) -> Document<'a> {
+        Document {
+            replaces: changes.keys().map(String::as_str).collect(),
+            ..Document::of(changes, at)
+        }
+    }
+
+    fn add(&mut self, owner: &'a str, record: &'a Record) {
+        let checks = record.checks.iter().map(Arc::as_ref);
+        let needs_tls = |check: &CheckDefinition| check.probe.needs_tls();
+        match &record.service {
+            Some(service) if checks.clone().any(needs_tls) => {
+                self.tls_services.push(StoredService::new(service, checks));
+            }
+            Some(service) => self.services.push(StoredService::new(service, checks)),
+            None if owner == NODE => checks.for_each(|check| {
+                let list = if needs_tls(check) { &mut self.tls_checks } else { &mut self.checks };
+                list.push(StoredCheck::new(check));
+            }),
+            None => {
+                self.added_checks.extend(checks.map(|check| StoredCheck {
+                    service_id: Some(owner),
+                    ..StoredCheck::new(check)
+                }))
+            }
+        }
+        match (owner, record.maintenance.as_deref()) {
+            (NODE, reason) => self.maintenance = reason,
+            (id, reason) => self.maintained.extend(reason.map(|reason| (id, reason))),
+        }
+    }
+}
+
+/// Reads a document, and adds it to what is known.
+pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
+    let (fields, records) = (Fields::parse(text)?, &mut saved.records);
+    for owner in fields.texts("replaces")? {
+        records.remove(&owner);
+    }
+    for service in [fields.objects("services")?, fields.objects("tls_services")?].concat() {
+        let Definition { service, checks } = Definition::read(&service, Source::Http)?;
+        let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
+        records.insert(id, Record { service: Some(service), checks, maintenance: None });
+    }
+    for list in ["checks", "tls_checks", "added_checks"] {
+        for check in fields.objects(list)? {
+            let record = records.entry(check.text("ServiceID")?.unwrap_or_default()).or_default();
+            record.checks.push(Arc::new(CheckDefinition::read(&check, Source::Http, "", "")?));
+        }
+    }
+    let of_node = fields.text("maintenance")?.map(|reason| (NODE.to_owned(), reason));
+    for (owner, reason) in fields.map("maintained")?.into_iter().chain(of_node) {
+        records.entry(owner).or_default().maintenance = Some(reason);
+    }
+    saved.at = fields.text("saved_at")?.and_then(|text| text.parse().ok());
+    fields.warnings().iter().for_each(|warning| tracing::warn!("saved services: {warning}"));
+    Ok(())
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::checks) struct StoredService<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    name: &'a str,
+    tags: &'a [String],
+    address: &'a str,
+    port: u16,
+    meta: &'a BTreeMap<String, String>,
+    tagged_addresses: BTreeMap<&'a str, StoredAddress<'a>>,
+    weights: StoredWeights,
+    checks: Vec<StoredCheck<'a>>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    kind: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enable_tag_override: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connect: Option<Value>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct StoredAddress<'a> {
+    address: &'a str,
+    port: u16,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct StoredWeights {
+    passing: u16,
+    warning: u16,
+}
+
+impl<'a> StoredService<'a> {
+    pub(in crate::checks) fn new(
+        service: &'a Service,
+        checks: impl Iterator<Item = &'a CheckDefinition>,
+    ) -> StoredService<'a> {
+        let addresses = service.tagged_addresses.iter();
+        let addresses = addresses
+            .map(|(tag, (address, port))| (&**tag, StoredAddress { address, port: *port }));
+        let (passing, warning) = (service.weights.passing, service.weights.warning);
+        StoredService {
+            id: &service.id,
+            name: &service.name,
+            tags: &service.tags,
+            address: &service.address,
+            port: service.port,
+            meta: &service.meta,
+            tagged_addresses: addresses.collect(),
+            weights: StoredWeights { passing, warning },
+            checks: checks.map(StoredCheck::new).collect(),
+            kind: &service.kind,
+            enable_tag_override: service.enable_tag_override.then_some(true),
+            // These are JSON, or empty.
+            proxy: service.proxy.parse().ok(),
+            connect: service.connect.parse().ok(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct StoredCheck<'a> {
+    #[serde(rename = "CheckID")]
+    id: &'a str,
+    #[serde(rename = "ServiceID", skip_serializing_if = "Option::is_none")]
+    service_id: Option<&'a str>,
+    name: &'a str,
+    notes: &'a str,
+    interval: String,
+    timeout: String,
+    success_before_passing: u16,
+    failures_before_warning: u16,
+    failures_before_critical: u16,
+    deregister_critical_service_after: Option<String>,
+    status: Option<&'static str>,
+    #[serde(flatten)]
+    probe: Option<StoredProbe<'a>>,
+    #[serde(flatten)]
+    tls: Option<StoredTls<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged, rename_all_fields = "PascalCase")]
+enum StoredProbe<'a> {
+    Ttl {
+        #[serde(rename = "TTL")]
+        ttl: String,
+    },
+    Http {
+        #[serde(rename = "HTTP")]
+        url: &'a str,
+        method: &'a str,
+        header: BTreeMap<&'a str, Vec<&'a str>>,
+        body: &'a str,
+        disable_redirects: bool,
+    },
+    Tcp {
+        #[serde(rename = "TCP")]
+        target: &'a str,
+        #[serde(rename = "TCPUseTLS")]
+        tls: bool,
+    },
+    Grpc {
+        #[serde(rename = "GRPC")]
+        target: &'a str,
+        #[serde(rename = "GRPCUseTLS")]
+        tls: bool,
+    },
+    Alias {
+        alias_node: Option<&'a str>,
+        alias_service: Option<&'a str>,
+    },
+}
+
+#[derive(Serialize)]
+struct StoredTls<'a> {
+    #[serde(rename = "TLSSkipVerify")]
+    skip_verify: bool,
+    #[serde(rename = "TLSServerName")]
+    server_name: Option<&'a str>,
+}
+
+impl<'a> StoredCheck<'a> {
+    fn new(check: &'a CheckDefinition) -> StoredCheck<'a> {
+        StoredCheck {
+            id: &check.id,
+            service_id: None,
+            name: &check.name,
+            notes: &check.notes,
+            interval: duration::show(check.interval),
+            timeout: duration::show(check.timeout),
+            success_before_passing: check.passing_after,
+            failures_before_warning: check.warning_after,
+            failures_before_critical: check.critical_after,
+            deregister_critical_service_after: check.deregister_after.map(duration::show),
+            status: check.initial.map(Health::as_str),
+            probe: StoredProbe::new(&check.probe),
+            tls: check.probe.tls().map(|tls| StoredTls {
+                skip_verify: tls.skip_verify,
+                server_name: tls.server_name.as_deref(),
+            }),
+        }
+    }
+}
+
+impl<'a> StoredProbe<'a> {
+    fn new(probe: &'a Probe) -> Option<StoredProbe<'a>> {
+        Some(match probe {
+            Probe::Ttl(ttl) => StoredProbe::Ttl { ttl: duration::show(*ttl) },
+            Probe::Tcp(target, tls) => StoredProbe::Tcp { target, tls: tls.is_some() },
+            Probe::Grpc(target, tls) => StoredProbe::Grpc { target, tls: tls.is_some() },
+            Probe::Alias { node, service } => StoredProbe::Alias {
+                alias_node: node.as_deref(),
+                alias_service: service.as_deref(),
+            },
+            Probe::Http(http) => {
+                let mut header: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+                http.headers
+                    .iter()
+                    .for_each(|(name, value)| header.entry(name).or_default().push(value));
+                let (url, method, body) = (&http.url, &http.method, &http.body);
+                StoredProbe::Http { url, method, header, body, disable_redirects: !http.redirects }
+            }
+            Probe::Script(_) | Probe::Impossible { .. } => return None,
+        })
+    }
+}

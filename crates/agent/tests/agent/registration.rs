@@ -1,0 +1,169 @@
+//! Registrations and checks over HTTP, where clients of Consul rely on details.
+
+use std::fs;
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, eventually};
+
+fn register(agent: &Agent, query: &str, service: &Value) {
+    let path = format!("/v1/agent/service/register{query}");
+    let answer = agent.put(&path, service.to_string().as_bytes());
+    assert_eq!((answer.status, answer.text()), (200, String::new()));
+}
+
+fn put(agent: &Agent, path: &str) -> u16 {
+    agent.put(&format!("/v1/agent/{path}"), b"").status
+}
+
+/// The code and the text of `/v1/agent/health/service/`.
+fn health(agent: &Agent, path: &str) -> String {
+    let answer = agent.get(&format!("/v1/agent/health/service/{path}?format=text"));
+    assert_eq!(answer.header("x-consul-reason"), Some(answer.text().as_str()));
+    format!("{} {}", answer.status, answer.text())
+}
+
+fn ids(agent: &Agent, what: &str) -> Vec<String> {
+    agent.get(&format!("/v1/agent/{what}")).json().as_object().unwrap().keys().cloned().collect()
+}
+
+#[test]
+fn a_load_balancer_gets_the_worst_local_health_as_a_status_code() {
+    let agent = Agent::start("a", &[]);
+    register(&agent, "", &json!({ "Name": "team/web", "ID": "plain" }));
+    let check = json!({ "CheckID": "up", "TTL": "1h" });
+    register(&agent, "", &json!({ "Name": "team/web", "ID": "host/web:1", "Check": check }));
+    assert_eq!(agent.get("/v1/agent/service/host/web:1").json()["Service"], "team/web");
+    for (change, expected) in [
+        ("check/fail/up", "503 critical"),
+        ("check/warn/up", "429 warning"),
+        ("check/pass/up", "200 passing"),
+        ("service/maintenance/host/web:1?enable=True", "503 maintenance"),
+        ("check/deregister/_service_maintenance:host/web:1", "200 passing"),
+    ] {
+        assert_eq!(put(&agent, change), 200, "{change}");
+        assert_eq!(health(&agent, "name/team/web"), expected);
+        assert_eq!(health(&agent, "id/host/web:1"), expected);
+        assert_eq!(health(&agent, "id/plain"), "200 passing");
+    }
+    assert_eq!(put(&agent, "maintenance?enable=T"), 200);
+    let all = agent.get("/v1/agent/health/service/name/team/web");
+    let (status, plain) = (all.status, &all.json()[1]);
+    assert_eq!((status, &plain["AggregatedStatus"]), (503, &json!("maintenance")));
+    assert_eq!(plain["Service"]["ID"], "plain");
+    assert_eq!(plain["Checks"][0]["CheckID"], "_node_maintenance");
+    assert_eq!(put(&agent, "maintenance?enable=False"), 200);
+    assert_eq!(health(&agent, "id/plain"), "200 passing");
+
+    assert_eq!(health(&agent, "name/db"), "404 ServiceName db Not Found");
+    let unknown = agent.get("/v1/agent/health/service/name/a%0Ab");
+    assert_eq!((unknown.status, unknown.json()), (404, json!([])));
+    let unknown = agent.get("/v1/agent/health/service/id/db");
+    assert_eq!((unknown.status, &unknown.json()["Service"]), (404, &Value::Null));
+}
+
+#[test]
+fn other_checks_are_replaced_only_on_request() {
+    let agent = Agent::start("a", &[]);
+    for (value, remaining) in
+        [("=false", 1), ("=False", 1), ("=0", 1), ("", 0), ("=true", 0), ("=1", 0)]
+    {
+        register(&agent, "", &json!({ "Name": "web", "Check": { "TTL": "1h" } }));
+        register(&agent, &format!("?replace-existing-checks{value}"), &json!({ "Name": "web" }));
+        assert_eq!(ids(&agent, "checks").len(), remaining, "{value}");
+    }
+}
+
+#[test]
+fn an_empty_host_is_this_host_and_no_report_hides_a_failure() {
+    let agent = Agent::start("a", &[]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let target = format!(":{}", listener.local_addr().unwrap().port());
+    register(
+        &agent,
+        "",
+        &json!({ "Name": "web", "Check": { "TCP": target, "Interval": "200ms" } }),
+    );
+    eventually("it passes", || (health(&agent, "id/web") == "200 passing").then_some(()));
+    assert_eq!(put(&agent, "check/pass/service:web"), 200);
+    drop(listener);
+    eventually("it fails", || (health(&agent, "id/web") == "503 critical").then_some(()));
+    let refused = agent.put("/v1/agent/check/pass/service:web", b"");
+    assert_eq!(refused.status, 500);
+    assert!(refused.text().contains("does not have associated TTL"), "{}", refused.text());
+    assert_eq!(health(&agent, "id/web"), "503 critical");
+}
+
+#[test]
+fn what_consul_refuses_and_earlier_releases_accepted_gets_one_warning() {
+    let agent = Agent::start("a", &[]);
+    let check = json!({ "TTL": "1h", "HTTP": "http://127.0.0.1:1", "Interval": "1s" });
+    let sidecar = json!({ "SidecarService": {} });
+    let service = json!({
+        "Name": "web", "Address": "0.0.0.0", "Chek": check, "Checks": [check], "Connect": sidecar,
+    });
+    // The Go client sends the fields that it does not use.
+    let unused = json!({ "TTL": "1h", "Method": "", "Header": null, "TLSSkipVerify": false });
+    let clean = json!({ "Name": "db", "Namespace": "", "Check": unused });
+    for service in [&service, &service, &clean, &json!({ "Name": "last", "x": 1 })] {
+        register(&agent, "", service);
+    }
+    let log = eventually("the log is complete", || {
+        Some(agent.log()).filter(|it| it.contains("\"last\""))
+    });
+    for expected in [
+        "Chek is ignored: a service has no such field; did you mean Check?",
+        "Checks[0].HTTP is ignored: a check of the type ttl has no such field",
+        "Address = \"0.0.0.0\": expected an address that clients can reach",
+        "Connect.SidecarService is ignored",
+    ] {
+        assert_eq!(log.matches(expected).count(), 1, "{expected} in {log}");
+    }
+    assert!(!log.contains("\"db\""), "{log}");
+    assert_eq!(agent.get("/v1/agent/service/web").json()["Address"], "");
+}
+
+#[test]
+fn many_registrations_survive_a_crash_and_a_stop_leaves_them_in_one_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", dir.path().to_str().unwrap()];
+    let (file, journal) = (dir.path().join("services.json"), dir.path().join("services.journal"));
+    let mut agent = Agent::start("a", &flags);
+    let service = |id: &str| json!({ "Name": id, "Meta": { "m": "m".repeat(if id == "b" { 1 } else { 9000 }) }, "Check": { "TTL": "1h" } });
+    ["a", "b", "c"].iter().for_each(|id| register(&agent, "", &service(id)));
+    let before = fs::read(&file).unwrap();
+    for change in ["service/deregister/a", "service/maintenance/b?enable=1", "check/pass/service:c"]
+    {
+        assert_eq!(put(&agent, change), 200);
+    }
+    let check = br#"{"Name": "disk", "TTL": "1h"}"#;
+    assert_eq!(agent.put("/v1/agent/check/register", check).status, 200);
+    assert!(fs::read(&file).unwrap() == before && journal.exists(), "changes are appended");
+    agent.kill();
+    for _ in 0..2 {
+        let mut agent = Agent::start("a", &flags);
+        assert_eq!(ids(&agent, "services"), ["b", "c"]);
+        let checks = ["_service_maintenance:b", "disk", "service:b", "service:c"];
+        assert_eq!(ids(&agent, "checks"), checks);
+        agent.signal("TERM");
+        assert_eq!(agent.wait(), Some(0));
+        let saved: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        assert_eq!((saved["services"].as_array().unwrap().len(), journal.exists()), (2, false));
+    }
+}
+
+#[test]
+fn a_request_that_replaces_a_service_with_a_script_does_not_prevent_the_next_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, config) = (dir.path().join("web.json"), dir.path().join("agent.toml"));
+    fs::write(&file, r#"{"name": "web", "check": {"args": ["true"], "interval": "1h"}}"#).unwrap();
+    let data = dir.path().join("data");
+    fs::write(&config, format!("services = {file:?}\nscripts = true\ndata_dir = {data:?}"))
+        .unwrap();
+    for _ in 0..2 {
+        let agent = Agent::start("a", &["--config", config.to_str().unwrap()]);
+        register(&agent, "", &json!({ "Name": "web", "Port": 1 }));
+        assert_eq!(ids(&agent, "checks"), ["service:web"]);
+    }
+}

@@ -1,0 +1,152 @@
+//! Service files as people write them: nothing in them is dropped silently.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{Agent, eventually, tidings};
+
+/// An agent that may run scripts, with a directory of these files.
+fn start(files: &[(&str, &[u8])]) -> (Agent, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    files.iter().for_each(|(name, text)| fs::write(dir.path().join(name), text).unwrap());
+    let mut command = tidings();
+    command.env("TIDINGS_SCRIPTS", "true");
+    (Agent::start_by(command, "a", &["--services", dir.path().to_str().unwrap()]), dir)
+}
+
+fn definitions(agent: &Agent) -> [Value; 2] {
+    ["services", "checks"].map(|what| agent.get(&format!("/v1/agent/{what}")).json())
+}
+
+fn warns(agent: &Agent, expected: &str) {
+    eventually(expected, || agent.log().contains(expected).then_some(()));
+}
+
+const JSON: &str = r#"{"service": {"name": "web", "port": 80, "tags": ["v1"], "meta": {"k": "v"},
+    "tagged_addresses": {"lan": {"address": "10.0.0.1"}, "wan": {"address": "10.0.0.2"}},
+    "checks": [{"ttl": "1h", "status": "passing"}, {"id": "b", "ttl": "90m"}]}}"#;
+const HCL: &str = r#"# The web server
+service {
+  name = "web", port = 80
+  tags = ["v1",]
+  meta { k = "v" }
+  tagged_addresses "lan" { address = "10.0.0.1" }
+  tagged_addresses "wan" { address = "10.0.0.2" }
+  check { ttl = "1h" status = "passing" }
+  check {
+    id = "b"
+    ttl = "90m"
+  }
+}
+"#;
+const TOML: &str = r#"NAME = " web "
+Port = " 80"
+tags = [" v1"]
+meta = { "k " = "v" }
+TaggedAddresses = { lan.address = "10.0.0.1 ", wan.address = "10.0.0.2" }
+checks = [{ TTL = "1H", status = "Passing " }, { id = "b ", " ttl" = "1h 30m" }]
+"#;
+
+#[test]
+fn every_format_and_encoding_gives_the_same_service() {
+    let (agent, dir) = start(&[("web.json", JSON.as_bytes())]);
+    let expected = definitions(&agent);
+    assert_eq!(expected[1]["service:web:1"]["Status"], "passing");
+    fs::remove_file(dir.path().join("web.json")).unwrap();
+    for (name, text) in
+        [("web.JSON", JSON), ("web.hcl", HCL), ("json.HCL", JSON), ("web.Toml", TOML)]
+    {
+        let windows = format!("\u{feff}{}", text.replace('\n', " \r\n"));
+        let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes().to_vec(), windows.into_bytes(), utf16] {
+            assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+            assert_eq!(definitions(&agent), [json!({}), json!({})]);
+            fs::write(dir.path().join(name), bytes).unwrap();
+            assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+            assert_eq!(definitions(&agent), expected, "{name}: {}", agent.log());
+            fs::remove_file(dir.path().join(name)).unwrap();
+        }
+    }
+    assert!(!agent.log().contains(dir.path().to_str().unwrap()), "{}", agent.log());
+}
+
+#[test]
+fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
+    let (agent, _dir) = start(&[
+        ("a.json", br#"{"service": {"name": "a", "chekc": {"ttl": "1s"}, "token": "secret"}}"#),
+        ("b.json", br#"{"name": "b", "port": 1, "port": 2, "ID": "x", "id": "b"}"#),
+        ("c.toml", b"name = 'c'\naddress = 'db:80'\ncheck = { tcp = 'db', interval = '1h' }"),
+        ("d.hcl", b"service { name = \"d\" }\nchekcs = [{ name = \"x\" }]\ndatacenter = \"x\""),
+        ("e.hcl", b"service {\n name = \"e\n}"),
+        ("f.JSON", b"{"),
+    ]);
+    for expected in [
+        "a.json: service.chekc is ignored: a service has no such field; did you mean Check?",
+        "a.json: service.token is ignored",
+        "b.json: port occurs more than once",
+        "b.json: ID is ignored: id replaces it",
+        "c.toml: address = \"db:80\": expected an IP address or a host name",
+        "c.toml: check.tcp = \"db\": expected HOST:PORT",
+        "d.hcl: chekcs is ignored; did you mean checks?",
+        "d.hcl has more than services and checks: the agent ignores datacenter",
+        "e.hcl: line 2: this string never ends; this file is ignored",
+        "f.JSON: EOF while parsing",
+    ] {
+        warns(&agent, expected);
+    }
+    assert!(!agent.log().contains("secret"), "{}", agent.log());
+    let [services, _] = definitions(&agent);
+    assert!(services.as_object().unwrap().keys().eq(["a", "b", "c", "d"]), "{services}");
+}
+
+#[test]
+fn a_check_that_cannot_run_is_critical_and_says_why() {
+    let docker = br#"{"name": "a", "check":
+        {"docker_container_id": "abc", "args": ["true"], "interval": "1s", "status": "passing"}}"#;
+    let udp = br#"service { name = "b" check { udp = "127.0.0.1:1" interval = "1s" } }"#;
+    let (agent, _dir) = start(&[("a.json", docker), ("b.hcl", udp)]);
+    warns(&agent, "a.json: check.docker_container_id = \"abc\"");
+    assert_eq!(agent.put("/v1/agent/check/pass/service:a", b"").status, 500);
+    for (name, why) in [("a", "Docker containers"), ("b", "UDP checks")] {
+        let path = format!("/v1/health/checks/{name}");
+        eventually("the check is published", || {
+            let answer = Some(agent.get(&path)).filter(|answer| answer.status == 200)?;
+            (answer.json()[0]["Status"] == "critical").then_some(())
+        });
+        let output = &definitions(&agent)[1][format!("service:{name}")]["Output"];
+        assert!(output.as_str().unwrap().contains(why), "{output}");
+    }
+}
+
+#[test]
+fn json_and_toml_win_against_hcl() {
+    let hcl = br#"service { name = "web" port = 1 }
+        service { name = "db" check { id = "disk" ttl = "1h" } }
+        check { id = "fan" ttl = "1h" notes = "hcl" }"#;
+    let json = br#"{"service": {"name": "web", "port": 2},
+        "checks": [{"id": "disk", "ttl": "1h"}, {"id": "fan", "ttl": "1h"}]}"#;
+    let (agent, _dir) = start(&[("a.hcl", hcl), ("b.json", json)]);
+    let [services, checks] = definitions(&agent);
+    assert_eq!((&services["web"]["Port"], &services["db"]["ID"]), (&json!(2), &json!("db")));
+    assert_eq!((&checks["disk"]["ServiceID"], &checks["fan"]["Notes"]), (&json!(""), &json!("")));
+    for lost in ["service \"web\"", "check \"disk\"", "check \"fan\""] {
+        warns(&agent, &format!("a.hcl: {lost} is defined twice, also in \"b.json\""));
+    }
+}
+
+#[test]
+fn a_typo_in_an_hcl_file_and_a_reload_remove_no_service() {
+    let (agent, dir) = start(&[("web.hcl", HCL.as_bytes())]);
+    let before = definitions(&agent);
+    for broken in ["service {", "", "service { port = 1 }"] {
+        fs::write(dir.path().join("web.hcl"), broken).unwrap();
+        assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+        assert_eq!(definitions(&agent), before);
+    }
+    warns(
+        &agent,
+        "web.hcl: line 1: this bracket is never closed; its earlier content stays in use",
+    );
+}
