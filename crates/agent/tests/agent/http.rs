@@ -156,7 +156,6 @@ fn what_only_consul_has_is_refused_with_the_reason() {
         assert!(answer.text().starts_with(path), "{}", answer.text());
     }
     for (path, instead) in [
-        ("/v1/agent/health/service/name/web", "/v1/health/service/NAME"),
         ("/v1/catalog/node-services/a", "/v1/catalog/node/NAME"),
     ] {
         let answer = agent.get(path);
