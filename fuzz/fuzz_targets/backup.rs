@@ -10,11 +10,15 @@ mod backup {
     pub(crate) mod logical;
     pub(crate) mod record;
 }
+#[allow(dead_code)]
+#[path = "../../crates/agent/src/text.rs"]
+mod text;
 
 use backup::consul;
 use backup::file::{Reader, Writer};
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    assert!(!text::read_from(data, 1 << 20).is_ok_and(|text| text.contains('\r')));
     // Most input ends with an error. The records before it count.
     let mut records: Vec<_> = Reader::new(data).into_iter().flatten().flatten().collect();
     let _ = consul::read(data, |entry| entry.record("kv", b"").map(|it| records.push(it)));

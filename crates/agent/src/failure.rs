@@ -22,6 +22,15 @@ impl Failure {
     }
 }
 
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Misuse(text) | Failure::Failed(text) => f.write_str(text),
+            Failure::PipeClosed => f.write_str("the reader of the output closed it"),
+        }
+    }
+}
+
 /// Prints a text as one line on standard error.
 pub(crate) fn print_error(text: &str) {
     use std::io::Write;

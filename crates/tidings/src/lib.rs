@@ -134,7 +134,7 @@ pub mod config {
 
 /// The keys that encrypt a cluster; see [`Builder::keyring`] and [`Node::reload_keyring`].
 pub mod keyring {
-    pub use crate::secure::keyring::{KeyringFault, add_key};
+    pub use crate::secure::keyring::{KeyringFault, add_key, count_keys};
     pub use crate::secure::{KeyStatus, Rekeyed};
 }
 

@@ -55,6 +55,8 @@ pub(crate) struct Status {
     pub(crate) datagrams_per_s: Rates,
     pub(crate) log_lines_dropped: u64,
     pub(crate) alarms: Vec<Alarm>,
+    /// What service files and registrations say that the agent does not use as it is written.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The version of the protocol that all members understand, and how many run an older release.

@@ -10,8 +10,8 @@ use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use tidings_proto::limits::VALUE_BYTES_MAX;
 
-use super::file::skip_byte_order_mark;
 use super::record::{Blob, PlainRecord, Record};
+use crate::text::Decoder;
 
 /// Reading stops at a longer entry, whose value cannot be within its limit.
 const ENTRY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
@@ -20,15 +20,15 @@ const ENTRY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 #[derive(Serialize, Deserialize)]
 #[serde(expecting = "an object with key, flags and value")]
 pub(crate) struct Exported {
-    #[serde(alias = "Key")]
+    #[serde(alias = "Key", alias = "KEY")]
     key: String,
     /// The bytes of a key that is not UTF-8. Consul ignores this field.
     #[serde(alias = "KeyB64", skip_serializing_if = "Option::is_none")]
     key_b64: Option<String>,
-    #[serde(alias = "Flags")]
+    #[serde(alias = "Flags", alias = "FLAGS")]
     flags: Option<u64>,
     /// It may be null but not missing, or a misspelt name would empty the key.
-    #[serde(alias = "Value", deserialize_with = "Option::deserialize")]
+    #[serde(alias = "Value", alias = "VALUE", deserialize_with = "Option::deserialize")]
     value: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl Exported {
     pub(crate) fn record(&self, keyspace: &str, folder: &[u8]) -> Result<Record, String> {
         let decode = |what: &str, text: &str| {
             // The program `base64` breaks its output into lines.
-            let decoded = BASE64_STANDARD.decode(text.replace(['\r', '\n'], ""));
+            let decoded = BASE64_STANDARD.decode(text.replace(char::is_whitespace, ""));
             decoded.map_err(|_| format!("{what}: expected base64"))
         };
         let mut key = match &self.key_b64 {
@@ -77,12 +77,11 @@ impl Exported {
 
 /// Passes the entries of an export to `take`, with only one of them in memory.
 pub(crate) fn read(
-    mut source: impl BufRead,
+    source: impl BufRead,
     take: impl FnMut(&Exported) -> Result<(), String>,
 ) -> Result<(), String> {
-    skip_byte_order_mark(&mut source)?;
     let entry_bytes = &Cell::new(0);
-    let source = BufReader::new(Metered { source, entry_bytes });
+    let source = BufReader::new(Metered { source: Decoder::new(source), entry_bytes });
     let mut json = serde_json::Deserializer::from_reader(source);
     let read = json.deserialize_seq(EachEntry { take, entry_bytes }).and_then(|()| json.end());
     read.map_err(|error| error.to_string())

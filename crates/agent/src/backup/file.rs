@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Read, Write};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
+use crate::text::Decoder;
 
 /// Enough for the largest value that merges. A longer line is refused.
 pub(crate) const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -55,15 +56,15 @@ impl Writer {
 
 /// The records of a snapshot. They can be trusted only once the iterator has ended without an error.
 pub(crate) struct Reader<R> {
-    source: R,
+    source: Decoder<R>,
     checksum: blake3::Hasher,
     lines: u64,
     ended: bool,
 }
 
 impl<R: BufRead> Reader<R> {
-    pub(crate) fn new(mut source: R) -> Result<Reader<R>, String> {
-        skip_byte_order_mark(&mut source)?;
+    pub(crate) fn new(source: R) -> Result<Reader<R>, String> {
+        let source = Decoder::new(source);
         let mut reader = Reader { source, checksum: blake3::Hasher::new(), lines: 0, ended: false };
         let line = reader.line()?.unwrap_or_default();
         let header = serde_json::from_slice::<Header>(&line).ok();
@@ -110,7 +111,7 @@ impl<R: BufRead> Reader<R> {
                     self.lines
                 ));
             }
-            line.truncate(line.trim_ascii_end().len());
+            line = line.trim_ascii().to_vec();
         }
         self.checksum.update(&line).update(b"\n");
         Ok(Some(line))
@@ -125,15 +126,4 @@ impl<R: BufRead> Iterator for Reader<R> {
         self.ended = !matches!(next, Some(Ok(_)));
         next
     }
-}
-
-pub(super) fn skip_byte_order_mark(source: &mut impl BufRead) -> Result<(), String> {
-    match source.fill_buf().map_err(|error| error.to_string())? {
-        [0xef, 0xbb, 0xbf, ..] => source.consume(3),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            return Err("text in UTF-16: expected UTF-8".to_owned());
-        }
-        _ => {}
-    }
-    Ok(())
 }

@@ -15,6 +15,8 @@ pub(crate) struct Defined {
     /// Checks of the node.
     pub(super) checks: Vec<CheckDefinition>,
     pub(crate) warnings: Vec<Warning>,
+    /// What stops an agent. Reading continues after it, so that all can be listed.
+    errors: Vec<String>,
     pub(super) readable: Readable,
     /// The file of each service and of each check, by id.
     service_files: BTreeMap<String, PathBuf>,
@@ -48,17 +50,38 @@ pub(crate) fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
 }
 
 pub(super) fn reread(path: &Path, scripts: bool, before: &Readable) -> Result<Defined, String> {
-    let mut files = list(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let is_strict = |file: &Path| file == path || is_strict(file);
+    let files = list(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let defined = read_all(files, &[path.to_owned()], scripts, before);
+    defined.errors.first().cloned().map_or(Ok(defined), Err)
+}
+
+/// Reads files as an agent would, and returns all errors. `named` are the paths that the user gave.
+pub(crate) fn examine(
+    files: Vec<PathBuf>,
+    named: &[PathBuf],
+    scripts: bool,
+) -> (Defined, Vec<String>) {
+    let mut defined = read_all(files, named, scripts, &Readable::new());
+    let errors = std::mem::take(&mut defined.errors);
+    (defined, errors)
+}
+
+fn read_all(
+    mut files: Vec<PathBuf>,
+    named: &[PathBuf],
+    scripts: bool,
+    before: &Readable,
+) -> Defined {
+    let is_strict = |file: &PathBuf| named.contains(file) || is_strict(file);
     files.sort_by_key(|file| !is_strict(file));
     let (mut defined, mut outer_checks) = (Defined::default(), Vec::new());
     for path in files {
         let file = File { strict: is_strict(&path), path, scripts };
-        let Some(found) = defined.load(&file, before)? else { continue };
+        let Some(found) = defined.load(&file, before) else { continue };
         defined.warnings.extend(found.warnings);
         for definition in found.services {
             let added = defined.add_service(&file.path, definition);
-            defined.judge(&file, added, "this service is ignored")?;
+            defined.judge(&file, added, "this service is ignored");
         }
         outer_checks.push((file, found.checks));
     }
@@ -66,10 +89,10 @@ pub(super) fn reread(path: &Path, scripts: bool, before: &Readable) -> Result<De
     for (file, checks) in outer_checks {
         for (service, check) in checks {
             let added = defined.add_check(&file, service, check);
-            defined.judge(&file, added, "this check is ignored")?;
+            defined.judge(&file, added, "this check is ignored");
         }
     }
-    Ok(defined)
+    defined
 }
 
 /// The file itself, or the `.json`, `.toml` and `.hcl` files of a directory by name.
@@ -112,7 +135,7 @@ impl Defined {
         (self.services.len(), self.check_files.len())
     }
 
-    fn load(&mut self, file: &File, before: &Readable) -> Result<Option<Found>, String> {
+    fn load(&mut self, file: &File, before: &Readable) -> Option<Found> {
         let parse = |content: Content| Ok((file.parse(&content)?, content));
         let mut loaded = formats::read(&file.path).and_then(parse);
         if let Err(error) = loaded.as_ref().map_err(String::clone) {
@@ -121,28 +144,22 @@ impl Defined {
                 Ok(_) => "its earlier content stays in use",
                 Err(_) => "this file is ignored",
             };
-            self.judge(file, Err(error), effect)?;
+            self.judge(file, Err(error), effect);
         }
-        let Ok((found, content)) = loaded else { return Ok(None) };
+        let (found, content) = loaded.ok()?;
         if !file.strict {
             self.readable.insert(file.path.clone(), content);
         }
-        Ok(Some(found))
+        Some(found)
     }
 
     /// Makes a fault of a file an error, or a warning that names its effect.
-    fn judge(
-        &mut self,
-        file: &File,
-        result: Result<(), String>,
-        effect: &str,
-    ) -> Result<(), String> {
-        let Err(fault) = result else { return Ok(()) };
-        if file.strict {
-            return Err(file.warning(fault).to_string());
+    fn judge(&mut self, file: &File, result: Result<(), String>, effect: &str) {
+        match result {
+            Ok(()) => {}
+            Err(fault) if file.strict => self.errors.push(file.warning(fault).to_string()),
+            Err(fault) => self.warnings.push(file.warning(format!("{fault}; {effect}"))),
         }
-        self.warnings.push(file.warning(format!("{fault}; {effect}")));
-        Ok(())
     }
 
     fn add_service(&mut self, file: &Path, definition: Definition) -> Result<(), String> {

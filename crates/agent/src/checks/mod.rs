@@ -32,7 +32,9 @@ mod tls;
 
 pub(crate) use definition::{CheckDefinition, Definition, Probe, Source};
 pub(crate) use document::Fields;
-pub(crate) use files::{Defined, list as service_files, read as read_files};
+pub(crate) use files::{
+    Defined, examine as examine_files, list as service_files, read as read_files,
+};
 pub(crate) use formats::read_document;
 pub(crate) use registrar::Registrar;
 pub(crate) use results::Unreported;

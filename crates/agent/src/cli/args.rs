@@ -3,17 +3,18 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::flags::Json;
 use super::{
     aggregate, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv, manual,
-    members, monitor, receipt, reload, rtt, services, status, tags, why,
+    members, monitor, receipt, reload, rtt, services, status, tags, validate, why,
 };
 use crate::config::flags::Agent;
 use crate::failure::print_error;
+use crate::text;
 
 #[cfg(feature = "lab")]
 use super::lab::{advise, plan, sim::Sim};
@@ -92,6 +93,8 @@ pub(crate) enum Command {
     /// Show the settings of an agent and where each value comes from.
     #[command(subcommand)]
     Config(config::Config),
+    /// Check settings and service files, or translate the configuration of a Consul agent.
+    Validate(validate::Flags),
     /// Print shell completions.
     Completions(manual::Completions),
     /// Write the man pages of all commands into a directory.
@@ -144,7 +147,6 @@ pub(crate) fn parse() -> Result<Args, ExitCode> {
 }
 
 fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
-    let matches = |words| super::help::grouped(Args::command()).try_get_matches_from(words);
     let words = output_as_json(line);
     let matches = matches(words.clone()).or_else(|error| match error.kind() {
         ErrorKind::UnknownArgument => matches(with_two_dashes(words)),
@@ -164,11 +166,54 @@ fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
     Ok(args)
 }
 
+/// Reads the value of a flag again as a [`text::word`] if it is refused as it was typed.
+fn matches(mut words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
+    let mut command = super::help::grouped(Args::command());
+    let mut refused: Option<(String, clap::Error)> = None;
+    // This ends, because each further round needs another flag whose value changes.
+    loop {
+        let error = match command.try_get_matches_from_mut(&words) {
+            Err(error) if INVALID.contains(&error.kind()) => error,
+            other => return other,
+        };
+        let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        let flag = flag.split(' ').next().unwrap_or_default().to_owned();
+        match refused {
+            // The first error shows the value as it was typed.
+            Some((before, first)) if before == flag => return Err(first),
+            _ if !make_words(&mut words, &flag) => return Err(error),
+            _ => refused = Some((flag, error)),
+        }
+    }
+}
+
+const INVALID: [ErrorKind; 2] = [ErrorKind::InvalidValue, ErrorKind::ValueValidation];
+
+/// Makes each value of a flag a [`text::word`], and returns whether any has changed.
+fn make_words(words: &mut [OsString], flag: &str) -> bool {
+    let (mut follows_flag, mut changed) = (false, false);
+    for word in words.iter_mut().take_while(|word| *word != "--") {
+        let typed = word.to_string_lossy().into_owned();
+        let tidy = match typed.split_once('=') {
+            _ if follows_flag => text::word(&typed),
+            Some((name, value)) if name == flag => format!("{name}={}", text::word(value)),
+            _ => typed.clone(),
+        };
+        follows_flag = typed == flag;
+        if tidy != typed {
+            (*word, changed) = (tidy.into(), true);
+        }
+    }
+    changed
+}
+
 /// Takes `-o json`, which other tools have, for `--json`.
 fn output_as_json(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut words: Vec<OsString> = line.into_iter().collect();
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let pair = words[..end].windows(2).position(|pair| pair[0] == "-o" && pair[1] == "json");
+    let pair = words[..end]
+        .windows(2)
+        .position(|pair| pair[0] == "-o" && pair[1].eq_ignore_ascii_case("json"));
     if let Some(at) = pair {
         words.splice(at..at + 2, [OsString::from("--json")]);
     }
@@ -226,6 +271,35 @@ mod tests {
             assert!(understood(line), "{line}");
         }
         assert!(!understood("tidings kv get -- -o json"));
+    }
+
+    #[test]
+    fn named_values_ignore_case_and_spaces_but_keys_and_values_do_not() {
+        let parsed =
+            |line: &str| read(line.split('|').map(OsString::from)).map(|it| format!("{it:?}"));
+        for (typed, clean) in [
+            ("members|--status| Failed |-o|JSON", "members|--status|failed|--json"),
+            ("members|-status=FAILED", "members|--status|failed"),
+            (
+                "kv|put|ALL| All|--receipt|ALL|--timeout=5S",
+                "kv|put|ALL| All|--receipt|all|--timeout=5s",
+            ),
+            ("kv|update|K|Assign|V|--field|F", "kv|update|K|assign|V|--field|F"),
+            ("kv|lease|K|V|--ttl|30S ", "kv|lease|K|V|--ttl|30s"),
+            ("keyspace|set|A|--kind|LWW|--hot|On", "keyspace|set|A|--kind|lww|--hot|on"),
+            ("flag|set|F|V|--type|Text", "flag|set|F|V|--type|text"),
+            ("monitor|--types|Member, KEY", "monitor|--types|member,key"),
+            ("completions|BASH", "completions|bash"),
+            ("plan|--nodes| 5|--mode|PUSH", "plan|--nodes|5|--mode|push"),
+            ("sim|epidemic|--timers|Jittered", "sim|epidemic|--timers|jittered"),
+        ] {
+            let [typed, clean] = [typed, clean].map(|it| parsed(&format!("tidings|{it}")).unwrap());
+            assert_eq!(typed, clean);
+        }
+        let put = parsed("tidings|kv|put|ALL| All|--receipt|ALL").unwrap();
+        assert!(put.contains(r#"key: "ALL", value: Some(" All")"#), "{put}");
+        let refused = parsed("tidings|members|--status|Gone").unwrap_err().to_string();
+        assert!(refused.contains("'Gone'"), "{refused}");
     }
 
     #[test]

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use crate::failure::Failure;
+use crate::text;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// How long to wait for an answer. Longer than any request takes that has no timeout of its own.
@@ -50,7 +51,8 @@ pub(crate) struct Answer {
 impl Client {
     /// Takes `http://HOST:PORT` or `HOST:PORT`.
     pub(crate) fn new(url: &str) -> Result<Client, Failure> {
-        let authority = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
+        let tidy = text::word(url);
+        let authority = tidy.strip_prefix("http://").unwrap_or(&tidy).trim_end_matches('/');
         let port = authority.rsplit_once(':').and_then(|(host, port)| {
             let fits = !host.is_empty() && !host.contains(['/', '@', ' ']);
             port.parse::<u16>().ok().filter(|_| fits)
@@ -273,10 +275,12 @@ impl Events {
 
 /// The user's token as a header.
 fn token() -> Result<Option<HeaderValue>, Failure> {
-    let Some(token) = std::env::var_os("TIDINGS_TOKEN").filter(|token| !token.is_empty()) else {
+    let token = std::env::var_os("TIDINGS_TOKEN").unwrap_or_default();
+    let token = token.to_str().map(text::trim);
+    if token == Some("") {
         return Ok(None);
-    };
-    let value = token.to_str().filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));
+    }
+    let value = token.filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));
     let value = value.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
     let mut value = value.ok_or_else(|| {
         Failure::Misuse("TIDINGS_TOKEN: expected ASCII characters without spaces".to_owned())

@@ -8,7 +8,7 @@ use hyper::body::Bytes;
 use serde_json::Value;
 
 use super::client::{Client, segment};
-use super::flags::{how_many, timeout};
+use super::flags::{how_many, timeout, word};
 use super::{block_on, follow, plain, print_json, print_line, read_json, table, to_json};
 use crate::api::flags::{self as api, AlarmRequest, SetRequest, Stage, StageRequest};
 use crate::api::watch::{Line, Record};
@@ -35,7 +35,7 @@ pub(crate) enum Flag {
         #[arg(allow_hyphen_values = true)]
         value: String,
         /// bool, integer, number, text or json [default: the flag's type, text for a new flag].
-        #[arg(long = "type", value_name = "TYPE")]
+        #[arg(long = "type", value_name = "TYPE", value_parser = word)]
         kind: Option<String>,
         #[command(flatten)]
         wait: Wait,

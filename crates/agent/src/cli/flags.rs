@@ -1,5 +1,6 @@
 //! Flags and parsers that several commands share.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 #[derive(clap::Args, Debug)]
@@ -7,6 +8,11 @@ pub(crate) struct Json {
     /// Print JSON.
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// A word that the agent or the command checks later, in any case and with stray spaces.
+pub(super) fn word(text: &str) -> Result<String, Infallible> {
+    Ok(crate::text::word(text))
 }
 
 /// Parses a timeout that the agent accepts.

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
         "Run",
         "tidings agent --join 10.0.0.1",
-        &["agent", "demo", "reload", "leave", "config", "keygen", "completions"],
+        &["agent", "demo", "reload", "leave", "config", "validate", "keygen", "completions"],
     ),
     (
         "Cluster",
@@ -37,8 +37,8 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
 ];
 
 /// The commands that ask no agent.
-const WITHOUT_AGENT: [&str; 7] =
-    ["agent", "demo", "config", "keygen", "completions", "advise", "sim"];
+const WITHOUT_AGENT: [&str; 8] =
+    ["agent", "demo", "config", "validate", "keygen", "completions", "advise", "sim"];
 
 pub(crate) fn version() -> Result<(), Failure> {
     super::print_line(concat!("tidings ", env!("CARGO_PKG_VERSION")))

@@ -13,16 +13,16 @@ pub(crate) struct Flags {
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
-    for addr in &flags.addrs {
+    for addr in flags.addrs.iter().map(|addr| addr.trim()) {
         if config::contact(addr).is_none() {
             let text = format!("address {addr:?}: expected HOST:PORT such as 10.0.0.7:7946");
             return Err(Failure::Misuse(text));
         }
     }
     let (mut joined, mut failed) = (Vec::new(), Vec::new());
-    for addr in &flags.addrs {
+    for addr in flags.addrs.iter().map(|addr| addr.trim()) {
         match block_on(agent.put(&format!("/v1/agent/join/{}", segment(addr)), "")) {
-            Ok(_) => joined.push(addr.as_str()),
+            Ok(_) => joined.push(addr),
             Err(Failure::Failed(text)) => failed.push(text),
             Err(other) => return Err(other),
         }

@@ -7,6 +7,7 @@ use hyper::Method;
 use tidings_settings::duration;
 
 use super::client::{Client, refused, segment};
+use super::flags::word;
 use super::{block_on, plain, print_json, print_line, read_json, table, to_json};
 use crate::api::keyspace::{self as api, Declaration};
 use crate::failure::Failure;
@@ -19,19 +20,19 @@ pub(crate) enum Keyspace {
     Set {
         name: String,
         /// any, lww, register, counter, set, flag, map, max or min.
-        #[arg(long, value_name = "KIND")]
+        #[arg(long, value_name = "KIND", value_parser = word)]
         kind: Option<String>,
         /// eventual or causal. Stronger guarantees need consensus, see `tidings advise`.
-        #[arg(long, value_name = "PROMISE")]
+        #[arg(long, value_name = "PROMISE", value_parser = word)]
         consistency: Option<String>,
         /// How long plain values live unless a write sets another lifetime, such as 60s; 0s: forever.
-        #[arg(long, value_name = "TIME")]
+        #[arg(long, value_name = "TIME", value_parser = word)]
         lifetime: Option<String>,
         /// How updates travel: push, pull (for updates that can wait) or push-pull.
-        #[arg(long, value_name = "MODE")]
+        #[arg(long, value_name = "MODE", value_parser = word)]
         mode: Option<String>,
         /// on: members that read a key often receive its updates first.
-        #[arg(long, value_name = "on|off")]
+        #[arg(long, value_name = "on|off", value_parser = word)]
         hot: Option<String>,
     },
     /// List the keyspaces with their declarations.

@@ -18,7 +18,7 @@ use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{Client, refused, segment, segment_of_bytes};
-use super::flags::{Json, how_many, timeout};
+use super::flags::{Json, how_many, timeout, word};
 use super::progress::Progress;
 use super::{
     backup, block_on, confirm, counted, follow, print, print_json, print_line, read_json,
@@ -28,6 +28,7 @@ use crate::api::conflict::{Conflict, Write};
 use crate::api::kv::{Entry, Key, OperationRequest};
 use crate::api::watch::{Line, Record};
 use crate::failure::{Failure, print_error};
+use crate::text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Kv {
@@ -56,7 +57,7 @@ pub(crate) enum Kv {
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
         /// Delete the key after this time, such as 30s.
-        #[arg(long, value_name = "TIME")]
+        #[arg(long, value_name = "TIME", value_parser = word)]
         ttl: Option<String>,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
@@ -82,7 +83,7 @@ pub(crate) enum Kv {
         key: OsString,
         value: OsString,
         /// How long the key survives if this command dies, such as 30s.
-        #[arg(long, value_name = "TIME", default_value = "30s")]
+        #[arg(long, value_name = "TIME", value_parser = word, default_value = "30s")]
         ttl: String,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
@@ -96,6 +97,7 @@ pub(crate) enum Kv {
     Update {
         key: OsString,
         /// assign, add, insert, remove, enable, disable, raise, lower or clear.
+        #[arg(value_parser = word)]
         operation: String,
         /// The number or text that the operation needs.
         #[arg(allow_hyphen_values = true)]
@@ -209,10 +211,10 @@ impl SessionFile {
             return Ok(None);
         };
         let Some(named) = &session.session else { return Ok(None) };
-        if named.parse::<Session>().is_ok() {
-            return Ok(Some(SessionFile { text: named.clone(), file: None }));
+        if text::trim(named).parse::<Session>().is_ok() {
+            return Ok(Some(SessionFile { text: text::trim(named).to_owned(), file: None }));
         }
-        let text = match std::fs::read_to_string(named) {
+        let text = match text::read(Path::new(named)) {
             Ok(text) => text.trim().to_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             Err(error) => {
@@ -328,7 +330,7 @@ fn asked(
 ) -> Result<OperationRequest, Failure> {
     let with = match (operation.as_str(), with) {
         ("add" | "raise" | "lower", Some(text)) => {
-            let number: i64 = text.parse().map_err(|_| {
+            let number: i64 = text.trim().parse().map_err(|_| {
                 Failure::Misuse(format!("WITH {text:?}: expected a 64-bit integer"))
             })?;
             Some(number.into())

@@ -10,6 +10,7 @@ use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Completions {
+    #[arg(ignore_case = true)]
     shell: clap_complete::Shell,
 }
 

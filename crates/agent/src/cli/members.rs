@@ -9,6 +9,7 @@ use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json, table};
 use crate::api::members::Member;
 use crate::failure::{Failure, print_error};
+use crate::text;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -26,9 +27,9 @@ pub(crate) struct Flags {
 
 impl Flags {
     fn select(&self, member: &Member) -> bool {
-        let has = |wanted: &String| match wanted.split_once('=') {
+        let has = |wanted: &String| match text::pair(wanted) {
             Some((key, value)) => member.tags.get(key).is_some_and(|own| own == value),
-            None => member.tags.contains_key(wanted),
+            None => member.tags.contains_key(text::trim(wanted)),
         };
         self.status.as_ref().is_none_or(|status| *status == member.status)
             && self.tag.iter().all(has)

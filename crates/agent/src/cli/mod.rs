@@ -31,6 +31,7 @@ mod rtt;
 mod services;
 mod status;
 mod tags;
+mod validate;
 mod why;
 
 use std::io::{ErrorKind, IsTerminal, Read, Write};
@@ -55,6 +56,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Agent(flags) => agent::run(&flags),
         Command::Demo(flags) => demo::run(&flags),
         Command::Config(flags) => config::run(&flags),
+        Command::Validate(flags) => validate::run(&flags),
         Command::Members(flags) => members::run(&agent?, &flags),
         Command::Services(flags) => services::run(&agent?, &flags),
         Command::Status(flags) => status::run(&agent?, &flags),

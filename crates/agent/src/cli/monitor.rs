@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    #[arg(long, value_name = "KINDS", help = kinds())]
+    #[arg(long, value_name = "KINDS", help = kinds(), value_parser = super::flags::word)]
     types: Option<String>,
     /// Print one JSON object per line.
     #[arg(long)]

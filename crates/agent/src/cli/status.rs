@@ -62,6 +62,7 @@ fn screen(status: &Status) -> String {
         ("backlog", counted(status.updates_pending, "update")),
         ("dropped", drops(status)),
     ];
+    lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));
     for alarm in &status.alarms {
         lines.push(("alarm", format!("{:.0} {}", timestamp(alarm.at_ms), alarm.text)));
     }

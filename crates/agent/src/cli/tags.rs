@@ -35,7 +35,7 @@ pub(crate) fn run(agent: &Client, command: &Tags) -> Result<(), Failure> {
         Tags::List { json } => return list(agent, *json),
         Tags::Set { tags } => tags
             .iter()
-            .map(|tag| match tag.split_once('=').filter(|(key, _)| !key.is_empty()) {
+            .map(|tag| match crate::text::pair(tag) {
                 Some((key, value)) => Ok((key, Some(value))),
                 None => Err(Failure::Misuse(format!("tag {tag:?}: expected KEY=VALUE"))),
             })

@@ -1,6 +1,7 @@
 //! The settings of the agent, put together and checked in the order of their sources
 //! (defaults < file < environment < flags).
 
+pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod flags;
 mod sources;
@@ -22,7 +23,7 @@ use self::flags::Agent;
 use self::sources::{from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
-use crate::os;
+use crate::{os, text};
 
 pub(crate) const GOSSIP_PORT_DEFAULT: u16 = 7946;
 /// The port of Consul.
@@ -103,21 +104,48 @@ struct SourcedValue {
 
 /// Reads all sources. Every error names the place, the value and what was expected in one line.
 pub(crate) fn load(flags: &Agent) -> Result<Loaded, Failure> {
+    or_first(|failures| load_all(flags, failures))
+}
+
+/// Reads a file and the environment as an agent would, and returns all errors. A value that is
+/// refused keeps its default.
+pub(crate) fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
+    let mut failures = Vec::new();
+    let loaded =
+        load_all(&Agent { config: Some(path.to_owned()), ..Agent::default() }, &mut failures);
+    if let Some(dns) = loaded.settings.dns
+        && !dns.ip().is_loopback()
+        && loaded.settings.dns_clients.is_empty()
+    {
+        let expected = "`dns_clients` as well, or a loopback address";
+        failures.push(loaded.refuse("dns", &dns.to_string(), expected));
+    }
+    (loaded, failures)
+}
+
+fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     let mut given = Vec::new();
     if let Some(path) = &flags.config {
-        given.extend(from_file(path)?);
+        given.extend(from_file(&text::path(path), failures));
     }
-    given.extend(from_environment()?);
+    given.extend(from_environment().map_err(|failure| failures.push(failure)).unwrap_or_default());
     given.extend(from_flags(flags));
-    let mut loaded = assemble(&given)?;
-    restrict_to_loopback(&mut loaded)?;
-    Ok(loaded)
+    let mut loaded = assemble(&given, failures);
+    failures.extend(restrict_to_loopback(&mut loaded).err());
+    loaded
+}
+
+/// The settings, or the first error that `read` finds.
+fn or_first(read: impl FnOnce(&mut Vec<Failure>) -> Loaded) -> Result<Loaded, Failure> {
+    let mut failures = Vec::new();
+    let loaded = read(&mut failures);
+    failures.into_iter().next().map_or(Ok(loaded), Err)
 }
 
 /// The protocol settings of an agent that has only this file.
 #[cfg(feature = "lab")]
 pub(crate) fn gossip_of_file(path: &Path) -> Result<Config, Failure> {
-    let settings = assemble(&from_file(path)?)?.settings;
+    let settings = or_first(|failures| assemble(&from_file(path, failures), failures))?.settings;
     Ok(Config { durable: settings.data_dir.is_some(), ..settings.gossip })
 }
 
@@ -141,6 +169,16 @@ impl Loaded {
             rows.push((key, value.clone(), origin));
         }
         rows
+    }
+
+    /// Warns of stray spaces in names. They stay, because a cluster may have run under such a name.
+    pub(crate) fn doubts(&self) -> Vec<String> {
+        let names = [("name", &self.settings.name), ("cluster", &self.settings.gossip.cluster)];
+        let stray = names.into_iter().filter(|(_, name)| text::trim(name) != *name);
+        let doubt = |(key, name): (&str, &String)| {
+            format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
+        };
+        stray.map(doubt).collect()
     }
 
     fn origin(&self, key: &str) -> Origin {
@@ -236,37 +274,37 @@ impl Settings {
 }
 
 /// Applies the values to the defaults. The profile comes first because it changes the defaults.
-fn assemble(given: &[SourcedValue]) -> Result<Loaded, Failure> {
+fn assemble(given: &[SourcedValue], failures: &mut Vec<Failure>) -> Loaded {
     let table = settings();
     let mut loaded = Loaded { settings: Settings::defaults(), origins: BTreeMap::new() };
     let profile = given.iter().filter(|g| g.key == "profile");
     let rest = given.iter().filter(|g| g.key != "profile");
-    for value in profile.chain(rest) {
-        if let Some(tag) = value.key.strip_prefix("tags.") {
-            if tag.is_empty() {
-                return Err(refuse(&value.origin, "tags", "", "a KEY that is not empty"));
-            }
-            loaded.settings.tags.insert(tag.to_owned(), value.text.clone());
-        } else if let Some(declared) = value.key.strip_prefix("keyspace.") {
-            declare(&mut loaded.settings, declared, value)?;
-        } else if value.key == "tags" {
-            let (tag, text) =
-                value.text.split_once('=').filter(|(k, _)| !k.is_empty()).ok_or_else(|| {
-                    refuse(&value.origin, "tags", &value.text, "KEY=VALUE with a KEY")
-                })?;
-            loaded.settings.tags.insert(tag.to_owned(), text.to_owned());
-            loaded.origins.insert(format!("tags.{tag}"), value.origin.clone());
-            continue;
-        } else {
-            let Some(setting) = table.iter().find(|s| s.key == value.key) else { continue };
-            setting
-                .read(&mut loaded.settings, &value.text)
-                .ok_or_else(|| refuse(&value.origin, setting.key, &value.text, setting.expected))?;
+    failures.extend(profile.chain(rest).filter_map(|it| apply(&mut loaded, &table, it).err()));
+    failures.extend(check(&loaded).err());
+    loaded
+}
+
+fn apply(loaded: &mut Loaded, table: &[Setting], value: &SourcedValue) -> Result<(), Failure> {
+    let mut key = value.key.clone();
+    if let Some(tag) = value.key.strip_prefix("tags.") {
+        if tag.is_empty() {
+            return Err(refuse(&value.origin, "tags", "", "a KEY that is not empty"));
         }
-        loaded.origins.insert(value.key.clone(), value.origin.clone());
+        loaded.settings.tags.insert(tag.to_owned(), value.text.clone());
+    } else if let Some(declared) = value.key.strip_prefix("keyspace.") {
+        declare(&mut loaded.settings, declared, value)?;
+    } else if value.key == "tags" {
+        let (tag, text) = text::pair(&value.text)
+            .ok_or_else(|| refuse(&value.origin, "tags", &value.text, "KEY=VALUE with a KEY"))?;
+        loaded.settings.tags.insert(tag.to_owned(), text.to_owned());
+        key = format!("tags.{tag}");
+    } else if let Some(setting) = table.iter().find(|s| s.key == value.key) {
+        setting
+            .read(&mut loaded.settings, &value.text)
+            .ok_or_else(|| refuse(&value.origin, setting.key, &value.text, setting.expected))?;
     }
-    check(&loaded)?;
-    Ok(loaded)
+    loaded.origins.insert(key, value.origin.clone());
+    Ok(())
 }
 
 /// Without a keyring, an agent listens only on loopback, unless `plaintext` is set.
@@ -281,7 +319,7 @@ fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
     let local = |seed: &&String| {
         let host = seed.rsplit_once(':').map_or(seed.as_str(), |(host, _)| host);
         let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        ip.map_or(host == "localhost", |ip| ip.to_canonical().is_loopback())
+        ip.map_or(host.eq_ignore_ascii_case("localhost"), |ip| ip.to_canonical().is_loopback())
     };
     let (key, value) = match settings.join.iter().find(|seed| !local(seed)) {
         _ if !settings.bind.ip().to_canonical().is_loopback() => {
@@ -299,14 +337,15 @@ fn declare(settings: &mut Settings, declared: &str, given: &SourcedValue) -> Res
     let policy = settings.keyspaces.entry(name.to_owned()).or_default();
     let refused =
         |error: PolicyError| Failure::Misuse(format!("{}: {}: {error}", given.origin, given.key));
+    let value = text::word(&given.text);
     match word {
         "lifetime" => {
-            let lifetime = duration::parse(&given.text).ok_or_else(|| {
+            let lifetime = duration::parse(&value).ok_or_else(|| {
                 refuse(&given.origin, &given.key, &given.text, "a duration such as 60s")
             })?;
             policy.set("lifetime_ms", &lifetime.as_millis().to_string()).map_err(refused)
         }
-        "kind" | "consistency" | "mode" | "hot" => policy.set(word, &given.text).map_err(refused),
+        "kind" | "consistency" | "mode" | "hot" => policy.set(word, &value).map_err(refused),
         _ => {
             Err(refuse(&given.origin, &given.key, word, "kind, consistency, lifetime, mode or hot"))
         }
@@ -358,7 +397,7 @@ pub(crate) fn existing_path(path: &Path) -> String {
 }
 
 fn refuse(origin: &Origin, key: &str, value: &str, expected: &str) -> Failure {
-    let value = if is_key(value) { "(a key)" } else { value };
+    let value = if is_key(text::trim(value)) { "(a key)" } else { value };
     Failure::Misuse(match origin {
         Origin::Flag(flag) => format!("{flag} {value:?}: expected {expected}"),
         Origin::Environment(variable) => format!("{variable}={value:?}: expected {expected}"),
@@ -396,6 +435,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    fn assemble(given: &[SourcedValue]) -> Result<Loaded, Failure> {
+        or_first(|failures| super::assemble(given, failures))
+    }
 
     fn given(key: &str, text: &str) -> SourcedValue {
         SourcedValue { key: key.to_owned(), text: text.to_owned(), origin: Origin::Flag("--x") }

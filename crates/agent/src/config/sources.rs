@@ -1,14 +1,17 @@
 //! Reads settings as text from the flags, the environment and the file.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use tidings_settings::deprecated::{RENAMED, current_name};
-use toml::de::{DeTable, DeValue};
+use toml::Spanned;
+use toml::de::{DeString, DeTable, DeValue};
 
 use super::flags::Agent;
 use super::table::{BOOLEAN_EXPECTED, settings};
 use super::{Origin, SourcedValue, refuse};
 use crate::failure::Failure;
+use crate::text;
 
 pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let single = [
@@ -74,7 +77,7 @@ pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
         }
     }
     if let Some(tags) = variable_text("TIDINGS_TAGS")? {
-        for text in tags.split(',').filter(|t| !t.is_empty()) {
+        for text in tags.split(',').map(text::trim).filter(|t| !t.is_empty()) {
             let origin = Origin::Environment("TIDINGS_TAGS".to_owned());
             given.push(SourcedValue { key: "tags".to_owned(), text: text.to_owned(), origin });
         }
@@ -118,71 +121,94 @@ fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
     })
 }
 
-pub(super) fn from_file(path: &Path) -> Result<Vec<SourcedValue>, Failure> {
-    let text = crate::text::read(path).map_err(|error| {
+/// Continues after a key that is refused.
+pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Vec<SourcedValue> {
+    let text = text::read(path).unwrap_or_else(|error| {
         let path = path.display().to_string();
-        Failure::Misuse(format!("--config {path:?}: {error}: expected a readable TOML file"))
-    })?;
-    let line = |offset: usize| 1 + text[..offset.min(text.len())].matches('\n').count();
-    let at = |offset: usize| Origin::File { path: path.to_owned(), line: line(offset) };
-    let document = DeTable::parse(&text).map_err(|error| {
-        let origin = at(error.span().map_or(0, |span| span.start));
-        Failure::Misuse(format!("{origin}: {}: expected TOML", error.message()))
-    })?;
-    let mut given = Vec::new();
-    for (key, value) in document.get_ref() {
-        let (name, origin) = (key.get_ref().as_ref(), at(key.span().start));
-        match (name, value.get_ref()) {
-            ("gossip" | "tags", DeValue::Table(section)) => {
-                for (key, value) in section {
-                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
-                    let current = if name == "gossip" { current_name(inner) } else { inner };
-                    if current != inner && section.contains_key(current) {
-                        let both = format!("{inner} is the former name of {current}");
-                        return Err(Failure::Misuse(format!(
-                            "{origin}: {both}: expected only one"
-                        )));
-                    }
-                    let full = format!("{name}.{current}");
-                    if name == "gossip" {
-                        known(&full, &origin)?;
-                    }
-                    let text = plain(value.get_ref(), &full, &origin)?;
-                    given.push(SourcedValue { key: full, text, origin });
-                }
-            }
-            ("keyspace", DeValue::Table(keyspaces)) => {
-                for (key, value) in keyspaces {
-                    let (inner, origin) = (key.get_ref().as_ref(), at(key.span().start));
-                    let DeValue::Table(words) = value.get_ref() else {
-                        let section = format!("keyspace.{inner}");
-                        let expected = "a section of kind, consistency, lifetime, mode and hot";
-                        return Err(refuse(
-                            &origin,
-                            &section,
-                            value.get_ref().type_str(),
-                            expected,
-                        ));
-                    };
-                    for (word, value) in words {
-                        let origin = at(word.span().start);
-                        let full = format!("keyspace.{inner}.{}", word.get_ref());
-                        let text = plain(value.get_ref(), &full, &origin)?;
-                        given.push(SourcedValue { key: full, text, origin });
-                    }
-                }
-            }
-            ("gossip" | "tags" | "keyspace", other) => {
-                return Err(refuse(&origin, name, other.type_str(), "a section of keys"));
-            }
-            _ => {
-                known(name, &origin)?;
-                let text = plain(value.get_ref(), name, &origin)?;
-                given.push(SourcedValue { key: name.to_owned(), text, origin });
-            }
+        let unreadable = format!("--config {path:?}: {error}: expected a readable TOML file");
+        failures.push(Failure::Misuse(unreadable));
+        String::new()
+    });
+    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+    let mut file =
+        File { path, line_ends, given: Vec::new(), spellings: BTreeMap::new(), failures };
+    match DeTable::parse(&text) {
+        Ok(document) => file.section("", document.get_ref()),
+        Err(error) => {
+            let origin = file.origin(error.span().map_or(0, |span| span.start));
+            let invalid = format!("{origin}: {}: expected TOML", error.message());
+            file.failures.push(Failure::Misuse(invalid));
         }
     }
-    Ok(given)
+    file.given
+}
+
+struct File<'a> {
+    path: &'a Path,
+    line_ends: Vec<usize>,
+    given: Vec<SourcedValue>,
+    /// How the file spells each setting that it has.
+    spellings: BTreeMap<String, String>,
+    failures: &'a mut Vec<Failure>,
+}
+
+impl File<'_> {
+    fn origin(&self, offset: usize) -> Origin {
+        let line = 1 + self.line_ends.partition_point(|&end| end < offset);
+        Origin::File { path: self.path.to_owned(), line }
+    }
+
+    /// `prefix` is empty, or the name of the section with a dot.
+    fn section(&mut self, prefix: &str, table: &DeTable<'_>) {
+        let mut entries: Vec<_> = table.iter().collect();
+        entries.sort_by_key(|(key, _)| key.span().start);
+        for (key, value) in entries {
+            let read = self.entry(prefix, key, value.get_ref());
+            self.failures.extend(read.err());
+        }
+    }
+
+    fn entry(
+        &mut self,
+        prefix: &str,
+        key: &Spanned<DeString<'_>>,
+        value: &DeValue<'_>,
+    ) -> Result<(), Failure> {
+        let (spelt, origin): (&str, _) = (key.get_ref(), self.origin(key.span().start));
+        // Users choose the names of tags and keyspaces, so their case counts.
+        let key = match prefix {
+            "tags." | "keyspace." => format!("{prefix}{spelt}"),
+            "gossip." => format!("{prefix}{}", current_name(&text::word(spelt))),
+            _ => format!("{prefix}{}", text::word(spelt)),
+        };
+        let expected = match (prefix, key.as_str()) {
+            ("", "gossip" | "tags" | "keyspace") => Some("a section of keys"),
+            ("keyspace.", _) => Some("a section of kind, consistency, lifetime, mode and hot"),
+            _ => None,
+        };
+        if let Some(expected) = expected {
+            let DeValue::Table(section) = value else {
+                return Err(refuse(&origin, &key, value.type_str(), expected));
+            };
+            self.section(&format!("{key}."), section);
+            return Ok(());
+        }
+        if ["", "gossip."].contains(&prefix) {
+            known(&key, &origin)?;
+        }
+        if let Some(first) = self.spellings.insert(key.clone(), spelt.to_owned()) {
+            let renamed =
+                RENAMED.iter().find(|(former, _)| [first.as_str(), spelt].contains(former));
+            let both = match renamed {
+                Some((former, current)) => format!("{former} is the former name of {current}"),
+                None => format!("{first} and {spelt} are the same setting"),
+            };
+            return Err(Failure::Misuse(format!("{origin}: {both}: expected only one")));
+        }
+        let text = plain(value, &key, &origin)?;
+        self.given.push(SourcedValue { key, text, origin });
+        Ok(())
+    }
 }
 
 /// Refuses an unknown key and lists the known ones.

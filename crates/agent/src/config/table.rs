@@ -10,6 +10,7 @@ use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, profile};
 
 use super::{Settings, bare_ip, contact, existing_path, is_key};
+use crate::text;
 
 /// How to read and show one setting, whatever its source.
 pub(super) struct Setting {
@@ -34,10 +35,10 @@ enum Show {
 
 impl Setting {
     pub(super) fn read(&self, settings: &mut Settings, text: &str) -> Option<()> {
-        match self.read {
+        text::as_typed(text, |text| match self.read {
             Read::Own(read) => read(settings, text),
             Read::Gossip(read) => read(&mut settings.gossip, text),
-        }
+        })
     }
 
     pub(super) fn show(&self, settings: &Settings) -> String {
@@ -250,7 +251,7 @@ fn read_profile(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_data_dir(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.data_dir = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
+    settings.data_dir = Some((!text.is_empty()).then(|| text::path(text))?);
     Some(())
 }
 
@@ -265,7 +266,7 @@ fn read_plaintext(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_services(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.services = Some((!text.is_empty()).then(|| PathBuf::from(text))?);
+    settings.services = Some((!text.is_empty()).then(|| text::path(text))?);
     Some(())
 }
 
@@ -288,5 +289,5 @@ fn read_log_level(settings: &mut Settings, text: &str) -> Option<()> {
 /// A path to a file with secrets. A secret in its place is refused, as users of other programs may
 /// expect it here.
 fn secret_file(text: &str) -> Option<PathBuf> {
-    (!text.is_empty() && !is_key(text)).then(|| PathBuf::from(text))
+    (!text.is_empty() && !is_key(text::trim(text))).then(|| text::path(text))
 }

@@ -132,6 +132,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded.settings, &node);
+    loaded.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     loop {
         tokio::select! {
             action = signals.next() => match action {

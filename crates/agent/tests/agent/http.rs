@@ -155,9 +155,7 @@ fn what_only_consul_has_is_refused_with_the_reason() {
         assert_eq!(answer.status, 501, "{method} {path}");
         assert!(answer.text().starts_with(path), "{}", answer.text());
     }
-    for (path, instead) in [
-        ("/v1/catalog/node-services/a", "/v1/catalog/node/NAME"),
-    ] {
+    for (path, instead) in [("/v1/catalog/node-services/a", "/v1/catalog/node/NAME")] {
         let answer = agent.get(path);
         assert!(answer.status == 501 && answer.text().contains(instead), "{}", answer.text());
     }

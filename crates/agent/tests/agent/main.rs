@@ -2,6 +2,7 @@
 
 mod advise;
 mod aggregates;
+mod answers;
 mod attacks;
 mod backup;
 mod blocking;
@@ -48,4 +49,6 @@ mod support;
 #[cfg(target_os = "linux")]
 mod systemd;
 mod tls;
+mod typed;
+mod validate;
 mod values;

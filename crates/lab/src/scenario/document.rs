@@ -154,6 +154,17 @@ fn read_value(value: &DeValue<'_>, line: &dyn Fn(usize) -> usize) -> Value {
 }
 
 impl Value {
+    /// Reads a value as it is typed, or else as a word in lower case without stray spaces.
+    pub fn as_typed<T>(&self, mut read: impl FnMut(&Value) -> Option<T>) -> Option<T> {
+        read(self).or_else(|| match self {
+            Value::Text(text) => {
+                let mut read = |text: &str| read(&Value::Text(text.to_owned()));
+                read(text.trim()).or_else(|| read(&text.trim().to_lowercase()))
+            }
+            _ => None,
+        })
+    }
+
     fn kind(&self) -> &'static str {
         match self {
             Value::Text(_) => "a text",
@@ -227,17 +238,17 @@ impl<'a> Section<'a> {
         &self,
         key: &str,
         expected: &str,
-        read: impl FnOnce(&'a Value) -> Option<T>,
+        read: impl Fn(&Value) -> Option<T>,
     ) -> Result<Option<T>, ScenarioError> {
         let Some(item) = self.item(key) else { return Ok(None) };
-        read(&item.value).map(Some).ok_or_else(|| self.refuse_value(key, item, expected))
+        item.value.as_typed(read).map(Some).ok_or_else(|| self.refuse_value(key, item, expected))
     }
 
     pub fn required<T>(
         &self,
         key: &str,
         expected: &str,
-        read: impl FnOnce(&'a Value) -> Option<T>,
+        read: impl Fn(&Value) -> Option<T>,
     ) -> Result<T, ScenarioError> {
         self.optional(key, expected, read)?.ok_or_else(|| {
             let what = format!("{}{key} is missing: expected {expected}", self.path);

@@ -219,7 +219,7 @@ fn override_settings(
                 format!("unknown key {key:?} in [settings]: expected one of {known}"),
             );
         };
-        let read = value::plain(found).and_then(|text| (setting.read)(config, &text));
+        let read = found.as_typed(|found| (setting.read)(config, &value::plain(found)?));
         if read.is_none() {
             let what = format!("settings.{key} = {found}: expected {}", setting.expected);
             return refuse(entry.item.line, what);

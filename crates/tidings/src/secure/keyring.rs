@@ -18,6 +18,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 use super::cipher::{Cipher, KEY_BYTES};
+use super::encoding::Encoding;
 
 pub(crate) const KEY_ID_BYTES: usize = 3;
 /// The limit on keys in one file. A rotation needs two.
@@ -93,7 +94,7 @@ impl Keyring {
     }
 
     pub(crate) fn read(path: &Path, cluster: &str) -> Result<Keyring, KeyringFault> {
-        Keyring::parse(&read_file(path)?, cluster)
+        Keyring::parse(&read_file(path)?.0, cluster)
     }
 
     pub(crate) fn parse(text: &str, cluster: &str) -> Result<Keyring, KeyringFault> {
@@ -102,7 +103,7 @@ impl Keyring {
             let Some(word) = line.split_whitespace().next().filter(|w| !w.starts_with('#')) else {
                 continue;
             };
-            if word == PLAIN {
+            if word.eq_ignore_ascii_case(PLAIN) {
                 ring.plain = true;
                 continue;
             }
@@ -143,10 +144,15 @@ pub fn add_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
     })
 }
 
+/// Checks a keyring file as a node would at its start, and returns how many keys it holds.
+pub fn count_keys(path: &Path) -> Result<usize, KeyringFault> {
+    Keyring::read(path, "").map(|ring| ring.keys.len())
+}
+
 fn write_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
-    let before = match path.try_exists()? {
+    let (before, encoding) = match path.try_exists()? {
         true => read_file(path)?,
-        false => Zeroizing::new(String::new()),
+        false => (Zeroizing::new(String::new()), Encoding::Utf8),
     };
     let keys = match Keyring::parse(&before, "") {
         Ok(ring) => ring.keys.len(),
@@ -174,14 +180,14 @@ fn write_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let mut file = options.open(path)?;
-    file.write_all(line.as_bytes())?;
+    file.write_all(&encoding.encode(&line))?;
     file.sync_all()?;
     Ok(keys + 1)
 }
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
-fn read_file(path: &Path) -> Result<Zeroizing<String>, KeyringFault> {
+fn read_file(path: &Path) -> Result<(Zeroizing<String>, Encoding), KeyringFault> {
     // Opening a named pipe would wait for a writer.
     if !std::fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file").into());
@@ -194,9 +200,11 @@ fn read_file(path: &Path) -> Result<Zeroizing<String>, KeyringFault> {
             return Err(KeyringFault::Mode { mode: mode & 0o777 });
         }
     }
-    let mut text = Zeroizing::new(String::with_capacity(4096));
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    // With room for all of it, no copy of the secrets stays behind in freed memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_BYTES_MAX as usize + 1));
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    let encoding = Encoding::of(&bytes);
+    Ok((encoding.decode(&bytes), encoding))
 }
 
 /// Only the owner may write the file, and only the owner and its group may read it.
@@ -301,6 +309,28 @@ mod tests {
             let fault = Keyring::parse(&text, "c").unwrap_err();
             let shown = format!("{fault} {fault:?}");
             assert!(shown.starts_with(expected) && !shown.contains("5e5e"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_file_of_any_editor_has_the_same_keys_and_takes_another() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tidings.key");
+        add_key(&path, "creates the file with its mode").unwrap();
+        let (a, b) = ("a1".repeat(32), "b2".repeat(32));
+        let clean = Keyring::parse(&format!("{a}\n{b}"), "c").unwrap().to_string();
+        let mut files = vec![[a.as_bytes(), b" gr\xf6\xdfe\nplain\n", b.as_bytes()].concat()];
+        for end in ["\n", "\r\n", "\r"] {
+            let text = format!("\u{feff}{a} größe{end}Plain{end}\u{feff}{}", b.to_uppercase());
+            files.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+            files.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+            files.push(text.into_bytes());
+        }
+        for file in files {
+            std::fs::write(&path, file).unwrap();
+            let ring = Keyring::read(&path, "c").unwrap();
+            assert_eq!((ring.to_string(), ring.plain), (clean.clone(), true));
+            assert_eq!((add_key(&path, "neu").unwrap(), count_keys(&path).unwrap()), (3, 3));
         }
     }
 

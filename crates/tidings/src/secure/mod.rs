@@ -15,6 +15,7 @@
 //! restarts; a node without one learns it from its seed.
 
 mod cipher;
+mod encoding;
 pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;

@@ -53,7 +53,8 @@ pub(super) fn restore(
 
 pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {
     let data = flags.data.as_bytes();
-    let (name, source): (_, Result<Box<dyn BufRead>, _>) = match data.trim_ascii_start() {
+    let unmarked = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+    let (name, source): (_, Result<Box<dyn BufRead>, _>) = match unmarked.trim_ascii_start() {
         [b'[', ..] => (Path::new("DATA"), Ok(Box::new(io::Cursor::new(data.to_vec())))),
         _ => {
             let file = Path::new(OsStr::from_bytes(data.strip_prefix(b"@").unwrap_or(data)));

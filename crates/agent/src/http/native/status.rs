@@ -50,6 +50,7 @@ pub(super) async fn status(
         alarms: alarms
             .map(|it| api::Alarm { at_ms: it.at_ms, alarm: it.alarm.to_owned(), text: it.text })
             .collect(),
+        warnings: app.registrar.warnings(),
         resident_bytes: os::usage().resident_bytes,
         ..of_node
     };

@@ -6,7 +6,6 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::Read;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -243,9 +242,7 @@ impl Tokens {
                  and not 0{mode:03o}"
             ));
         }
-        let mut text = String::new();
-        file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(unreadable)?;
-        Tokens::parse(&text)
+        Tokens::parse(&crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)?)
     }
 
     fn parse(text: &str) -> Result<Tokens, String> {
@@ -255,8 +252,8 @@ impl Tokens {
             let access = match words.next() {
                 None => continue,
                 Some(comment) if comment.starts_with('#') => continue,
-                Some("read") => Some(Access::Read),
-                Some("write") => Some(Access::Write),
+                Some(word) if word.eq_ignore_ascii_case("read") => Some(Access::Read),
+                Some(word) if word.eq_ignore_ascii_case("write") => Some(Access::Write),
                 Some(_) => None,
             };
             let token = words.next().filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));

@@ -216,7 +216,7 @@ fn shrink_and_report(flags: &Flags, work: &Work<'_>, violation: &Violation) -> R
 
 fn replay(flags: &Flags, effort: &Effort, path: &Path) -> Result<(), Failure> {
     let shown = path.display();
-    let file = std::fs::read_to_string(path)
+    let file = crate::text::read(path)
         .map_err(|e| Failure::Misuse(format!("cannot read {shown}: {e}")))?;
     let scenario = Scenario::parse(&file).map_err(|e| Failure::Misuse(format!("{shown}: {e}")))?;
     match run_scenario(&scenario, text(flags), NO_RULE) {

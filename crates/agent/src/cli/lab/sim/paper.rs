@@ -9,6 +9,7 @@ use crate::failure::Failure;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// Name of the paper, or "all". Without it, the command lists them.
+    #[arg(value_parser = crate::cli::flags::word)]
     name: Option<String>,
     #[command(flatten)]
     output: OutputFlags,

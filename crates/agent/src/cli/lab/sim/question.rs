@@ -9,6 +9,7 @@ use crate::failure::Failure;
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// Number of the question, 1 to 20, or "all". Without it, the command lists them.
+    #[arg(value_parser = crate::cli::flags::word)]
     number: Option<String>,
     #[command(flatten)]
     output: OutputFlags,

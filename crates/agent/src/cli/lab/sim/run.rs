@@ -34,7 +34,7 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let text = read_file(&flags.file)?;
-    if flags.file.extension().is_some_and(|x| x == "txt") {
+    if flags.file.extension().is_some_and(|x| x.eq_ignore_ascii_case("txt")) {
         return run_script(flags, &text);
     }
     let scenario = read(&flags.file, &text)?;
@@ -51,7 +51,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| {
+    crate::text::read(path).map_err(|error| {
         Failure::Misuse(format!("{}: {error}: expected a readable scenario file", path.display()))
     })
 }

@@ -70,13 +70,17 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     conclude(&plan, &out, &rows, earlier)
 }
 
+/// Far more than the results of the largest sweep.
+const RESULTS_BYTES_MAX: u64 = 1 << 30;
+
 /// Results of an earlier run of the same scenario.
 fn earlier_rows(plan: &SweepPlan, out: &Path) -> Result<Vec<(usize, String)>, Failure> {
-    let text = match std::fs::read_to_string(out) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(unwritable(out, &error)),
-    };
+    let text =
+        match File::open(out).and_then(|file| crate::text::read_from(file, RESULTS_BYTES_MAX)) {
+            Ok(text) => text,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(unwritable(out, &error)),
+        };
     let refuse = |why| Failure::Misuse(format!("--out {}: {why}", out.display()));
     let rows = plan.sweep.resume(&text).map_err(refuse)?;
     Ok(rows.kept.into_iter().map(|(cell, row)| (cell, row.to_owned())).collect())

@@ -1,0 +1,182 @@
+//! What each setting of a Consul agent becomes here.
+
+use self::Rule::{Becomes, Needless, Special, Unsupported};
+
+#[derive(Clone, Copy)]
+pub(super) enum Rule {
+    /// This setting takes the same value.
+    Becomes(&'static str),
+    /// The value needs a conversion, or depends on other settings.
+    Special(Kind),
+    /// Why it is not needed.
+    Needless(&'static str),
+    /// What to do instead.
+    Unsupported(&'static str),
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Acl,
+    Bind,
+    Client,
+    DataDir,
+    Datacenter,
+    Dns,
+    Encrypt,
+    Http,
+    Join,
+    LogLevel,
+    Meta,
+    NegativeTtl,
+    Scripts,
+    ServiceTtl,
+    Services,
+}
+
+/// The blocks whose keys have rules of their own.
+pub(super) const BLOCKS: [&str; 6] =
+    ["acl", "addresses", "dns_config", "dns_config.soa", "http_config", "ports"];
+
+pub(super) fn find(key: &str) -> Option<Rule> {
+    let matches = |name: &str| name.strip_suffix('*').map_or(name == key, |it| key.starts_with(it));
+    RULES.iter().find(|(names, _)| names.split(' ').any(matches)).map(|(_, rule)| *rule)
+}
+
+/// The known setting whose name is closest to an unknown one, if any is close.
+pub(super) fn meant(key: &str) -> Option<&'static str> {
+    let names = RULES.iter().flat_map(|(names, _)| names.split(' ')).chain(BLOCKS);
+    let distance = |name: &&str| strsim::damerau_levenshtein(key, name);
+    names.min_by_key(distance).filter(|name| distance(name) <= 2)
+}
+
+/// The first match counts. A name that ends with `*` is a prefix.
+const RULES: &[(&str, Rule)] = &[
+    ("node_name", Becomes("name")),
+    ("advertise_addr advertise_addr_ipv4", Becomes("advertise")),
+    ("domain", Becomes("dns_domain")),
+    ("alt_domain", Becomes("dns_alt_domain")),
+    ("recursors", Becomes("dns_recursors")),
+    ("dns_config.only_passing", Becomes("dns_only_passing")),
+    ("dns_config.node_ttl", Becomes("dns_node_ttl")),
+    ("dns_config.recursor_timeout", Becomes("dns_recursor_timeout")),
+    ("reconnect_timeout", Becomes("gossip.member_retention")),
+    ("acl.enabled acl_datacenter", Special(Kind::Acl)),
+    ("bind_addr serf_lan", Special(Kind::Bind)),
+    ("client_addr", Special(Kind::Client)),
+    ("data_dir", Special(Kind::DataDir)),
+    ("datacenter", Special(Kind::Datacenter)),
+    ("addresses.dns ports.dns", Special(Kind::Dns)),
+    ("encrypt", Special(Kind::Encrypt)),
+    ("addresses.http ports.http", Special(Kind::Http)),
+    ("retry_join start_join", Special(Kind::Join)),
+    ("log_level", Special(Kind::LogLevel)),
+    ("node_meta", Special(Kind::Meta)),
+    ("dns_config.soa.min_ttl", Special(Kind::NegativeTtl)),
+    ("enable_script_checks enable_local_script_checks", Special(Kind::Scripts)),
+    ("dns_config.service_ttl", Special(Kind::ServiceTtl)),
+    ("service services check checks", Special(Kind::Services)),
+    (
+        "server bootstrap bootstrap_expect autopilot performance non_voting_server read_replica \
+         raft_* ports.server server_name server_rejoin_age_max leave_drain_time rpc rpc_* \
+         primary_datacenter protocol",
+        Needless("all agents are equal, without servers or a leader"),
+    ),
+    (
+        "retry_interval retry_max rejoin_after_leave",
+        Needless("an agent tries the nodes of `join` until one answers"),
+    ),
+    ("ports.serf_lan", Needless("Tidings gossips on port 7946, so it can run beside Consul")),
+    (
+        "gossip_lan",
+        Needless("the timers differ from Consul's; choose a `profile`, or tune `[gossip]`"),
+    ),
+    ("node_id disable_host_node_id", Needless("an agent keeps a random id in its data directory")),
+    (
+        "leave_on_terminate skip_leave_on_interrupt",
+        Needless("an agent always leaves the cluster on SIGTERM and SIGINT"),
+    ),
+    (
+        "encrypt_verify_* disable_keyring_file",
+        Needless("the keyring file says whether plaintext is accepted, and no agent writes it"),
+    ),
+    (
+        "verify_outgoing verify_incoming_rpc verify_server_hostname auto_encrypt ca_file ca_path",
+        Needless("the keyring encrypts all traffic between agents"),
+    ),
+    (
+        "verify_incoming verify_incoming_https cert_file key_file tls tls_* ports.https \
+         addresses.https",
+        Unsupported("the keyring encrypts gossip; for HTTPS, put a proxy in front of the agent"),
+    ),
+    (
+        "acl.tokens acl_token acl_agent_token acl_master_token acl_agent_master_token",
+        Unsupported("write the tokens that clients need into the file of `http_tokens`"),
+    ),
+    (
+        "acl.* acl_* enable_acl_replication",
+        Unsupported(
+            "there are no policies; `http_tokens` has tokens that read or write everything",
+        ),
+    ),
+    (
+        "dns_config.allow_stale dns_config.max_stale dns_config.use_cache dns_config.cache_max_age \
+         discovery_max_stale cache use_streaming_backend http_config.use_cache",
+        Needless("every agent answers from its own copy of the data"),
+    ),
+    (
+        "dns_config.enable_truncate dns_config.udp_answer_limit dns_config.disable_compression",
+        Needless("a DNS answer is always complete, or has the truncation flag"),
+    ),
+    ("dns_config.soa.*", Needless("no other server copies the zone")),
+    ("dns_config.*", Unsupported("put a resolver such as Unbound in front of the agent")),
+    (
+        "http_config.* unix_sockets",
+        Unsupported("put a proxy in front of the agent, or limit clients with `http_tokens`"),
+    ),
+    (
+        "retry_join_wan start_join_wan retry_interval_wan retry_max_wan advertise_addr_wan* \
+         serf_wan ports.serf_wan gossip_wan reconnect_timeout_wan translate_wan_addrs \
+         primary_gateways* peering segment segments partition",
+        Unsupported("run one cluster per datacenter, or one for all with the profile `wan`"),
+    ),
+    (
+        "advertise_addr_ipv6 tagged_addresses",
+        Unsupported("a node has one address; give `tagged_addresses` to its services"),
+    ),
+    (
+        "connect config_entries enable_central_service_config ports.grpc* addresses.grpc* \
+         ports.sidecar_* ports.expose_* ports.proxy_* xds",
+        Unsupported("there is no service mesh; keep Consul for it"),
+    ),
+    (
+        "ui ui_config ui_dir ui_content_path",
+        Needless("an agent always serves its own page at its HTTP address"),
+    ),
+    ("telemetry", Unsupported("let Prometheus scrape /metrics")),
+    ("watches", Unsupported("run `consul watch` against this agent, or `tidings monitor --json`")),
+    (
+        "log_file log_rotate_* log_json enable_syslog syslog_facility",
+        Unsupported("the agent logs text to standard error, which systemd or Docker collects"),
+    ),
+    ("pid_file", Unsupported("ask systemd, or read `pid` in `tidings status --json`")),
+    (
+        "enable_agent_tls_for_checks",
+        Unsupported("checks send no client certificate; use a script check that does"),
+    ),
+    ("session_ttl_min", Unsupported("there are no sessions; keep Consul for locks")),
+    (
+        "limits check_output_max_size default_query_time max_query_time",
+        Unsupported("these limits are fixed; clients can shorten a query with `wait`"),
+    ),
+    (
+        "check_update_interval discard_check_output",
+        Needless("the output of a check stays on its agent, so a change of it costs nothing"),
+    ),
+    ("disable_coordinates", Needless("coordinates travel in the probes")),
+    ("auto_reload_config", Unsupported("run `tidings reload` after a change")),
+    (
+        "disable_update_check disable_anonymous_signature disable_remote_exec enable_debug \
+         disable_http_unprintable_char_filter license_path reporting",
+        Needless("the agent has no such function"),
+    ),
+];

@@ -1,0 +1,173 @@
+//! Tests `tidings validate`, and the warnings that `tidings status` shows.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{Agent, run, tidings};
+
+fn folder(files: &[(&str, &str)]) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    dir
+}
+
+/// The exit code, the output and the problems of a command in a directory.
+fn within(dir: &TempDir, command: &str) -> (i32, String, String) {
+    let output = tidings().current_dir(dir).args(command.split(' ')).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+fn expect_all(text: &str, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(text.contains(part), "no {part:?} in:\n{text}"));
+}
+
+#[test]
+fn good_files_pass_and_nothing_is_started_or_written() {
+    let dir = folder(&[
+        ("agent.toml", "name = 'a'\nkeyring = 'keyring'\nservices = 's'\ndata_dir = 'data'\n"),
+        ("s/web.hcl", "service { name = \"web\"\n check { ttl = \"1m\" } }"),
+        ("s/db.toml", "name = 'db'\nport = 5432"),
+        ("s/disk.json", r#"{"check": {"id": "disk", "service_id": "db", "ttl": "1m"}}"#),
+    ]);
+    assert_eq!(within(&dir, "keygen keyring").0, 0);
+    for path in ["agent.toml", ".", "s", "s/web.hcl s/db.toml s/disk.json"] {
+        let (code, out, problems) = within(&dir, &format!("validate {path}"));
+        assert_eq!((code, problems.as_str()), (0, ""), "{path}");
+        expect_all(&out, &["2 services and 2 checks"]);
+    }
+    assert!(!dir.path().join("data").exists());
+    assert_eq!(within(&dir, "validate missing").0, 1);
+}
+
+#[test]
+fn every_problem_is_named_with_its_file_and_field() {
+    let secret = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
+    let settings = format!(
+        "bind = 'nope'\njion = 'a'\nservices = 's'\nkeyring = '{secret}'\ncluster = 'prod '\n\
+         dns = '0.0.0.0:53'\nhttp = '0.0.0.0:80'\n[gossip]\nfanout = 'many'\n"
+    );
+    let dir = folder(&[
+        ("agent.toml", &settings),
+        ("s/a.json", r#"{"name": "a", "port": 70000}"#),
+        ("s/b.json", r#"{"name": "b", "check": {"args": ["true"], "interval": "1s"}}"#),
+        ("s/c.json", r#"{"service": {"name": "c", "chekc": {"ttl": "1m"}}}"#),
+    ]);
+    let (code, _, problems) = within(&dir, "validate agent.toml");
+    assert_eq!(code, 1);
+    let settings =
+        ["1: bind", "2: unknown key \"jion\"", "4: keyring", "6: dns", "7: http", "9: gossip"];
+    settings.iter().for_each(|it| expect_all(&problems, &[&format!("error: agent.toml:{it}")]));
+    expect_all(&problems, &["warning: agent.toml:5: cluster", "8 errors and 2 warnings"]);
+    expect_all(
+        &problems,
+        &["error: s/a.json: port", "error: s/b.json", "warning: s/c.json", "chekc"],
+    );
+    assert!(!problems.contains(secret), "{problems}");
+    let (code, out, _) = within(&dir, "validate s/b.json");
+    assert_eq!((code, out.contains("scripts = true")), (0, true), "{out}");
+}
+
+#[test]
+fn a_warning_fails_the_check_and_shows_in_the_status() {
+    let dir = folder(&[("web.json", r#"{"service": {"name": "web", "chekc": {"ttl": "1m"}}}"#)]);
+    let path = dir.path().to_str().unwrap();
+    let output = run(&["validate", path, "--json"]);
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!((output.status.code(), &report["errors"]), (Some(1), &json!([])));
+    let warning = report["warnings"][0].as_str().unwrap();
+    expect_all(warning, &["web.json", "chekc"]);
+    let agent = Agent::start("a", &["--services", path]);
+    assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([warning]));
+    let screen = String::from_utf8(run(&["status", "--http-addr", &agent.http]).stdout).unwrap();
+    expect_all(&screen, &[&format!("warning       {warning}")]);
+}
+
+const CONSUL: &str = r#"
+datacenter = "EU1"
+node_name = "web-1"
+data_dir = "/opt/consul"
+log_level = "ERR"
+server = true
+encrypt = "SECRET"
+bind_addr = "10.0.0.7"
+client_addr = "0.0.0.0"
+retry_join = ["10.0.0.1:8301", "consul.example"]
+enable_local_script_checks = true
+node_meta { Rack = "r1" }
+ports { dns = 53 }
+ports { https = -1 }
+connect { enabled = false }
+dns_config {
+  only_passing = true
+  service_ttl { "*" = "5s" }
+  soa { min_ttl = 30 }
+}
+service { name = "web" }
+"#;
+
+#[test]
+fn the_configuration_of_consul_becomes_a_settings_file_that_loads() {
+    let later =
+        r#"{"Node_Name": "web-2", "retry_join": ["[fd00::1]:8301"], "recursors": ["10.0.0.2"]}"#;
+    let dir = folder(&[("c/a.hcl", CONSUL), ("c/b.json", later), ("c/c.hcl", "# nothing\n")]);
+    let (code, out, problems) = within(&dir, "validate c");
+    assert_eq!((code, problems.as_str()), (0, ""));
+    expect_all(
+        &out,
+        &["# c/a.hcl", "log_level becomes log_level = \"error\"", "server is not needed"],
+    );
+    expect_all(
+        &out,
+        &["node_name is not needed: it is set again", "connect is not needed: it is off"],
+    );
+    assert!(!out.contains("SECRET"), "{out}");
+    let expected = json!({
+        "name": "web-2", "datacenter": "eu1", "data_dir": "/var/lib/tidings", "log_level": "error",
+        "keyring": "/etc/tidings/keyring", "bind": "10.0.0.7:7946", "scripts": true,
+        "http": "0.0.0.0:8500", "http_tokens": "/etc/tidings/tokens", "dns": "0.0.0.0:53",
+        "dns_clients": ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"],
+        "join": ["10.0.0.1:7946", "consul.example:7946", "[fd00::1]:7946"],
+        "dns_only_passing": true, "dns_service_ttl": ["*=5s"], "dns_negative_ttl": "30s",
+        "dns_recursors": ["10.0.0.2"], "services": "/etc/tidings/services", "tags": { "Rack": "r1" },
+    });
+    assert_eq!(toml::from_str::<Value>(&out).unwrap(), expected);
+    fs::write(dir.path().join("agent.toml"), out).unwrap();
+    assert_eq!(within(&dir, "config show --config agent.toml").0, 0);
+}
+
+#[test]
+fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
+    let consul = json!({
+        "encrypt": "SECRET", "acl_token": "SECRET", "connect": { "ca_config": { "token": "SECRET" } },
+        "acl": { "enabled": true, "default_policy": "deny", "tokens": { "agent": "SECRET" } },
+        "retry_join": ["provider=aws secret_access_key=SECRET", "10.0.0.1"],
+        "telemetry": { "circonus_api_token": "SECRET" }, "encrpyt": "SECRET",
+        "advertise_addr": "{{ GetPrivateIP }}", "ports": { "http": 70000 }, "log_level": "LOUD",
+    });
+    let dir = folder(&[
+        ("a.json", &consul.to_string()),
+        ("b.hcl", "encrypt = SECRET\n"),
+        ("c.hcl", "encrypt = \"SECRET\n"),
+        ("d.json", "{\"encrypt\": SECRET}"),
+        ("e.hcl", "service { name = \"web\" token = \"SECRET\" }"),
+    ]);
+    let (code, out, problems) = within(&dir, "validate .");
+    assert_eq!(code, 1);
+    for setting in "acl_token acl.tokens acl.default_policy connect retry_join telemetry".split(' ')
+    {
+        expect_all(&problems, &[&format!("warning: ./a.json: {setting} is not supported: ")]);
+    }
+    expect_all(&problems, &["did you mean encrypt?", "advertise_addr is not supported: templates"]);
+    expect_all(&problems, &["error: ./a.json: ports.http is invalid", "log_level is invalid"]);
+    expect_all(&problems, &["./c.hcl: line 1", "./d.json"]);
+    expect_all(&out, &["join = [\"10.0.0.1:7946\"]", "acl.enabled becomes http_tokens"]);
+    let all = out + &problems + &within(&dir, "validate . --json").1;
+    assert!(!all.contains("SECRET"), "{all}");
+}
