@@ -1,11 +1,16 @@
 //! Keeps the latest alarms and user events in the order of their arrival.
 
+mod filter;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use tidings::Event;
 use tidings::watch::{Alarm, Change, UserEvent, What};
 use tokio::sync::watch;
+
+pub(crate) use self::filter::EventFilter;
 
 /// User events kept, as many as in Consul.
 const EVENTS_MAX: usize = 256;
@@ -24,10 +29,19 @@ pub(crate) struct AlarmRecord {
     source: Option<String>,
 }
 
+/// A user event that was meant for this node.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) event: UserEvent,
+    pub(crate) filter: EventFilter,
+    pub(crate) arrived: Instant,
+}
+
 /// The latest alarms and user events.
-#[derive(Debug, Default)]
 pub(crate) struct Journal {
-    events: Mutex<VecDeque<Arc<UserEvent>>>,
+    /// Whether an event with this filter is meant for this node.
+    admits: Box<dyn Fn(&EventFilter) -> bool + Send + Sync>,
+    events: Mutex<VecDeque<Arc<Listed>>>,
     arrivals: watch::Sender<u64>,
     alarms: Mutex<VecDeque<AlarmRecord>>,
     /// The time and the source of the latest alarm about each kind of misbehaviour.
@@ -35,10 +49,15 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
+    pub(crate) fn new(admits: impl Fn(&EventFilter) -> bool + Send + Sync + 'static) -> Journal {
+        let (events, arrivals, alarms, latest) = Default::default();
+        Journal { admits: Box::new(admits), events, arrivals, alarms, latest }
+    }
+
     pub(crate) fn note(&self, change: &Change) {
         match &change.what {
             What::Event(Event::Alarm(alarm)) => self.note_alarm(change.at_ms, alarm),
-            What::Event(Event::User(event)) => self.list(Arc::clone(event)),
+            What::Event(Event::User(event)) => self.list(event),
             _ => {}
         }
     }
@@ -53,7 +72,7 @@ impl Journal {
     }
 
     /// The latest user events, the newest last.
-    pub(crate) fn events(&self) -> Vec<Arc<UserEvent>> {
+    pub(crate) fn events(&self) -> Vec<Arc<Listed>> {
         self.events.lock().map(|events| events.iter().cloned().collect()).unwrap_or_default()
     }
 
@@ -62,12 +81,17 @@ impl Journal {
         self.arrivals.subscribe()
     }
 
-    fn list(&self, event: Arc<UserEvent>) {
+    fn list(&self, event: &UserEvent) {
+        let (filter, event) = match EventFilter::unwrap(event) {
+            Some((filter, _)) if !(self.admits)(&filter) => return,
+            Some(filtered) => filtered,
+            None => (EventFilter::default(), event.clone()),
+        };
         if let Ok(mut events) = self.events.lock() {
             if events.len() == EVENTS_MAX {
                 events.pop_front();
             }
-            events.push_back(event);
+            events.push_back(Arc::new(Listed { event, filter, arrived: Instant::now() }));
         }
         self.arrivals.send_modify(|count| *count += 1);
     }
@@ -108,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_stranger_with_many_keys_and_addresses_does_not_hide_other_alarms() {
-        let journal = Journal::default();
+        let journal = Journal::new(|_| true);
         journal.note_alarm(1, &Alarm::DiskFailed);
         let unknown = |host: u8, key: u8| Alarm::UnknownKey {
             from: ([10, 0, 0, host], 7946).into(),

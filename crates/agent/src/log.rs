@@ -1,11 +1,15 @@
 //! Writes log lines to standard error, through a bounded queue and a separate thread. So a slow
 //! reader loses lines, which are counted, but never delays the agent.
 
+pub(crate) mod monitor;
+
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tracing::{Level, Metadata};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -17,6 +21,10 @@ const LINES_WAITING_MAX: usize = 1024;
 const FLUSH_WAIT: Duration = Duration::from_millis(200);
 
 static DROPPED: AtomicU64 = AtomicU64::new(0);
+/// The level of standard error.
+static LEVEL: Mutex<LevelFilter> = Mutex::new(LevelFilter::OFF);
+/// Lets through what standard error or any monitor wants.
+static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 
 enum Item {
     Line(Vec<u8>),
@@ -26,7 +34,6 @@ enum Item {
 /// The running log.
 pub(crate) struct Log {
     queue: SyncSender<Item>,
-    filter: reload::Handle<LevelFilter, Registry>,
 }
 
 /// Starts the log. Call it once.
@@ -44,12 +51,16 @@ pub(crate) fn start(level: LevelFilter) -> Log {
         .with_writer(Lines { queue: queue.clone() });
     let subscriber = tracing_subscriber::registry().with(filter).with(format);
     let _ = tracing::subscriber::set_global_default(subscriber);
-    Log { queue, filter: handle }
+    FILTER.get_or_init(|| handle);
+    let log = Log { queue };
+    log.set_level(level);
+    log
 }
 
 impl Log {
     pub(crate) fn set_level(&self, level: LevelFilter) {
-        let _ = self.filter.reload(level);
+        *LEVEL.lock().unwrap_or_else(PoisonError::into_inner) = level;
+        update_filter();
     }
 
     /// Waits a little until the last lines are written. If nobody reads them, they are lost.
@@ -64,6 +75,17 @@ impl Log {
 /// Lines that were dropped since the start because the reader was slow.
 pub(crate) fn lines_dropped() -> u64 {
     DROPPED.load(Ordering::Relaxed)
+}
+
+fn own_level() -> LevelFilter {
+    *LEVEL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn update_filter() {
+    if let Some(filter) = FILTER.get() {
+        // This fails only if the subscriber is gone, and then nothing is logged.
+        let _ = filter.modify(|level| *level = own_level().max(monitor::level()));
+    }
 }
 
 fn write_lines(lines: &Receiver<Item>) {
@@ -96,12 +118,19 @@ impl<'a> MakeWriter<'a> for Lines {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { queue: &self.queue, bytes: Vec::with_capacity(160) }
+        Line { queue: &self.queue, level: Level::ERROR, bytes: Vec::with_capacity(160) }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line<'a> {
+        let mut line = self.make_writer();
+        line.level = *event.level();
+        line
     }
 }
 
 struct Line<'a> {
     queue: &'a SyncSender<Item>,
+    level: Level,
     bytes: Vec<u8>,
 }
 
@@ -118,7 +147,9 @@ impl Write for Line<'_> {
 
 impl Drop for Line<'_> {
     fn drop(&mut self) {
-        if self.queue.try_send(Item::Line(one_line(&self.bytes))).is_err() {
+        let line = one_line(&self.bytes);
+        monitor::offer(self.level, &line);
+        if self.level <= own_level() && self.queue.try_send(Item::Line(line)).is_err() {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
     }

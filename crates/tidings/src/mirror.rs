@@ -11,6 +11,7 @@ use tidings_proto::state::flag;
 use tidings_proto::{NodeId, View};
 
 use crate::flags::Flag;
+use crate::kv::ChangeQueue;
 use crate::members::{Members, hide_reserved_tags};
 use crate::watch::locked;
 
@@ -19,6 +20,7 @@ use crate::watch::locked;
 pub(crate) struct Mirror {
     members: Mutex<Members>,
     flags: Mutex<BTreeMap<String, Arc<Flag>>>,
+    pub(crate) keys: ChangeQueue,
 }
 
 impl Mirror {
@@ -54,6 +56,7 @@ impl MirrorWriter {
         self.copy_members(view, &mut members);
         *locked(&self.shared.members) = members;
         self.copy_all_flags(view);
+        self.shared.keys.restart(view);
     }
 
     /// Copies the changes of one input, which produced `outputs`.
@@ -62,6 +65,7 @@ impl MirrorWriter {
             let shared = self.shared.clone();
             self.copy_members(view, &mut locked(&shared.members));
         }
+        self.shared.keys.update(view, outputs);
         for output in outputs {
             match output {
                 Output::Event(Event::Key { keyspace, key, .. })

@@ -2,11 +2,9 @@
 //! `/v1/tidings/kv`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Extension;
-use axum::body::Body;
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
@@ -17,9 +15,10 @@ use tidings::kv::{EntryView, Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
 use tidings_settings::duration;
 
-use super::server::blocking::{self, IndexKind, ReadResult, Wait};
+use super::server::blocking::{self, Wait};
+use super::server::body::json_body;
 use super::server::budget::Footprint;
-use super::server::listing::{Entries, InUse};
+use super::server::keys::{Listing, Scope};
 use super::server::query::{Query, path_bytes};
 use super::server::receipt::ReceiptRequest;
 use super::server::{ApiError, App, body_within, chunks, json, session, value};
@@ -44,7 +43,10 @@ pub(super) async fn consul_read(
     query: Query,
 ) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
-    read(&app, CONSUL_KEYSPACE.to_owned(), key, &query, false).await
+    if let Some(redirect) = redirect(&app, &uri, &key, &query) {
+        return Ok(redirect);
+    }
+    read(&app, CONSUL_KEYSPACE, &key, &query, false).await
 }
 
 pub(super) async fn consul_write(
@@ -54,6 +56,11 @@ pub(super) async fn consul_write(
     body: Body,
 ) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
+    if let Some(redirect) = redirect(&app, &uri, &key, &query) {
+        // Many clients read the answer only after they have sent their body.
+        body_within(body, VALUE_BYTES_MAX, "value").await?;
+        return Ok(redirect);
+    }
     write(&app, CONSUL_KEYSPACE, key, &query, body).await?;
     json(&true, query.pretty())
 }
@@ -64,6 +71,9 @@ pub(super) async fn consul_delete(
     query: Query,
 ) -> Result<Response, ApiError> {
     let key = path_bytes(uri.path(), CONSUL_PREFIX);
+    if let Some(redirect) = redirect(&app, &uri, &key, &query) {
+        return Ok(redirect);
+    }
     delete(&app, CONSUL_KEYSPACE, key, &query).await?;
     json(&true, query.pretty())
 }
@@ -76,9 +86,8 @@ pub(super) async fn native_read(
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = native_key(&uri)?;
     let session = session.enter(&app, &keyspace, &query, false).await?;
-    let what = (keyspace.clone(), key.clone(), query.has("recurse") || query.has("keys"));
-    let response = read(&app, keyspace, key, &query, true).await?;
-    session.read(&app, what, response).await
+    let response = read(&app, &keyspace, &key, &query, true).await?;
+    session.read(&app, (keyspace, key, query.has("recurse") || query.has("keys")), response).await
 }
 
 pub(super) async fn native_write(
@@ -165,6 +174,39 @@ pub(super) async fn keyspaces(
     json(&names.iter().map(|name| name.to_string()).collect::<Vec<String>>(), query.pretty())
 }
 
+/// Sends a client on to the path without empty and dotted parts, as Consul does. Keys that are
+/// stored under such a path stay reachable there.
+fn redirect(app: &App, uri: &Uri, key: &[u8], query: &Query) -> Option<Response> {
+    let clean = cleaned(uri.path().strip_prefix(CONSUL_PREFIX)?)?;
+    let is_prefix = query.has("recurse") || query.has("keys");
+    let scope = Scope { keyspace: CONSUL_KEYSPACE, key, is_prefix };
+    if !app.has_joined() || app.keys.now().has_any(scope) {
+        return None;
+    }
+    let parameters = uri.query().map_or(String::new(), |query| format!("?{query}"));
+    let location = [(header::LOCATION, format!("{CONSUL_PREFIX}{clean}{parameters}"))];
+    let text = format!("the path has empty or dotted parts: expected {CONSUL_PREFIX}{clean}");
+    Some((StatusCode::MOVED_PERMANENTLY, location, text).into_response())
+}
+
+/// A relative path without the parts "", "." and "..", or `None` if it has none of them.
+fn cleaned(path: &str) -> Option<String> {
+    let is_odd = |part| matches!(part, "" | "." | "..");
+    if !path.split_terminator('/').any(is_odd) {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            ".." => drop(parts.pop()),
+            "" | "." => {}
+            name => parts.push(name),
+        }
+    }
+    parts.extend(path.ends_with('/').then_some(""));
+    Some(parts.join("/"))
+}
+
 fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
     let path = uri.path().strip_prefix(NATIVE_PREFIX).unwrap_or("");
     let (keyspace, key) = path.split_once('/').unwrap_or((path, ""));
@@ -174,129 +216,74 @@ fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
 }
 
 async fn read(
-    app: &Arc<App>,
-    keyspace: String,
-    key: Vec<u8>,
+    app: &App,
+    keyspace: &str,
+    key: &[u8],
     query: &Query,
     native: bool,
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?;
-    let many = query.has("recurse") || query.has("keys");
-    if !many && key.is_empty() {
+    let scope = Scope { keyspace, key, is_prefix: query.has("recurse") || query.has("keys") };
+    if !scope.is_prefix && key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
     }
-    let keyspace: Arc<str> = keyspace.into();
-    let key: Arc<[u8]> = key.into();
-    let counted = Arc::new(AtomicBool::new(false));
-    let reading = wait
-        .read(
-            app.node.indexes(),
-            |indexes| indexes.entries,
-            IndexKind::Counter,
-            || {
-                let (keyspace, key) = (Arc::clone(&keyspace), Arc::clone(&key));
-                let counted = Arc::clone(&counted);
-                async move {
-                    if many {
-                        return list(app, keyspace, key).await;
-                    }
-                    let base = app.index_base;
-                    Ok(app
-                        .node
-                        .query(move |view, _| {
-                            counted.store(view.counts_reads(&keyspace), Ordering::Relaxed);
-                            key_reading(view, &keyspace, &key, base)
-                        })
-                        .await?)
-                }
-            },
-        )
-        .await?;
-    if counted.load(Ordering::Relaxed) {
-        app.node.keyspace(&*keyspace).count_read(&*key).await?;
+    if wait.may_block() {
+        let index = app.keys.now().follow(scope);
+        wait.follow(index, |index| *index).await?;
     }
-    let headers = blocking::headers(reading.index);
-    if reading.value.is_empty() {
+    if !app.has_joined() {
         // Until this node is synced, it cannot know that a key does not exist.
-        let may_be_there = |view: &tidings_proto::View<'_>, _: &_| view.why_not_synced();
-        if let Some(error) = app.node.query(may_be_there).await? {
+        let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
+        if let Some(error) = unsynced.filter(|_| !app.keys.now().has_any(scope)) {
             return Err(Error::Refused(error).into());
         }
-        return Ok((StatusCode::NOT_FOUND, headers).into_response());
     }
-    let form = match (query.has("keys"), query.has("raw")) {
-        (true, _) => Form::Names { prefix_bytes: key.len() },
-        (false, true) => return Ok((headers, raw(&reading.value)).into_response()),
-        (false, false) => {
-            Form::Entries { native: native.then(|| app.writers()), index_base: app.index_base }
-        }
+    let (listing, counted) = {
+        let mut keys = app.keys.now();
+        (keys.read(scope), !scope.is_prefix && keys.counts_reads(keyspace))
     };
-    Ok((headers, render(reading, form, query)?).into_response())
-}
-
-async fn list(
-    app: &App,
-    keyspace: Arc<str>,
-    prefix: Arc<[u8]>,
-) -> Result<ReadResult<Entries>, ApiError> {
-    let base = app.index_base;
-    let list = move |view: &tidings_proto::View<'_>, in_use: &mut InUse| {
-        let (value, signature) = in_use.list(view, &keyspace, &prefix);
-        ReadResult { index: base + view.apply_index(), signature, value }
-    };
-    Ok(app.listings.in_turn(&app.node, list).await?)
-}
-
-/// What a list in JSON contains.
-enum Form {
-    Names { prefix_bytes: usize },
-    Entries { native: Option<Writers>, index_base: u64 },
-}
-
-fn render(reading: ReadResult<Entries>, form: Form, query: &Query) -> Result<Response, ApiError> {
-    let entries = reading.value;
-    let footprint = Footprint::of(entries.iter(), Some(reading.signature));
-    let places = 0..entries.len();
-    let body = match form {
-        Form::Names { prefix_bytes } => {
-            let separator = query.bytes("separator").unwrap_or(b"").to_vec();
-            let names = places.map(move |at| key_name(&entries[at].key, prefix_bytes, &separator));
-            let mut last = None;
-            let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);
-            chunks::json_list(names.filter(is_new), query.pretty())
-        }
-        Form::Entries { mut native, index_base } => {
-            let records =
-                places.map(move |at| entry_record(&entries[at], native.as_mut(), index_base));
-            chunks::json_list(records, query.pretty())
-        }
-    };
-    let kind = [(header::CONTENT_TYPE, "application/json")];
-    Ok((kind, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
-}
-
-fn key_reading(
-    view: &tidings_proto::View<'_>,
-    keyspace: &str,
-    key: &[u8],
-    index_base: u64,
-) -> ReadResult<Entries> {
-    let entry = view.entry(keyspace, key);
-    let head = || index_base + view.apply_index();
-    let index = entry.as_ref().map_or_else(head, |e| index_of(e.applied_index, index_base));
-    let signature = entry.as_ref().map_or(0, |e| e.applied_index);
-    ReadResult {
-        index,
-        signature,
-        value: Arc::new(entry.into_iter().filter(|e| e.value.is_some()).collect()),
+    if counted {
+        app.node.keyspace(keyspace).count_read(key).await?;
     }
+    let headers = blocking::headers(listing.index);
+    let mut response = render(listing, scope, query, native.then(|| app.writers()))?;
+    let own = std::mem::replace(response.headers_mut(), headers);
+    response.headers_mut().extend(own);
+    Ok(response)
 }
 
-/// The index of an entry. The index of the node is one higher than that of its latest entry, so an
-/// index that was read before a write never equals the write's index.
-fn index_of(applied: u64, index_base: u64) -> u64 {
-    index_base + applied + 1
+/// Only the native interface has `writers`.
+fn render(
+    listing: Arc<Listing>,
+    scope: Scope<'_>,
+    query: &Query,
+    mut writers: Option<Writers>,
+) -> Result<Response, ApiError> {
+    // Consul lists the names of an empty store, but not those of an empty prefix.
+    let lists_root = writers.is_none() && scope.key.is_empty() && query.has("keys");
+    match listing.entries.first() {
+        None if !lists_root => return Ok(StatusCode::NOT_FOUND.into_response()),
+        Some(entry) if !scope.is_prefix && query.has("raw") => return Ok(raw(entry)),
+        _ => {}
+    }
+    let footprint = Footprint::of_listing(&listing);
+    let places = 0..listing.entries.len();
+    let body = if query.has("keys") {
+        let (from, separator) = (scope.key.len(), query.bytes("separator").unwrap_or(b"").to_vec());
+        let names = places.map(move |at| key_name(&listing.entries[at].key, from, &separator));
+        let mut last = None;
+        let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);
+        chunks::json_list(names.filter(is_new), query.pretty())
+    } else {
+        let records = places.map(move |at| entry_record(&listing.entries[at], writers.as_mut()));
+        chunks::json_list(records, query.pretty())
+    };
+    let mut response = json_body(body.map_err(ApiError::internal)?);
+    if response.body().size_hint().exact().is_none() {
+        response.extensions_mut().insert(footprint);
+    }
+    Ok(response)
 }
 
 /// A key, cut after the first separator beyond the prefix. Bytes that are not UTF-8 become
@@ -310,8 +297,8 @@ fn key_name(key: &[u8], prefix_bytes: usize, separator: &[u8]) -> String {
     String::from_utf8_lossy(&key[..end]).into_owned()
 }
 
-fn raw(entries: &[EntryView]) -> Response {
-    let bytes = entries.first().and_then(readable).map_or(Vec::new(), |v| v.to_vec());
+fn raw(entry: &EntryView) -> Response {
+    let bytes = readable(entry).map_or(Bytes::new(), Bytes::from_owner);
     let headers = [
         (header::CONTENT_TYPE, "text/plain"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -321,7 +308,7 @@ fn raw(entries: &[EntryView]) -> Response {
 }
 
 /// Only the native interface has `writers`, and the fields that Consul lacks.
-fn entry_record(entry: &EntryView, writers: Option<&mut Writers>, index_base: u64) -> Entry {
+fn entry_record(entry: &EntryView, writers: Option<&mut Writers>) -> Entry {
     let native = writers.is_some();
     let text = std::str::from_utf8(&entry.key);
     let value = readable(entry).filter(|value| !value.is_empty());
@@ -332,8 +319,8 @@ fn entry_record(entry: &EntryView, writers: Option<&mut Writers>, index_base: u6
         key_b64: text.is_err().then(|| BASE64_STANDARD.encode(&entry.key)),
         flags: entry.client_flags,
         value: value.map(|value| BASE64_STANDARD.encode(value)),
-        create_index: index_of(entry.created_index, index_base),
-        modify_index: index_of(entry.applied_index, index_base),
+        create_index: entry.created_index,
+        modify_index: entry.applied_index,
         dot: writers.map(|writers| writers.dot(entry.dot)),
         stamp_ms: native.then(|| entry.timestamp.wall_ms()),
         kind: merged.map(|merged| merged.kind().as_str().to_owned()),
@@ -385,9 +372,9 @@ async fn delete(
         return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
     }
     check_write(app, b"-", query)?;
-    let entries = list(app, keyspace.into(), key.into()).await?.value;
-    let keys = entries.iter().map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();
-    drop(entries);
+    let listing = app.keys.now().read(Scope { keyspace, key: &key, is_prefix: true });
+    let keys = listing.entries.iter().map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();
+    drop(listing);
     let space = app.node.keyspace(keyspace).patient(DELETE_PATIENCE);
     // In a task of its own, the delete finishes even if the client does not wait.
     tokio::spawn(delete_all(space, keys)).await.map_err(ApiError::internal)?

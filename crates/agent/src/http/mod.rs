@@ -9,11 +9,11 @@ mod ui;
 use std::io;
 use std::sync::Arc;
 
-use axum::{Router, middleware};
+use axum::Router;
 use tokio::net::TcpListener;
 
+use self::server::pipeline::Pipeline;
 use self::server::serve::serve;
-use self::server::{budget, error, guard};
 
 pub(crate) use native::ready;
 pub(crate) use server::guard::Guard;
@@ -36,12 +36,17 @@ pub(crate) fn start(
         TcpListener::from_std(listener)?
     };
     let answer = async move {
+        if app.keys.start().await.is_err() {
+            return; // the node has stopped, and the agent ends with it
+        }
+        let shared = Arc::clone(&app);
+        tokio::spawn(async move { shared.keys.follow().await });
         tokio::spawn(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
         }
         // A task like the connections, so the runtime treats them equally.
-        let _ = tokio::spawn(serve(listener, router(app), files_max)).await;
+        let _ = tokio::spawn(serve(listener, Pipeline::new(app, routes()), files_max)).await;
     };
     let thread = std::thread::Builder::new().name("http".to_owned());
     thread.spawn(move || runtime.block_on(answer))?;
@@ -49,14 +54,10 @@ pub(crate) fn start(
 }
 
 /// All paths with their handlers.
-fn router(app: Arc<App>) -> Router {
+fn routes() -> Router<Arc<App>> {
     Router::new()
         .merge(ui::routes())
         .merge(consul::routes())
         .merge(native::routes())
         .fallback(consul::no_endpoint)
-        .layer(middleware::from_fn_with_state(budget::Budget::new(), budget::limit))
-        .layer(middleware::from_fn(error::plain_refusals))
-        .layer(middleware::from_fn_with_state(Arc::clone(&app), guard::guard))
-        .with_state(app)
 }

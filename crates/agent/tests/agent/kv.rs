@@ -109,14 +109,14 @@ fn what_needs_consensus_is_refused_with_a_reason() {
 }
 
 #[test]
-fn every_read_has_an_index_and_claims_no_leader() {
+fn every_read_has_an_index_and_says_that_it_is_stale() {
     let agent = Agent::start("a", &[]);
     let missing = agent.get("/v1/kv/none");
     assert_eq!(missing.status, 404);
     assert!(missing.index() > 0 && missing.body.is_empty());
     agent.put("/v1/kv/k", b"v");
     let found = agent.get("/v1/kv/k?consistent"); // as Traefik asks; the header says what it gets
-    assert_eq!(found.header("x-consul-knownleader"), Some("false"));
+    assert_eq!(found.header("x-consul-knownleader"), Some("true"));
     assert_eq!(found.header("x-consul-effective-consistency"), Some("stale"));
     assert_eq!(found.header("vary"), None, "it is never compressed");
     assert_eq!(found.header("x-consul-lastcontact"), Some("0"));

@@ -13,6 +13,7 @@ mod chaos;
 mod cli;
 mod cluster;
 mod connections;
+mod consul_agent;
 mod coordinates;
 #[cfg(target_os = "linux")]
 mod disk;
@@ -23,6 +24,7 @@ mod guard;
 #[cfg(target_os = "linux")]
 mod history;
 mod http;
+mod key_indexes;
 mod keys;
 mod kill;
 mod kv;

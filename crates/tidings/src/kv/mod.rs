@@ -4,6 +4,7 @@
 //! [`session`](crate::session) lets a client read its own writes on any node, and
 //! [`receipt`](crate::receipt) waits until other members have a write.
 
+mod changes;
 mod lease;
 #[cfg(feature = "disk")]
 mod stored;
@@ -23,6 +24,9 @@ use tidings_proto::io::{Command, CommandError, Receipt, Reply, Stats};
 pub use tidings_proto::node::EntryView;
 use tidings_proto::state::crdt::Merged;
 
+pub(crate) use self::changes::ChangeQueue;
+#[doc(hidden)]
+pub use self::changes::{ChangedKeys, KeyChanges};
 pub use self::lease::Lease;
 #[cfg(feature = "disk")]
 #[doc(hidden)]

@@ -1,94 +1,121 @@
-//! Consul's agent endpoints: this agent and the members, joining, leaving and reloading.
+//! Consul's agent endpoints: this agent, joining, leaving and reloading.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use serde_json::json;
+use tidings::Error;
 use tidings::errors::CommandError;
-use tidings::{Error, Member, Status};
+use tidings::stats::Stats;
+use tidings_proto::View;
 
-use super::coordinates;
+use super::coordinates::Coord;
+use super::members::MemberRecord;
 use super::shape::uuid;
 use crate::config::contact;
 use crate::http::server::query::Query;
 use crate::http::server::reload::reloaded;
 use crate::http::server::{ApiError, App, json};
 
-/// A member in the form that Serf's clients read.
+/// The answer of `/v1/agent/self`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct MemberRecord<'a> {
-    name: &'a str,
-    addr: String,
-    port: u16,
-    tags: &'a std::collections::BTreeMap<String, String>,
-    status: u8,
-    protocol_min: u8,
-    protocol_max: u8,
-    protocol_cur: u8,
-    delegate_min: u8,
-    delegate_max: u8,
-    delegate_cur: u8,
+struct ThisAgent<'a> {
+    config: Config<'a>,
+    debug_config: DebugConfig<'a>,
+    coord: Coord,
+    member: MemberRecord,
+    /// By section and name. `consul info` expects every value to be text.
+    stats: BTreeMap<&'a str, BTreeMap<&'a str, String>>,
+    meta: &'a BTreeMap<String, String>,
 }
 
-pub(super) async fn members(
-    State(app): State<Arc<App>>,
-    query: Query,
-) -> Result<Response, ApiError> {
-    let members = app.node.members();
-    json(&members.iter().map(member_record).collect::<Vec<_>>(), query.pretty())
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Config<'a> {
+    datacenter: &'a str,
+    primary_datacenter: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "NodeID")]
+    node_id: String,
+    server: bool,
+    revision: &'a str,
+    version: &'a str,
+}
+
+#[derive(Serialize)]
+struct DebugConfig<'a> {
+    #[serde(rename = "HTTPAddrs")]
+    http_addrs: [String; 1],
+    #[serde(rename = "SerfAdvertiseAddrLAN")]
+    gossip_addr: SocketAddr,
+    #[serde(rename = "DataDir")]
+    data_dir: Option<&'a str>,
 }
 
 pub(super) async fn this_agent(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (me, place, counts, health, index, stats) = app
-        .node
-        .query(|view, stats| {
-            let (me, counts) = (view.me(), view.counts());
-            let place = view.coordinate(me.id);
-            (me, place, counts, view.local_health(), view.member_index(), stats.clone())
-        })
-        .await?;
-    let counters: serde_json::Map<String, serde_json::Value> = stats
-        .each()
-        .map(|(name, value)| (name.to_owned(), serde_json::Value::String(value.to_string())))
-        .collect();
-    let answer = json!({
-        "Config": {
-            "Datacenter": app.datacenter(),
-            "PrimaryDatacenter": app.datacenter(),
-            "NodeName": me.name,
-            "NodeID": uuid(me.id.as_u128()),
-            "Server": false,
-            "Revision": "",
-            "Version": env!("CARGO_PKG_VERSION"),
+    let read =
+        |view: &View<'_>, counters: &Stats| (view.me(), Coord::own(view), stats(view, counters));
+    let (me, coord, mut stats) = app.node.query(read).await?;
+    stats.insert("agent", [("profile", app.about.profile())].into());
+    let datacenter = app.datacenter();
+    let answer = ThisAgent {
+        config: Config {
+            datacenter,
+            primary_datacenter: datacenter,
+            node_name: &me.name,
+            node_id: uuid(me.id.as_u128()),
+            server: false,
+            revision: "",
+            version: env!("CARGO_PKG_VERSION"),
         },
-        "DebugConfig": {
-            "HTTPAddrs": [format!("tcp://{}", app.about.http)],
-            "SerfAdvertiseAddrLAN": me.addr.to_string(),
-            "DataDir": app.about.data_dir,
+        debug_config: DebugConfig {
+            http_addrs: [format!("tcp://{}", app.about.http)],
+            gossip_addr: me.addr,
+            data_dir: app.about.data_dir.as_deref(),
         },
-        "Coord": place.map_or(json!({}), |place| coordinates::coord(&place)),
-        "Member": member_record(&me),
-        "Stats": {
-            "agent": { "profile": app.about.profile() },
-            "serf_lan": {
-                "members": (counts.0 + counts.1 + counts.2).to_string(),
-                "failed": counts.1.to_string(),
-                "left": counts.2.to_string(),
-                "health_score": health.to_string(),
-                "member_time": index.to_string(),
-            },
-            "tidings": counters,
-        },
-        "Meta": me.tags,
-    });
+        coord,
+        member: MemberRecord::new(&me, datacenter),
+        stats,
+        meta: &me.tags,
+    };
     json(&answer, query.pretty())
+}
+
+fn stats(
+    view: &View<'_>,
+    counters: &Stats,
+) -> BTreeMap<&'static str, BTreeMap<&'static str, String>> {
+    let (alive, failed, left) = view.counts();
+    let serf_lan = [
+        ("members", (alive + failed + left).to_string()),
+        ("failed", failed.to_string()),
+        ("left", left.to_string()),
+        ("health_score", view.local_health().to_string()),
+        ("member_time", view.member_index().to_string()),
+    ];
+    // The leader and the servers are those of `/v1/status`.
+    let consul = [
+        ("acl", "disabled".to_owned()),
+        ("known_datacenters", "1".to_owned()),
+        ("known_servers", alive.to_string()),
+        ("leader_addr", view.me().addr.to_string()),
+        ("server", "false".to_owned()),
+    ];
+    let build = [("prerelease", ""), ("revision", ""), ("version", env!("CARGO_PKG_VERSION"))];
+    BTreeMap::from([
+        ("build", build.map(|(name, value)| (name, value.to_owned())).into()),
+        ("consul", consul.into()),
+        ("serf_lan", serf_lan.into()),
+        ("tidings", counters.each().map(|(name, value)| (name, value.to_string())).collect()),
+    ])
 }
 
 pub(super) async fn join(
@@ -108,8 +135,8 @@ pub(super) async fn join(
         },
     };
     if !addrs.is_empty() && addrs.iter().all(|addr| *addr == app.node.addr()) {
-        let text = format!("cannot join {target}: it is the address of this agent itself");
-        return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+        // Scripts give all agents the same list of addresses.
+        return Ok(StatusCode::OK.into_response());
     }
     app.node.join(addrs).await.map_err(|error| match error {
         // The request was correct, so the failure to join is not the caller's fault.
@@ -137,27 +164,6 @@ pub(super) async fn force_leave(
 ) -> Result<Response, ApiError> {
     app.node.force_leave(name, query.has("prune")).await?;
     Ok(StatusCode::OK.into_response())
-}
-
-fn member_record(member: &Member) -> MemberRecord<'_> {
-    MemberRecord {
-        name: &member.name,
-        addr: member.addr.ip().to_string(),
-        port: member.addr.port(),
-        tags: &member.tags,
-        status: match member.status {
-            Status::Alive | Status::Suspect => 1,
-            Status::Leaving => 2,
-            Status::Left => 3,
-            Status::Failed => 4,
-        },
-        protocol_min: 1,
-        protocol_max: 1,
-        protocol_cur: 1,
-        delegate_min: 1,
-        delegate_max: 1,
-        delegate_cur: 1,
-    }
 }
 
 /// As in Consul, the answer is empty.

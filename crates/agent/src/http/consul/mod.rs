@@ -7,6 +7,8 @@ mod events;
 mod filter;
 mod health;
 mod local_health;
+mod members;
+mod monitor;
 mod services;
 mod shape;
 mod status;
@@ -25,15 +27,19 @@ pub(super) use unimplemented::no_endpoint;
 pub(super) fn routes() -> Router<Arc<App>> {
     let kv_methods = || get(kv::consul_read).put(kv::consul_write).delete(kv::consul_delete);
     Router::new()
-        .route("/v1/agent/members", get(agent::members))
+        .route("/v1/agent/members", get(members::members))
+        .route("/v1/agent/monitor", get(monitor::monitor))
         .route("/v1/agent/self", get(agent::this_agent))
         .route("/v1/agent/join/{addr}", put(agent::join))
         .route("/v1/agent/leave", put(agent::leave))
         .route("/v1/agent/reload", put(agent::reload))
         .route("/v1/agent/force-leave/{node}", put(agent::force_leave))
-        .route("/v1/event/fire/{name}", put(events::fire))
+        .route("/v1/event/fire/", put(events::fire))
+        .route("/v1/event/fire/{*name}", put(events::fire))
         .route("/v1/event/list", get(events::events))
         .route("/v1/coordinate/nodes", get(coordinates::nodes))
+        .route("/v1/coordinate/node/{*name}", get(coordinates::node))
+        .route("/v1/coordinate/datacenters", get(coordinates::datacenters))
         .route("/v1/kv", kv_methods())
         .route("/v1/kv/", kv_methods())
         .route("/v1/kv/{*key}", kv_methods())

@@ -20,9 +20,17 @@ pub(crate) async fn no_endpoint(uri: Uri) -> ApiError {
         }
         ("catalog", "node-services") => "ask for /v1/catalog/node/NAME",
         ("agent", "health") => "ask for /v1/health/service/NAME",
+        ("agent", "metrics") => "/metrics has the metrics in the format of Prometheus",
+        ("agent", "host") => "ask for /v1/tidings/status",
+        ("coordinate", "update") => "every agent measures its own coordinate",
+        ("operator", "keyring") => "use `tidings keys`, or /v1/tidings/keys",
+        ("operator", _) => {
+            "there are no servers and no Raft; use `tidings status` and `tidings members`"
+        }
         ("snapshot", _) => "use `tidings snapshot`, or /v1/tidings/snapshot",
-        ("acl", _) => "tokens are in the file of --http-tokens",
-        ("connect" | "config" | "discovery-chain", _) => "there is no service mesh",
+        ("acl", _) | ("agent", "token") => "tokens are in the file of --http-tokens",
+        ("connect" | "config" | "discovery-chain", _)
+        | ("agent" | "catalog" | "health", "connect") => "there is no service mesh",
         _ => "docs/guides/services.md lists the supported parts of Consul's API",
     };
     ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))

@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use tidings::Node;
@@ -12,7 +14,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::guard::Guard;
 use super::reload::ReloadRequest;
-use super::{ApiError, blocking, feed, listing, query};
+use super::{ApiError, blocking, feed, keys, listing, query};
 use crate::api::writers::Writers;
 use crate::checks::Registrar;
 use crate::config::Settings;
@@ -36,8 +38,9 @@ pub(crate) struct App {
     pub(crate) reloads: mpsc::Sender<ReloadRequest>,
     pub(crate) feed: feed::Feed,
     pub(crate) watch_missed: AtomicU64,
-    /// Added to the index of entries, so that it never falls, not even after a restart.
+    /// Added to indexes that count from the start, so that they do not fall over a restart.
     pub(crate) index_base: u64,
+    pub(crate) keys: keys::Keys,
     pub(crate) listings: listing::Listings,
     /// Two restores at once would both add what a counter lacks.
     pub(crate) restoring: tokio::sync::Mutex<()>,
@@ -72,13 +75,16 @@ impl App {
     ) -> App {
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
+        let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));
+        let journal = Journal::new(move |filter| filter.admits(&name, &own.services()));
         App {
             catalog: node.catalog(),
+            keys: keys::Keys::new(node.clone(), index_base),
             registrar,
             node,
             about,
             guard: Mutex::new(guard),
-            journal: Journal::default(),
+            journal,
             rates: Rates::default(),
             leaving: Notify::new(),
             reloads,
@@ -93,6 +99,13 @@ impl App {
     /// Finds the members that made writes.
     pub(crate) fn writers(&self) -> Writers {
         Writers::new(self.node.members())
+    }
+
+    /// Whether the node has the data of its cluster. This is cheap, but can be false for a moment
+    /// after the node has joined.
+    pub(crate) fn has_joined(&self) -> bool {
+        let joined = pin!(self.node.joined()).poll(&mut Context::from_waker(Waker::noop()));
+        matches!(joined, Poll::Ready(Ok(())))
     }
 
     /// The name that clients of Consul expect.

@@ -1,5 +1,9 @@
 //! Blocking queries as in Consul: a read waits until the data changes.
+//!
+//! Only the index that the data has here proves that the client knows it. Any other one is outdated
+//! or comes from another agent, so the client gets the data without waiting for a further change.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -15,13 +19,16 @@ use super::query::Query;
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 /// The longest wait that a client gets.
 const WAIT_MAX: Duration = Duration::from_secs(600);
+/// The wait for an index that is higher than ours. A client that alternates between agents brings
+/// such an index at least once per round, so it cannot ask in a tight loop.
+const WAIT_AHEAD: Duration = Duration::from_millis(500);
 
 /// How to recognise that data has changed since a client's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IndexKind {
-    /// By a higher index. A lower one comes from another agent, which counts differently.
+    /// By a different index. If the client's is higher, it comes from another agent.
     Counter,
-    /// By any different index, because this one does not count up.
+    /// By a different index. None is higher, because this one does not count up.
     Hash,
 }
 
@@ -54,7 +61,7 @@ impl Wait {
             None => WAIT_DEFAULT,
         };
         let wait = if wait.is_zero() { WAIT_DEFAULT } else { wait.min(WAIT_MAX) };
-        Ok(Wait { index, wait: wait + jitter(wait) })
+        Ok(Wait { index, wait })
     }
 
     /// For data that has a hash instead of an index.
@@ -78,21 +85,21 @@ impl Wait {
         F: FnMut() -> R,
         R: Future<Output = Result<ReadResult<T>, ApiError>>,
     {
-        let deadline = Instant::now() + self.wait;
-        let mut known = None;
+        let mut first = None;
         loop {
             let seen = position(&changes.borrow_and_update());
             let mut reading = read().await?;
             reading.index = reading.index.max(1);
-            let changed = match known {
-                None if kind == IndexKind::Counter => reading.index > self.index,
-                None => reading.index != self.index,
-                Some(signature) => reading.signature != signature,
+            let (signature, deadline) = match first {
+                Some(first) => first,
+                None => match self.patience(reading.index, kind) {
+                    Some(wait) => *first.insert((reading.signature, Instant::now() + wait)),
+                    None => return Ok(reading),
+                },
             };
-            if self.index == 0 || changed {
+            if reading.signature != signature {
                 return Ok(reading);
             }
-            known = Some(reading.signature);
             let moved = changes.wait_for(|now| position(now) != seen);
             match tokio::time::timeout_at(deadline, moved).await {
                 Ok(Ok(_)) => {}
@@ -101,36 +108,59 @@ impl Wait {
         }
     }
 
-    /// Returns what a channel holds as soon as its index is higher than the client's, or it changes,
-    /// or the wait ends.
+    /// Returns what a channel holds as soon as the client may not know it, or the wait ends.
     pub(crate) async fn follow<T: Clone>(
         self,
         mut data: watch::Receiver<T>,
         index: fn(&T) -> u64,
     ) -> Result<T, ApiError> {
-        let now = data.borrow_and_update().clone();
-        if self.index == 0 || index(&now) > self.index {
-            return Ok(now);
+        let first = index(&data.borrow());
+        if let Some(wait) = self.patience(first, IndexKind::Counter) {
+            let changed = data.wait_for(|now| index(now) != first);
+            if let Ok(Err(_)) = tokio::time::timeout(wait, changed).await {
+                return Err(Stopped.into());
+            }
         }
-        match tokio::time::timeout(self.wait, data.changed()).await {
-            Ok(Err(_)) => Err(Stopped.into()),
-            Ok(Ok(())) | Err(_) => Ok(data.borrow().clone()),
+        Ok(data.borrow().clone())
+    }
+
+    /// Whether the client has named an index. If not, it never waits.
+    pub(crate) fn may_block(self) -> bool {
+        self.index != 0
+    }
+
+    /// How long the client waits for a change of data that has this index now.
+    fn patience(self, index: u64, kind: IndexKind) -> Option<Duration> {
+        match (self.index.cmp(&index.max(1)), kind) {
+            (Ordering::Equal, _) => Some(self.wait + jitter(self.wait)),
+            (Ordering::Greater, IndexKind::Counter) => Some(self.wait.min(WAIT_AHEAD)),
+            _ => None,
         }
     }
 }
 
 /// The headers of an answer with an index.
 pub(crate) fn headers(index: u64) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    let mut put = |name: &'static str, value: HeaderValue| {
-        headers.insert(HeaderName::from_static(name), value);
+    const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+    const fn header(name: &'static str, value: &'static str) -> (HeaderName, HeaderValue) {
+        (HeaderName::from_static(name), HeaderValue::from_static(value))
+    }
+    // Some programs wait for a leader, and `status/leader` names this agent. Every answer is what
+    // it knows, like Consul's reads with `stale`.
+    let fixed = const {
+        [
+            header("x-consul-knownleader", "true"),
+            header("x-consul-lastcontact", "0"),
+            header("x-consul-effective-consistency", "stale"),
+            header("x-consul-default-acl-policy", "allow"),
+        ]
     };
-    put("x-consul-index", HeaderValue::from(index.max(1)));
-    // There is no leader. Every answer is what this agent knows, like Consul's reads with `stale`.
-    put("x-consul-knownleader", HeaderValue::from_static("false"));
-    put("x-consul-lastcontact", HeaderValue::from_static("0"));
-    put("x-consul-effective-consistency", HeaderValue::from_static("stale"));
-    put("x-consul-default-acl-policy", HeaderValue::from_static("allow"));
+    // There is room for those that the handler and the router add.
+    let mut headers = HeaderMap::with_capacity(12);
+    headers.insert(INDEX, HeaderValue::from(index.max(1)));
+    for (name, value) in fixed {
+        headers.insert(name, value);
+    }
     headers
 }
 
@@ -143,6 +173,18 @@ fn jitter(wait: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_current_index_waits_for_long() {
+        let patience =
+            |query: &str, kind| Wait::parse(&Query::parse(query)).unwrap().patience(7, kind);
+        assert!(patience("index=7", IndexKind::Counter) >= Some(WAIT_DEFAULT));
+        assert_eq!(patience("index=8", IndexKind::Counter), Some(WAIT_AHEAD));
+        assert_eq!(patience("index=8", IndexKind::Hash), None);
+        for query in ["", "index=0", "index=6"] {
+            assert_eq!(patience(query, IndexKind::Counter), None, "{query}");
+        }
+    }
 
     #[test]
     fn jitter_is_at_most_a_sixteenth() {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
 use http_body_util::BodyExt;
 use serde::Serialize;
 
@@ -22,7 +22,15 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 pub(crate) fn json<T: Serialize>(value: &T, pretty: bool) -> Result<Response, ApiError> {
     let text = if pretty { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
     let text = text.map_err(ApiError::internal)?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
+    Ok(json_body(text.into()))
+}
+
+/// An answer whose body is JSON already.
+pub(crate) fn json_body(body: Body) -> Response {
+    let mut response = Response::new(body);
+    let kind = const { HeaderValue::from_static("application/json") };
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
 }
 
 /// Reads the body of a request, or answers 413 and discards the rest.

@@ -4,13 +4,14 @@
 //! used up, further ones wait, and clients that have stopped reading lose their connection.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::{Request, State};
+use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use tidings::kv::EntryView;
@@ -18,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::ApiError;
 use super::chunks::CHUNK_BYTES;
+use super::keys::Listing;
 use crate::connections::Activity;
 
 const BUDGET_BYTES: usize = 32 * 1024 * 1024;
@@ -69,6 +71,12 @@ impl Footprint {
         Footprint { data_bytes, shared, chunk_bytes: 2 * CHUNK_BYTES + 3 * largest }
     }
 
+    /// Of an answer that renders a listing, which other answers may share.
+    pub(crate) fn of_listing(listing: &Arc<Listing>) -> Footprint {
+        let entries = listing.entries.iter().map(|entry| &**entry);
+        Footprint::of(entries, Some(Arc::as_ptr(listing).addr() as u64))
+    }
+
     /// `None` for small answers and for watches, which have a limit of their own.
     fn of_response(response: &Response) -> Option<Footprint> {
         let Some(bytes) = response.body().size_hint().exact() else {
@@ -88,8 +96,39 @@ impl Footprint {
 }
 
 impl Budget {
-    pub(crate) fn new() -> Arc<Budget> {
-        Arc::new(Budget { room: Arc::new(Semaphore::new(BUDGET_BYTES)), shared: Mutex::default() })
+    pub(super) fn new() -> Budget {
+        Budget { room: Arc::new(Semaphore::new(BUDGET_BYTES)), shared: Mutex::default() }
+    }
+
+    /// Answers a request with `handle`. If there is no room, a read waits and is handled again.
+    pub(super) async fn limit<F: Future<Output = Result<Response, Infallible>>>(
+        &self,
+        head: Parts,
+        body: Body,
+        handle: impl Fn(Request) -> F,
+    ) -> Response {
+        let repeatable = (head.method == Method::GET).then(|| head.clone());
+        let Ok(response) = handle(Request::from_parts(head, body)).await;
+        let Some(footprint) = Footprint::of_response(&response) else { return response };
+        if let Some(charge) = self.try_charge(footprint) {
+            return charge.attach(response);
+        }
+        // The answer to a write cannot be made again, and must not get lost.
+        let Some(mut head) = repeatable else { return response };
+        drop(response);
+        // The box keeps every other request small.
+        let repeat = Box::pin(async move {
+            let Some(charge) = self.charge(footprint).await else {
+                let text = "other clients are still reading large answers: try again";
+                let refusal = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text);
+                let retry_after = Some(STALL_CONTENDED_MAX);
+                return ApiError { retry_after, ..refusal }.into_response();
+            };
+            head.uri = without_blocking(&head.uri);
+            let Ok(response) = handle(Request::from_parts(head, Body::empty())).await;
+            charge.attach(response)
+        });
+        repeat.await
     }
 
     /// Takes a part of the budget if there is room now.
@@ -132,31 +171,6 @@ impl Charge {
         let unsent = move |bytes| Bytes::from_owner(Unsent { bytes, _charge: Arc::clone(&charge) });
         response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&unsent))))
     }
-}
-
-/// The layer around all paths.
-pub(crate) async fn limit(
-    State(budget): State<Arc<Budget>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let (head, body) = request.into_parts();
-    let repeatable = (head.method == Method::GET).then(|| head.clone());
-    let response = next.clone().run(Request::from_parts(head, body)).await;
-    let Some(footprint) = Footprint::of_response(&response) else { return response };
-    if let Some(charge) = budget.try_charge(footprint) {
-        return charge.attach(response);
-    }
-    // The answer to a write cannot be made again, and must not get lost.
-    let Some(mut head) = repeatable else { return response };
-    drop(response);
-    let Some(charge) = budget.charge(footprint).await else {
-        let text = "other clients are still reading large answers: try again";
-        let refusal = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text);
-        return ApiError { retry_after: Some(STALL_CONTENDED_MAX), ..refusal }.into_response();
-    };
-    head.uri = without_blocking(&head.uri);
-    charge.attach(next.run(Request::from_parts(head, Body::empty())).await)
 }
 
 /// Completes when a client has stopped reading the latest large answer of its connection.

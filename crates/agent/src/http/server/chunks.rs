@@ -56,7 +56,7 @@ struct Chunks<R> {
 
 impl<R: FnMut(&mut Vec<u8>) -> io::Result<bool>> Chunks<R> {
     fn render_chunk(&mut self) -> io::Result<Bytes> {
-        let mut chunk = Vec::new();
+        let mut chunk = Vec::with_capacity(256);
         while self.more && chunk.len() < CHUNK_BYTES {
             self.more = (self.render)(&mut chunk)?;
         }

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tidings::errors::CommandError;
 use tidings::flags::FlagRefused;
@@ -141,9 +139,7 @@ fn status_of(refused: &CommandError) -> StatusCode {
 }
 
 /// Answers OPTIONS with the allowed methods, and adds a text to refused methods.
-pub(crate) async fn plain_refusals(request: Request, next: Next) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let mut response = next.run(request).await;
+pub(super) fn explain_method(method: &Method, path: &str, mut response: Response) -> Response {
     if response.status() != StatusCode::METHOD_NOT_ALLOWED {
         return response;
     }

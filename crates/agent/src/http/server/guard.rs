@@ -9,15 +9,13 @@ use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
-use axum::body::HttpBody;
-use axum::extract::{Request, State};
+use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
@@ -71,7 +69,7 @@ impl Guard {
 
     fn check(&self, request: &Parts) -> Result<(), ApiError> {
         let (path, headers) = (request.uri.path(), &request.headers);
-        let presented = presented(request);
+        let presented = if self.tokens.is_some() { presented(request) } else { Vec::new() };
         let granted = self.tokens.as_ref().and_then(|tokens| tokens.grant(&presented));
         let host = self.check_host(headers, &request.uri, granted.is_some())?;
         if !READ_BY_ANY_SITE.contains(&path) {
@@ -146,21 +144,18 @@ impl Guard {
     }
 }
 
-/// The layer around all paths.
-pub(crate) async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
-    let checked = app.guard.lock().unwrap_or_else(PoisonError::into_inner).check(&parts);
-    match checked {
-        Ok(()) => next.run(Request::from_parts(parts, body)).await,
-        Err(fault) => {
-            // Many clients read the refusal only after they have sent their body. Waiting for a long
-            // one would let anyone occupy memory.
-            if body.size_hint().upper().is_some_and(|bytes| bytes <= REFUSED_BYTES_MAX) {
-                let _ = body_until(body, 0, "", Instant::now() + REFUSED_WAIT).await;
-            }
-            fault.into_response()
-        }
+/// Checks a request against the current rules.
+pub(super) fn check(app: &App, request: &Parts) -> Result<(), ApiError> {
+    app.guard.lock().unwrap_or_else(PoisonError::into_inner).check(request)
+}
+
+/// Many clients read a refusal only after they have sent their body. Waiting for a long one would
+/// let anyone occupy memory.
+pub(super) async fn refuse(refusal: ApiError, body: Body) -> Response {
+    if body.size_hint().upper().is_some_and(|bytes| bytes <= REFUSED_BYTES_MAX) {
+        let _ = body_until(body, 0, "", Instant::now() + REFUSED_WAIT).await;
     }
+    refusal.into_response()
 }
 
 /// Refuses requests that a browser sends for a page of another site.

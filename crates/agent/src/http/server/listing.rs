@@ -1,4 +1,4 @@
-//! Takes the entries under a prefix from the node, all at one moment.
+//! Takes the entries of a snapshot from the node, all at one moment.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,7 +25,7 @@ pub(crate) struct InUse(BTreeMap<u64, Weak<Vec<EntryView>>>);
 
 impl Listings {
     /// Runs `list` on the node. The next one waits at least as long as this one took, so the node
-    /// keeps half of its time, however many readers wait for changes of a long list.
+    /// keeps half of its time, however many clients ask.
     pub(crate) async fn in_turn<T: Send + 'static>(
         &self,
         node: &Node,

@@ -1,5 +1,6 @@
 //! Reads the query of a URL, and bytes in its path.
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
@@ -11,7 +12,7 @@ use super::ApiError;
 
 /// The parameters of a request in their order.
 #[derive(Debug, Default)]
-pub(crate) struct Query(Vec<(String, Vec<u8>)>);
+pub(crate) struct Query(Vec<(Vec<u8>, Vec<u8>)>);
 
 impl<S: Sync> FromRequestParts<S> for Query {
     type Rejection = Infallible;
@@ -23,14 +24,16 @@ impl<S: Sync> FromRequestParts<S> for Query {
 
 impl Query {
     pub(crate) fn parse(text: &str) -> Query {
-        let decode =
-            |part: &str| -> Vec<u8> { percent_decode(part.replace('+', " ").as_bytes()).collect() };
+        let decode = |part: &str| match part.contains(['%', '+']) {
+            true => percent_decode(part.replace('+', " ").as_bytes()).collect(),
+            false => part.as_bytes().to_vec(),
+        };
         let pairs = text.split('&').filter(|pair| !pair.is_empty());
         Query(
             pairs
                 .map(|pair| {
                     let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-                    (String::from_utf8_lossy(&decode(name)).into_owned(), decode(value))
+                    (decode(name), decode(value))
                 })
                 .collect(),
         )
@@ -42,7 +45,7 @@ impl Query {
     }
 
     pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
-        self.0.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_slice())
+        self.0.iter().find(|(n, _)| n == name.as_bytes()).map(|(_, value)| value.as_slice())
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<String> {
@@ -51,7 +54,7 @@ impl Query {
 
     /// The values of a parameter that can be repeated.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = String> {
-        let own = self.0.iter().filter(move |(n, _)| n == name);
+        let own = self.0.iter().filter(move |(n, _)| n == name.as_bytes());
         own.map(|(_, value)| String::from_utf8_lossy(value).into_owned())
     }
 
@@ -78,7 +81,7 @@ impl Query {
 
 /// The part of a path after `prefix`, percent-decoded to bytes.
 pub(crate) fn path_bytes(path: &str, prefix: &str) -> Vec<u8> {
-    percent_decode(path.strip_prefix(prefix).unwrap_or("").as_bytes()).collect()
+    Cow::from(percent_decode(path.strip_prefix(prefix).unwrap_or("").as_bytes())).into_owned()
 }
 
 #[cfg(test)]

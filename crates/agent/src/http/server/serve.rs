@@ -12,14 +12,12 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::Router;
 use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -27,6 +25,7 @@ use tokio::time::Sleep;
 
 use super::ApiError;
 use super::budget::{self, Charge};
+use super::pipeline::Pipeline;
 use crate::connections::{Activity, Connections};
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
@@ -58,7 +57,8 @@ pub(crate) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-pub(crate) async fn serve(listener: TcpListener, router: Router, files_max: usize) {
+pub(crate) async fn serve(listener: TcpListener, pipeline: Pipeline, files_max: usize) {
+    let pipeline = Arc::new(pipeline);
     let files = (files_max / 4 * 3).min(files_max.saturating_sub(AGENT_FILES));
     let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files).max(1));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
@@ -67,23 +67,21 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, files_max: usiz
         let _ = stream.set_nodelay(true);
         let serve = |activity| {
             let limited = HeadLimited::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
-            answer(limited, router.clone(), activity)
+            answer(limited, Arc::clone(&pipeline), activity)
         };
         connections.add(serve).await;
     }
 }
 
-async fn answer(stream: HeadLimited<TcpStream>, router: Router, activity: Arc<Activity>) {
-    let router = TowerToHyperService::new(router);
+async fn answer(stream: HeadLimited<TcpStream>, pipeline: Arc<Pipeline>, activity: Arc<Activity>) {
     let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
-    let (activity, charges) = (&*activity, &charges);
+    let (pipeline, activity, charges) = (&*pipeline, &*activity, &charges);
     let service = service_fn(move |request: Request<Incoming>| {
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
-        let answer = check_head(&request).map(|()| router.call(request));
         async move {
-            let response = match answer {
-                Ok(answer) => answer.await?,
+            let response = match check_head(&request) {
+                Ok(()) => pipeline.answer(request).await,
                 Err(refusal) => refusal.into_response(),
             };
             activity.answering.store(false, Ordering::Relaxed);
@@ -124,7 +122,7 @@ struct HeadLimited<S> {
     stream: S,
     activity: Arc<Activity>,
     begun_seen: u64,
-    /// Starts with the first byte of a new request.
+    /// Starts when the rest of a head that has begun is not there yet, which is rare.
     head_timer: Option<Pin<Box<Sleep>>>,
     head_wait: Duration,
     /// Bytes of the head that has arrived so far.
@@ -189,14 +187,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadLimited<S> {
         if moved && !answering && !this.admits(arrived) {
             return Poll::Ready(Err(io::Error::other("too many requests with long headers")));
         }
-        if moved && !answering && this.head_timer.is_none() {
-            this.head_timer = Some(Box::pin(tokio::time::sleep(this.head_wait)));
-        }
-        if let Some(head_timer) = &mut this.head_timer
-            && read.is_pending()
-            && head_timer.as_mut().poll(cx).is_ready()
-        {
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        if read.is_pending() && this.head_bytes > 0 {
+            let start = || Box::pin(tokio::time::sleep(this.head_wait));
+            if this.head_timer.get_or_insert_with(start).as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
         }
         read
     }

@@ -1,0 +1,94 @@
+//! The members of the cluster, in the form that Serf's clients read.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::Serialize;
+use tidings::{Member, Status};
+use tidings_proto::membership::facts::PROTOCOL;
+
+use super::shape::uuid;
+use crate::http::server::query::Query;
+use crate::http::server::{ApiError, App, json};
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct MemberRecord {
+    name: String,
+    addr: IpAddr,
+    port: u16,
+    tags: BTreeMap<String, String>,
+    status: u8,
+    protocol_min: u8,
+    protocol_max: u8,
+    protocol_cur: u8,
+    delegate_min: u8,
+    delegate_max: u8,
+    delegate_cur: u8,
+}
+
+/// `/v1/agent/members`. With `wan`, Consul lists its servers. Here every member answers as one.
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    if let Some(segment) = query.text("segment").filter(|name| !matches!(&**name, "" | "_all")) {
+        let text = format!("segment {segment:?}: expected none, as there are no network segments");
+        return Err(ApiError::internal(text));
+    }
+    let (members, datacenter, wan) = (app.node.members(), app.datacenter(), query.has("wan"));
+    let record = |member: &Member| {
+        let record = MemberRecord::new(member, datacenter);
+        if wan {
+            MemberRecord { name: wan_name(&member.name, datacenter), ..record }
+        } else {
+            record
+        }
+    };
+    json(&members.iter().map(record).collect::<Vec<_>>(), query.pretty())
+}
+
+/// The name of a member among those of all datacenters.
+pub(super) fn wan_name(name: &str, datacenter: &str) -> String {
+    format!("{name}.{datacenter}")
+}
+
+impl MemberRecord {
+    /// Adds the tags that Consul's tools read. The member's own tags of these names stay.
+    pub(super) fn new(member: &Member, datacenter: &str) -> MemberRecord {
+        // Members announce only their protocol, not their release.
+        let build = if member.protocol == PROTOCOL { env!("CARGO_PKG_VERSION") } else { "unknown" };
+        let mut tags = member.tags.clone();
+        for (name, value) in [
+            ("build", build),
+            ("dc", datacenter),
+            ("id", &uuid(member.id.as_u128())),
+            ("role", "node"),
+            ("segment", ""),
+            ("vsn", &member.protocol.to_string()),
+        ] {
+            tags.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+        MemberRecord {
+            name: member.name.clone(),
+            addr: member.addr.ip(),
+            port: member.addr.port(),
+            tags,
+            status: match member.status {
+                Status::Alive | Status::Suspect => 1,
+                Status::Leaving => 2,
+                Status::Left => 3,
+                Status::Failed => 4,
+            },
+            protocol_min: 1,
+            protocol_max: 1,
+            protocol_cur: 1,
+            delegate_min: 1,
+            delegate_max: 1,
+            delegate_cur: 1,
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The copy of all keys that HTTP reads, with their indexes. It shares keys and values with the
+//! node, and no reader ever waits for the node's task or delays it.
+
+mod deleted;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use tidings::kv::KeyChanges;
+use tidings::{Node, Stopped};
+
+pub(crate) use self::table::{Listing, Scope, Table};
+
+pub(crate) struct Keys {
+    changes: KeyChanges,
+    table: Mutex<Table>,
+}
+
+impl Keys {
+    /// Every index is higher than `index_base`.
+    pub(crate) fn new(node: Node, index_base: u64) -> Keys {
+        Keys { changes: KeyChanges::new(node), table: Mutex::new(Table::new(index_base)) }
+    }
+
+    /// Copies the keys. Call it before the first read.
+    pub(crate) async fn start(&self) -> Result<(), Stopped> {
+        self.changes.start().await
+    }
+
+    /// Applies changes as they arrive, which wakes the queries that wait for them.
+    pub(crate) async fn follow(&self) {
+        loop {
+            self.changes.arrived().await;
+            drop(self.now());
+        }
+    }
+
+    /// The keys, with every change that the node has applied.
+    pub(crate) fn now(&self) -> MutexGuard<'_, Table> {
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(changed) = self.changes.take() {
+            let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+            table.apply(changed, now.as_micros() as u64);
+        }
+        table
+    }
+}

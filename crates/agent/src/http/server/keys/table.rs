@@ -1,0 +1,232 @@
+//! Keys with their indexes, and the queries that wait for them. An index changes only with what
+//! clients of Consul see of a key: whether it exists, its value and its flags.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Bound;
+use std::sync::{Arc, Weak};
+
+use tidings::kv::{ChangedKeys, EntryView};
+use tokio::sync::watch;
+
+use super::deleted::Deleted;
+
+/// Unused topics are removed when there are this many, or twice as many as are in use.
+const TOPICS_SWEPT_FROM: usize = 1024;
+
+/// What a query reads: one key, or all keys with a prefix.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope<'a> {
+    pub(crate) keyspace: &'a str,
+    pub(crate) key: &'a [u8],
+    pub(crate) is_prefix: bool,
+}
+
+/// The entries of a scope at one moment. Their `created_index` and `applied_index` are the
+/// `CreateIndex` and `ModifyIndex` of clients.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub(crate) index: u64,
+    pub(crate) entries: Vec<Arc<EntryView>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    live: BTreeMap<Arc<str>, BTreeMap<Arc<[u8]>, Arc<EntryView>>>,
+    deleted: Deleted,
+    /// The index of scopes that have not changed since the start.
+    first_index: u64,
+    last_index: u64,
+    /// Depends on the writes of all live entries, but not on their order.
+    digest: u64,
+    /// The keyspaces that count their reads.
+    counting: BTreeSet<String>,
+    /// The topics of single keys and those of prefixes, by path.
+    topics: [BTreeMap<Box<[u8]>, Topic>; 2],
+    sweep_at: usize,
+}
+
+/// What the readers of one scope share.
+#[derive(Debug)]
+struct Topic {
+    index: watch::Sender<u64>,
+    listing: Weak<Listing>,
+}
+
+impl Table {
+    pub(super) fn new(index_base: u64) -> Table {
+        Table {
+            live: BTreeMap::new(),
+            deleted: Deleted::default(),
+            first_index: index_base + 1,
+            last_index: index_base + 1,
+            digest: 0,
+            counting: BTreeSet::new(),
+            topics: Default::default(),
+            sweep_at: TOPICS_SWEPT_FROM,
+        }
+    }
+
+    /// Readers of a prefix share one listing for as long as it is current.
+    pub(crate) fn read(&mut self, scope: Scope<'_>) -> Arc<Listing> {
+        if !scope.is_prefix {
+            let entry = self.entries(scope).next();
+            let index = entry.map_or_else(|| self.index(scope), |entry| entry.applied_index);
+            return Arc::new(Listing { index, entries: entry.cloned().into_iter().collect() });
+        }
+        if let Some(listing) = self.topic(scope).listing.upgrade() {
+            return listing;
+        }
+        let entries = self.entries(scope).cloned().collect();
+        let topic = self.topic(scope);
+        let listing = Arc::new(Listing { index: *topic.index.borrow(), entries });
+        topic.listing = Arc::downgrade(&listing);
+        listing
+    }
+
+    /// The index of a scope, now and after each change within it.
+    pub(crate) fn follow(&mut self, scope: Scope<'_>) -> watch::Receiver<u64> {
+        self.topic(scope).index.subscribe()
+    }
+
+    pub(crate) fn has_any(&self, scope: Scope<'_>) -> bool {
+        self.entries(scope).next().is_some()
+    }
+
+    pub(crate) fn counts_reads(&self, keyspace: &str) -> bool {
+        self.counting.contains(keyspace)
+    }
+
+    pub(super) fn apply(&mut self, mut changed: ChangedKeys, now_us: u64) {
+        if changed.complete {
+            for (keyspace, keys) in &self.live {
+                for key in keys.keys() {
+                    changed.entries.entry((keyspace.clone(), key.clone())).or_default();
+                }
+            }
+        }
+        let mut entries: Vec<_> = changed.entries.into_iter().collect();
+        entries.sort_by_key(|(_, entry)| entry.as_ref().map(|entry| entry.applied_index));
+        for ((keyspace, key), entry) in entries {
+            self.set(keyspace, key, entry, now_us);
+        }
+        if let Some(counting) = changed.counting {
+            self.counting = counting;
+        }
+    }
+
+    fn set(&mut self, keyspace: Arc<str>, key: Arc<[u8]>, entry: Option<EntryView>, now_us: u64) {
+        let written_ms = entry.as_ref().map(|entry| entry.timestamp.wall_ms());
+        let new = entry.filter(|entry| entry.value.is_some());
+        let old = self.live.get(&keyspace).and_then(|keys| keys.get(&key)).cloned();
+        let old = old.as_deref();
+        self.digest ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
+        let is_same = old.map(content) == new.as_ref().map(content);
+        let index = match old {
+            None if is_same => return,
+            Some(old) if is_same => old.applied_index,
+            _ => self.next_index(written_ms, now_us),
+        };
+        let path = path(&keyspace, &key);
+        self.notify(&path, (!is_same).then_some(index));
+        let keys = self.live.entry(keyspace.clone()).or_default();
+        if let Some(mut new) = new {
+            new.created_index = old.map_or(index, |old| old.created_index);
+            new.applied_index = index;
+            keys.insert(key, Arc::new(new));
+            self.deleted.remove(&path);
+        } else {
+            keys.remove(&key);
+            if keys.is_empty() {
+                self.live.remove(&keyspace);
+            }
+            self.deleted.insert(&path, index);
+        }
+    }
+
+    /// An index is a time in microseconds. If possible, it is the millisecond of the write with
+    /// three digits of the digest. So agents that apply the same writes in the same order agree on
+    /// it, and a client can wait at any of them.
+    fn next_index(&mut self, written_ms: Option<u64>, now_us: u64) -> u64 {
+        let past = written_ms.filter(|&ms| ms <= now_us / 1000);
+        let common = past.map(|ms| ms * 1000 + self.digest % 1000);
+        let own = now_us.max(self.last_index + 1);
+        self.last_index = common.filter(|&index| index > self.last_index).unwrap_or(own);
+        self.last_index
+    }
+
+    /// Tells the topics that contain a key of a write. `index` is `None` if it changed nothing.
+    fn notify(&mut self, path: &[u8], index: Option<u64>) {
+        let notify = |topic: Option<&mut Topic>| {
+            let Some(topic) = topic else { return };
+            topic.listing = Weak::new();
+            if let Some(index) = index {
+                topic.index.send_replace(index);
+            }
+        };
+        let [keys, prefixes] = &mut self.topics;
+        notify(keys.get_mut(path));
+        (0..=path.len()).for_each(|end| notify(prefixes.get_mut(&path[..end])));
+    }
+
+    fn entries<'a>(&'a self, scope: Scope<'a>) -> impl Iterator<Item = &'a Arc<EntryView>> {
+        let from = (Bound::Included(scope.key), Bound::Unbounded);
+        let keys = self.live.get(scope.keyspace).into_iter();
+        let entries =
+            keys.flat_map(move |keys| keys.range::<[u8], _>(from)).map(|(_, entry)| entry);
+        entries.take_while(move |entry| match scope.is_prefix {
+            true => entry.key.starts_with(scope.key),
+            false => *entry.key == *scope.key,
+        })
+    }
+
+    pub(super) fn index(&self, scope: Scope<'_>) -> u64 {
+        let path = path(scope.keyspace, scope.key);
+        match self.topics[usize::from(scope.is_prefix)].get(&path) {
+            // A topic has seen every change of its scope, so no forgotten delete raises its index.
+            Some(topic) => *topic.index.borrow(),
+            None => self.computed_index(scope),
+        }
+    }
+
+    pub(super) fn computed_index(&self, scope: Scope<'_>) -> u64 {
+        let written = self.entries(scope).map(|entry| entry.applied_index).max();
+        let path = path(scope.keyspace, scope.key);
+        match (scope.is_prefix, written) {
+            (false, Some(index)) => index,
+            (false, None) => self.deleted.of_key(&path).max(self.first_index),
+            (true, _) => self.deleted.under(&path).max(written.unwrap_or(self.first_index)),
+        }
+    }
+
+    fn topic(&mut self, scope: Scope<'_>) -> &mut Topic {
+        let (kind, path) = (usize::from(scope.is_prefix), path(scope.keyspace, scope.key));
+        let known = self.topics[kind].contains_key(&*path);
+        let index = if known { 0 } else { self.computed_index(scope) };
+        if !known && self.topic_count() >= self.sweep_at {
+            let is_used = |it: &Topic| it.index.receiver_count() + it.listing.strong_count() > 0;
+            self.topics.iter_mut().for_each(|topics| topics.retain(|_, topic| is_used(topic)));
+            self.sweep_at = TOPICS_SWEPT_FROM.max(2 * self.topic_count());
+        }
+        let new = || Topic { index: watch::Sender::new(index), listing: Weak::new() };
+        self.topics[kind].entry(path).or_insert_with(new)
+    }
+
+    pub(super) fn topic_count(&self) -> usize {
+        self.topics.iter().map(BTreeMap::len).sum()
+    }
+}
+
+/// Names a key or a prefix among all keyspaces. The name of a keyspace can contain a slash, so it
+/// ends with a byte that no text has.
+fn path(keyspace: &str, key: &[u8]) -> Box<[u8]> {
+    [keyspace.as_bytes(), b"\xff/", key].concat().into()
+}
+
+fn content(entry: &EntryView) -> (Option<&[u8]>, u64) {
+    (entry.value.as_deref(), entry.client_flags)
+}
+
+fn digest(entry: &EntryView) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one((entry.dot.origin.0, entry.dot.seq))
+}

@@ -1,0 +1,123 @@
+//! Tests what Consul's tools ask about the agent: members, coordinates, the log and events.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, PATIENCE, eventually};
+
+#[test]
+fn members_have_the_tags_that_consul_prints() {
+    let agent = Agent::start("a", &["--tag", "rack=r1"]);
+    let members = agent.get("/v1/agent/members?segment=_all").json();
+    let this = agent.get("/v1/agent/self").json();
+    let expected = json!({
+        "build": env!("CARGO_PKG_VERSION"), "dc": "dc1", "id": this["Config"]["NodeID"],
+        "rack": "r1", "role": "node", "segment": "", "vsn": "3",
+    });
+    assert_eq!(members[0]["Tags"], expected);
+    assert_eq!((&this["Member"], &this["Meta"]), (&members[0], &json!({ "rack": "r1" })));
+    assert_eq!(agent.get("/v1/agent/members?wan=1").json()[0]["Name"], "a.dc1");
+    assert_eq!(agent.get("/v1/agent/members?segment=alpha").status, 500);
+}
+
+#[test]
+fn the_statistics_name_the_leader_of_the_status() {
+    let agent = Agent::start("a", &[]);
+    let leader = &agent.get("/v1/agent/self").json()["Stats"]["consul"]["leader_addr"];
+    assert_eq!(*leader, agent.get("/v1/status/leader").json());
+    assert_eq!(json!([leader]), agent.get("/v1/status/peers").json());
+}
+
+#[test]
+fn joining_the_own_address_succeeds() {
+    let agent = Agent::start("a", &[]);
+    assert_eq!(agent.put(&format!("/v1/agent/join/{}", agent.gossip), b"").status, 200);
+    assert_eq!(agent.statuses().len(), 1);
+}
+
+#[test]
+fn a_single_agent_has_a_coordinate() {
+    let agent = Agent::start("a", &[]);
+    let nodes = agent.get("/v1/coordinate/nodes").json();
+    assert_eq!(nodes[0]["Coord"], agent.get("/v1/agent/self").json()["Coord"]);
+    for name in ["a", "A"] {
+        assert_eq!(agent.get(&format!("/v1/coordinate/node/{name}")).json(), nodes);
+    }
+    assert_eq!(agent.get("/v1/coordinate/node/b").status, 404);
+    let placed = json!({ "Node": "a.dc1", "Segment": "", "Coord": nodes[0]["Coord"] });
+    let expected = json!([{ "Datacenter": "dc1", "AreaID": "wan", "Coordinates": [placed] }]);
+    assert_eq!(agent.get("/v1/coordinate/datacenters").json(), expected);
+}
+
+#[test]
+fn a_monitor_gets_the_lines_of_its_own_level() {
+    let agent = Agent::start("a", &[]);
+    let monitor = |query: &str| {
+        let mut stream = TcpStream::connect(&agent.http).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        write!(stream, "GET /v1/agent/monitor{query} HTTP/1.0\r\n\r\n").unwrap();
+        let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+        assert!(lines.next().unwrap().ends_with("200 OK"));
+        lines.skip_while(|line| !line.is_empty()).skip(1)
+    };
+    let (mut text, mut json) = (monitor(""), monitor("?loglevel=DEBUG&logjson=true"));
+    assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+    let is_reload = |line: &String| line.contains("reload done");
+    assert!(
+        text.find(is_reload).unwrap().ends_with("Z [INFO]  agent: reload done: changed nothing")
+    );
+    let line: Value = serde_json::from_str(&json.find(is_reload).unwrap()).unwrap();
+    assert_eq!(
+        (&line["@level"], &line["@message"]),
+        (&json!("info"), &json!("reload done: changed nothing"))
+    );
+    assert_eq!(agent.get("/v1/agent/monitor?loglevel=loud").status, 400);
+}
+
+#[test]
+fn an_event_with_a_filter_is_listed_only_where_it_fits() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
+    let web = br#"{"ID": "first", "Name": "web", "Tags": ["v1"]}"#;
+    assert_eq!(b.put("/v1/agent/service/register", web).status, 200);
+    let fired = [
+        "0?node=%5Ea$",
+        "1?service=we.",
+        "2?service=first&tag=v%5Cd",
+        "3?service=web&tag=v2",
+        "4?service=web&node=a",
+        "to/all",
+    ];
+    let fired = fired.map(|path| a.put(&format!("/v1/event/fire/{path}"), b"x\ny").json());
+    assert_eq!((&fired[2]["Name"], &fired[2]["TagFilter"]), (&json!("2"), &json!("v\\d")));
+    for (agent, expected) in [(&a, &[0, 5][..]), (&b, &[1, 2, 5])] {
+        let listed = eventually("the last event arrives", || {
+            let listed = agent.get("/v1/event/list").json().as_array()?.clone();
+            (listed.last() == fired.last()).then_some(listed)
+        });
+        assert_eq!(listed, expected.iter().map(|&at| fired[at].clone()).collect::<Vec<_>>());
+    }
+    for wrong in ["e?tag=v1", "e?node=(", "e?node=(a%7B999%7D)%7B999%7D", ""] {
+        assert_eq!(a.put(&format!("/v1/event/fire/{wrong}"), b"").status, 400, "{wrong}");
+    }
+    let large = a.put("/v1/event/fire/e?node=a", &[b'x'; 700]);
+    assert!(large.status == 413 && large.text().contains("filters"), "{large:?}");
+}
+
+#[test]
+fn what_is_not_implemented_names_its_replacement() {
+    let agent = Agent::start("a", &[]);
+    for (path, instead) in [
+        ("agent/metrics", "/metrics has"),
+        ("agent/token/default", "--http-tokens"),
+        ("operator/keyring", "tidings keys"),
+        ("operator/raft/configuration", "tidings status"),
+        ("snapshot", "tidings snapshot"),
+    ] {
+        let answer = agent.get(&format!("/v1/{path}"));
+        assert!(answer.status == 501 && answer.text().contains(instead), "{answer:?}");
+    }
+}
