@@ -19,7 +19,7 @@ use super::server::blocking::{self, Wait};
 use super::server::body::json_body;
 use super::server::budget::Footprint;
 use super::server::keys::{Listing, Scope};
-use super::server::query::{Query, path_bytes};
+use super::server::query::{Query, cleaned, moved, path_bytes};
 use super::server::receipt::ReceiptRequest;
 use super::server::{ApiError, App, body_within, chunks, json, session, value};
 use crate::api::conflict::Conflict;
@@ -180,31 +180,8 @@ fn redirect(app: &App, uri: &Uri, key: &[u8], query: &Query) -> Option<Response>
     let clean = cleaned(uri.path().strip_prefix(CONSUL_PREFIX)?)?;
     let is_prefix = query.has("recurse") || query.has("keys");
     let scope = Scope { keyspace: CONSUL_KEYSPACE, key, is_prefix };
-    if !app.has_joined() || app.keys.now().has_any(scope) {
-        return None;
-    }
-    let parameters = uri.query().map_or(String::new(), |query| format!("?{query}"));
-    let location = [(header::LOCATION, format!("{CONSUL_PREFIX}{clean}{parameters}"))];
-    let text = format!("the path has empty or dotted parts: expected {CONSUL_PREFIX}{clean}");
-    Some((StatusCode::MOVED_PERMANENTLY, location, text).into_response())
-}
-
-/// A relative path without the parts "", "." and "..", or `None` if it has none of them.
-fn cleaned(path: &str) -> Option<String> {
-    let is_odd = |part| matches!(part, "" | "." | "..");
-    if !path.split_terminator('/').any(is_odd) {
-        return None;
-    }
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            ".." => drop(parts.pop()),
-            "" | "." => {}
-            name => parts.push(name),
-        }
-    }
-    parts.extend(path.ends_with('/').then_some(""));
-    Some(parts.join("/"))
+    let may_be_stored = !app.has_joined() || app.keys.now().has_any(scope);
+    (!may_be_stored).then(|| moved(uri, &format!("{CONSUL_PREFIX}{clean}")))
 }
 
 fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
@@ -270,7 +247,9 @@ fn render(
     let footprint = Footprint::of_listing(&listing);
     let places = 0..listing.entries.len();
     let body = if query.has("keys") {
-        let (from, separator) = (scope.key.len(), query.bytes("separator").unwrap_or(b"").to_vec());
+        // Consul still accepts its old misspelling.
+        let separator = query.bytes("separator").or(query.bytes("seperator"));
+        let (from, separator) = (scope.key.len(), separator.unwrap_or(b"").to_vec());
         let names = places.map(move |at| key_name(&listing.entries[at].key, from, &separator));
         let mut last = None;
         let is_new = move |name: &String| last.replace(name.clone()).as_ref() != Some(name);

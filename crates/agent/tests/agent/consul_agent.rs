@@ -121,3 +121,18 @@ fn what_is_not_implemented_names_its_replacement() {
         assert!(answer.status == 501 && answer.text().contains(instead), "{answer:?}");
     }
 }
+
+#[test]
+fn odd_requests_get_the_status_that_consul_gives() {
+    let agent = Agent::start("a", &[]);
+    for (path, status) in [
+        ("/v1/health/service/", 400),
+        ("/v1/unknown", 404),
+        ("/v1/status/leader?dc=elsewhere", 500),
+        ("//v1/kv/a", 301),
+        ("//elsewhere.test/", 404),
+    ] {
+        assert_eq!(agent.get(path).status, status, "{path}");
+    }
+    assert_eq!(agent.get("/v1/coordinate/nodes?segment=other").json(), json!([]));
+}

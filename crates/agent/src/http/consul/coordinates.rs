@@ -95,9 +95,12 @@ impl Coord {
 async fn read(app: &App, query: &Query) -> Result<ReadResult<Vec<Placed>>, ApiError> {
     query.check_common(app.datacenter())?;
     let base = app.index_base;
+    // All members are in the segment without a name.
+    let is_empty = query.bytes("segment").is_some_and(|name| !name.is_empty());
     let known = move |view: &View<'_>, _: &_| {
         let signature = view.member_index();
-        ReadResult { index: base + signature, signature, value: placed(view) }
+        let value = if is_empty { Vec::new() } else { placed(view) };
+        ReadResult { index: base + signature, signature, value }
     };
     let read = || async { Ok(app.node.query(known).await?) };
     Wait::parse(query)?.read(app.node.indexes(), |at| at.members, IndexKind::Counter, read).await

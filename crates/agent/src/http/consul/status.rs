@@ -14,11 +14,13 @@ pub(super) async fn leader(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
     json(&app.node.addr(), query.pretty())
 }
 
 /// `/v1/status/peers`: the addresses of all live members.
 pub(super) async fn peers(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
     let live = |view: &tidings_proto::View<'_>| -> Vec<_> {
         view.members().filter(|m| view.is_live(m.id)).map(|m| m.addr).collect()
     };

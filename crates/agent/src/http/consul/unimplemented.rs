@@ -1,18 +1,39 @@
 //! Refuses the parts of Consul's API that this agent lacks, and names an alternative.
 
 use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 
 use crate::http::server::ApiError;
+use crate::http::server::query::{cleaned, moved};
 
-/// Answers paths without a handler. Clients of Consul understand 404 as "does not exist" and
-/// continue, so endpoints that only Consul has answer 501 with the reason and an alternative.
-pub(crate) async fn no_endpoint(uri: Uri) -> ApiError {
-    let path = uri.path();
+/// Paths that have a handler if a name follows.
+const NEED_A_NAME: [&str; 8] = [
+    "catalog/node/",
+    "catalog/node-services/",
+    "catalog/service/",
+    "coordinate/node/",
+    "health/checks/",
+    "health/node/",
+    "health/service/",
+    "health/state/",
+];
+
+/// Answers paths without a handler.
+pub(crate) async fn no_endpoint(uri: Uri) -> Response {
+    match uri.path().strip_prefix('/').and_then(cleaned).filter(|path| path.starts_with("v1/")) {
+        Some(clean) => moved(&uri, &format!("/{clean}")),
+        None => refusal(uri.path()).into_response(),
+    }
+}
+
+/// Clients of Consul understand 404 as "does not exist" and continue, so endpoints that only Consul
+/// has answer 501 with the reason and an alternative.
+fn refusal(path: &str) -> ApiError {
+    if NEED_A_NAME.iter().any(|known| path.strip_prefix("/v1/") == Some(known)) {
+        return ApiError::bad(format!("Missing name: expected {path}NAME"));
+    }
     let mut parts = path.strip_prefix("/v1/").unwrap_or_default().split('/');
     let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
-        ("" | "tidings", _) => {
-            return ApiError::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}"));
-        }
         ("session" | "txn", _) => return ApiError::needs_consensus(path),
         ("query", _) => "ask for /v1/health/service/NAME?passing&near=_agent",
         ("catalog", "register" | "deregister") => {
@@ -31,7 +52,12 @@ pub(crate) async fn no_endpoint(uri: Uri) -> ApiError {
         ("acl", _) | ("agent", "token") => "tokens are in the file of --http-tokens",
         ("connect" | "config" | "discovery-chain", _)
         | ("agent" | "catalog" | "health", "connect") => "there is no service mesh",
-        _ => "docs/guides/services.md lists the supported parts of Consul's API",
+        ("agent" | "catalog" | "coordinate" | "event" | "health" | "status" | "internal", _)
+        | ("namespace" | "namespaces" | "partition" | "partitions" | "peering" | "peerings", _)
+        | ("exported-services", _) => {
+            "docs/guides/services.md lists the supported parts of Consul's API"
+        }
+        _ => return ApiError::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}")),
     };
     ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
 }

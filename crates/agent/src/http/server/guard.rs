@@ -287,6 +287,8 @@ mod corpus;
 
 #[cfg(test)]
 mod tests {
+    use axum::http::Request;
+
     use super::*;
 
     pub(super) fn guard(hosts: &[&str], tokens: Option<&str>) -> Guard {

@@ -1,11 +1,12 @@
-//! Reads the query of a URL, and bytes in its path.
+//! Reads the query of a URL, and its path.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode;
 
 use super::ApiError;
@@ -82,6 +83,32 @@ impl Query {
 /// The part of a path after `prefix`, percent-decoded to bytes.
 pub(crate) fn path_bytes(path: &str, prefix: &str) -> Vec<u8> {
     Cow::from(percent_decode(path.strip_prefix(prefix).unwrap_or("").as_bytes())).into_owned()
+}
+
+/// A relative path without the parts "", "." and "..", or `None` if it has none of them.
+pub(crate) fn cleaned(path: &str) -> Option<String> {
+    let is_odd = |part| matches!(part, "" | "." | "..");
+    if !path.split_terminator('/').any(is_odd) {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            ".." => drop(parts.pop()),
+            "" | "." => {}
+            name => parts.push(name),
+        }
+    }
+    parts.extend(path.ends_with('/').then_some(""));
+    Some(parts.join("/"))
+}
+
+/// Sends the client on to another path, with the same parameters.
+pub(crate) fn moved(uri: &Uri, path: &str) -> Response {
+    let parameters = uri.query().map_or(String::new(), |query| format!("?{query}"));
+    let location = [(header::LOCATION, format!("{path}{parameters}"))];
+    let text = format!("the path has empty or dotted parts: expected {path}");
+    (StatusCode::MOVED_PERMANENTLY, location, text).into_response()
 }
 
 #[cfg(test)]

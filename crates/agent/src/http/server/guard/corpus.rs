@@ -6,6 +6,8 @@ use std::path::Path;
 
 use tidings_proto::base::rng::Rng;
 
+use axum::http::Request;
+
 use super::tests::guard;
 use super::*;
 

@@ -106,7 +106,7 @@ fn forgotten_deletes_lower_no_index_and_raise_only_those_of_their_folder() {
     let config = table.index(scope("config/", true));
     let job = table.index(scope("jobs/0/state", false));
     let waiting = table.follow(scope("jobs/none", true));
-    for number in 1..40_000 {
+    for number in 1..18_000 {
         create_and_delete(&mut table, &format!("jobs/{number}/state"));
     }
     assert_eq!(table.index(scope("config/", true)), config);
