@@ -52,7 +52,7 @@ test-integrations:          ## unmodified clients of Consul, the start page in a
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/page
-	./clients/guides
+	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./packaging/test-names
 	./release/upgrade
 
