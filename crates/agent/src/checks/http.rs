@@ -133,8 +133,8 @@ pub(super) fn is_http(uri: &Uri) -> bool {
     matches!(scheme_of(uri), "http" | "https") && uri.host().is_some()
 }
 
-/// Whether a URL may receive the private headers of a check: it has the same host, and does not give
-/// up TLS.
+/// Whether a URL may receive the private headers of a check: it has the same host, and does not
+/// give up TLS.
 fn is_trusted(uri: &Uri, first: &Uri) -> bool {
     // A redirect spells the same host in its normal form: in lower case, without the default port.
     let place = |uri: &Uri| {

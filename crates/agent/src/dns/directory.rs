@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use tidings::services::{Catalog, Health, Instance};
+use tidings::services::{Catalog, Health, Host, Instance};
 use tidings::{Member, Node, NodeId, Status};
 
 use super::addresses::Addresses;
@@ -73,15 +73,21 @@ impl Directory {
         instances
     }
 
+    /// The node with this name, or else with this id as Consul's API shows it.
     pub(super) fn machine(&self, name: &str) -> Option<Machine> {
         let members = self.node.members();
         let exact = members.get(name).filter(is_present);
         let others = members.iter().filter(|m| is_present(m) && same(&m.name, name));
-        if let Some(member) = exact.or_else(|| others.min_by_key(|member| member.status)) {
+        let named = exact.or_else(|| others.min_by_key(|member| member.status));
+        let id = uuid(name);
+        let with_id = || members.iter().filter(is_present).find(|m| Some(m.id.as_u128()) == id);
+        if let Some(member) = named.or_else(with_id) {
             let addresses = Some(Addresses::of_ip(member.addr.ip()));
             return Some(Machine { addresses, tags: member.tags.clone() });
         }
-        let host = self.catalog.external_host(name)?;
+        let has_id = |host: &Arc<Host>| host.external.as_ref().is_some_and(|n| same(&n.id, name));
+        let with_id = || id.and_then(|_| self.catalog.external_hosts().into_iter().find(has_id));
+        let host = self.catalog.external_host(name).or_else(with_id)?;
         Some(Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() })
     }
 
@@ -171,6 +177,11 @@ fn is_present(member: &&Member) -> bool {
 /// Whether a name is the one that was asked for, which is in lower case.
 fn same(name: &str, asked: &str) -> bool {
     name.eq_ignore_ascii_case(asked) || (!name.is_ascii() && name.to_lowercase() == asked)
+}
+
+fn uuid(text: &str) -> Option<u128> {
+    let has_form = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    has_form.then(|| u128::from_str_radix(&text.replace('-', ""), 16).ok())?
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

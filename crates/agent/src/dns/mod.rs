@@ -4,8 +4,8 @@
 //! These answers come from the catalog and the member table of this node, so they never wait for
 //! another node. Queries are handled on a separate thread, so that clients cannot delay gossip.
 //!
-//! `server` receives a query and `responder` decides who answers it: `zone` or `recursors`. The zone
-//! reads the name (`names`), looks it up (`directory`) and makes `records`, which `reply` encodes.
+//! `server` receives a query, and `responder` has `zone` or `recursors` answer it. The zone reads
+//! the name (`names`), looks it up (`directory`) and makes `records`, which `reply` encodes.
 
 mod addresses;
 mod clients;

@@ -116,7 +116,7 @@ pub(super) fn address(ip: IpAddr) -> RData {
     }
 }
 
-/// A tag as `KEY=VALUE` (RFC 1464). As in Consul, one whose key begins with `rfc1035-` is plain text.
+/// A tag as `KEY=VALUE` (RFC 1464). As in Consul, a key with the prefix `rfc1035-` is left out.
 pub(super) fn text(key: &str, value: &str) -> RData {
     let text = match key.to_ascii_lowercase().starts_with("rfc1035-") {
         true => value.to_owned(),

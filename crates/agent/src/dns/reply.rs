@@ -29,7 +29,7 @@ pub(super) struct Answer {
     pub(super) authority: Option<Record>,
     /// One group for each target of an answer. A group is sent whole or not at all.
     pub(super) additionals: Vec<Vec<Record>>,
-    /// Names that only a recursor knows, each with the group for its records, or `None` for answers.
+    /// Names that only a recursor knows, each with the group for its records (`None`: the answers).
     pub(super) outside: Vec<(Name, Option<usize>)>,
 }
 
@@ -132,7 +132,7 @@ impl Reply {
         })
     }
 
-    /// Writes the answers, and as many groups of their targets as fit. `None` if the answers do not.
+    /// Writes the answers and as many groups of their targets as fit. `None` if the answers do not.
     fn write(
         &self,
         answers: &[&Record],
@@ -190,8 +190,8 @@ struct Written {
     has_all_groups: bool,
 }
 
-/// Writes the name of each record as a pointer to the question or to a target. The library compresses
-/// only the first 120 names of a message, which makes a long reply up to twice as long.
+/// Writes the name of each record as a pointer to the question or to a target. The library
+/// compresses only the first 120 names of a message, which can double the size of a long reply.
 struct Writer<'a> {
     encoder: BinEncoder<'a>,
     room: usize,

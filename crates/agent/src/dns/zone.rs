@@ -59,7 +59,7 @@ impl Zone {
                 match self.directory.owner(network) {
                     Some((owner, kind)) if is_address => {
                         let pointer = domain.name_of(&owner, kind).map(|to| RData::PTR(PTR(to)));
-                        Some(question.found(pointer, self.settings.node_ttl))
+                        Some(question.found(pointer, Duration::ZERO))
                     }
                     _ if recursion => return None,
                     owner => owner.map(|_| Found::default()),
@@ -166,9 +166,10 @@ impl Zone {
     /// Each agent is the name server of its own view.
     fn apex(&self, question: Question<'_>) -> Found {
         let server = question.domain.name_of(self.node_name(), "node");
-        let data =
-            self.soa(question.domain).into_iter().chain(server.clone().map(NS).map(RData::NS));
-        let found = question.found(data, self.settings.node_ttl);
+        let mut found =
+            question.found(server.clone().map(NS).map(RData::NS), self.settings.node_ttl);
+        let soa = question.found(self.soa(question.domain), self.settings.negative_ttl);
+        found.answers.extend(soa.answers);
         Found { unresolved: Vec::from_iter(server), ..found }
     }
 

@@ -72,8 +72,8 @@ fn a_service_of_another_node_is_found_until_its_agent_dies() {
     });
 }
 
-/// Each small datagram holds the same part of the instances. TCP returns all of them, even if another
-/// client has more idle connections than the agent accepts.
+/// Each small datagram holds the same part of the instances. TCP returns all of them, even if
+/// another client has more idle connections than the agent accepts.
 #[test]
 fn long_answers_are_truncated_over_udp_and_complete_over_tcp() {
     let (agent, dns) = start("crowded", &[]);

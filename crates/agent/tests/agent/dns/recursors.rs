@@ -10,8 +10,8 @@ use serde_json::json;
 use super::client::{Server, over_tcp, query, read_framed, write_framed};
 use crate::support::{PATIENCE, free_address, one_line_failure, tidings};
 
-/// Starts a recursor for which every name has the address 10.7.7.7. Over UDP, it first sends a reply
-/// with a wrong id, and it truncates those for `long.test`.
+/// Starts a recursor for which every name has the address 10.7.7.7. Over UDP, it first sends a
+/// reply with a wrong id, and it truncates those for `long.test`.
 fn recursor() -> String {
     let addr = free_address();
     let (socket, listener) = (UdpSocket::bind(&addr).unwrap(), TcpListener::bind(&addr).unwrap());

@@ -1,5 +1,7 @@
 //! Asks a server for its health with the gRPC health protocol (`grpc.health.v1.Health/Check`).
 
+mod messages;
+
 use std::io;
 
 use hyper::body::Bytes;
@@ -8,6 +10,7 @@ use percent_encoding::percent_decode;
 use tidings::services::Health;
 use tokio::task::JoinSet;
 
+use self::messages::{request_message, serving_status};
 use super::definition::Tls;
 use super::runner::{Stream, connect};
 
@@ -41,7 +44,7 @@ async fn call(stream: Box<dyn Stream>, origin: &str, service: &str) -> Result<u6
         .body(())?;
     let mut sender = sender.ready().await?;
     let (response, mut upload) = sender.send_request(request, false)?;
-    upload.send_data(request_message(service), true)?;
+    upload.send_data(Bytes::from(request_message(service)), true)?;
     let (head, mut body) = response.await?.into_parts();
     if head.headers.contains_key("grpc-status") {
         succeeded(&head.headers)?; // an answer without a message has its status here
@@ -74,56 +77,9 @@ fn succeeded(fields: &HeaderMap) -> Result<(), Error> {
     Err(format!("gRPC status {name}{}", reason.unwrap_or_default()).into())
 }
 
-/// A `HealthCheckRequest`, after the flag for compression and the length.
-fn request_message(service: &str) -> Bytes {
-    let mut fields = Vec::new();
-    if !service.is_empty() {
-        fields.push(10); // field 1, with a length
-        let mut length = service.len();
-        while length >= 0x80 {
-            fields.push(length as u8 | 0x80);
-            length >>= 7;
-        }
-        fields.push(length as u8);
-        fields.extend_from_slice(service.as_bytes());
-    }
-    [&[0][..], &(fields.len() as u32).to_be_bytes(), &fields].concat().into()
-}
-
-/// Field 1 of a `HealthCheckResponse`. Other fields are skipped, as Protocol Buffers require.
-fn serving_status(message: &[u8]) -> Option<u64> {
-    let (length, mut fields) = message.strip_prefix(&[0])?.split_first_chunk()?;
-    if u32::from_be_bytes(*length) as usize != fields.len() {
-        return None;
-    }
-    let mut status = 0;
-    while !fields.is_empty() {
-        let key = varint(&mut fields)?;
-        let skipped = match key & 7 {
-            0 => {
-                let value = varint(&mut fields)?;
-                status = if key >> 3 == 1 { value } else { status };
-                0
-            }
-            1 => 8,
-            2 => usize::try_from(varint(&mut fields)?).ok()?,
-            5 => 4,
-            _ => return None,
-        };
-        fields = fields.get(skipped..)?;
-    }
-    Some(status)
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let last = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)?;
-    let digits = bytes.split_off(..=last)?;
-    Some(digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
-}
-
 const SERVING: u64 = 1;
-/// Of the headers and of the message. It is less than the first window of HTTP/2, so the server never
-/// waits for a larger one.
+/// Of the headers and of the message. It is less than the first window of HTTP/2, so the server
+/// never waits for a larger one.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
 /// The names of the status codes, from 1.
 const ERRORS: [&str; 16] = [
@@ -216,19 +172,6 @@ mod tests {
             ),
         ] {
             assert_eq!(check(&frames).await, (Health::Critical, output.to_owned()));
-        }
-    }
-
-    #[test]
-    fn unknown_fields_are_skipped_and_random_ones_cause_no_panic() {
-        let message = |fields: &[u8]| [&[0, 0, 0, 0, fields.len() as u8], fields].concat();
-        assert_eq!(serving_status(&message(&[18, 2, 8, 2, 8, 0x81, 0, 24, 2])), Some(SERVING));
-        assert_eq!(serving_status(&request_message(&"x".repeat(300))), Some(0));
-        for seed in 0..5000_usize {
-            let random = blake3::hash(&seed.to_be_bytes());
-            let message = message(&random.as_bytes()[..seed % 32]);
-            serving_status(&message);
-            assert_eq!(serving_status(&message[..message.len() - 1]), None);
         }
     }
 }
