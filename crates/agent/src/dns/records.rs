@@ -117,7 +117,7 @@ pub(super) fn address(ip: IpAddr) -> RData {
 }
 
 /// A tag as `KEY=VALUE` (RFC 1464). As in Consul, a key with the prefix `rfc1035-` is left out.
-pub(super) fn text(key: &str, value: &str) -> RData {
+pub(super) fn text(key: &str, value: &str) -> Option<RData> {
     let text = match key.to_ascii_lowercase().starts_with("rfc1035-") {
         true => value.to_owned(),
         false => {
@@ -125,7 +125,7 @@ pub(super) fn text(key: &str, value: &str) -> RData {
         }
     };
     let parts = if text.is_empty() { vec![&[][..]] } else { text.as_bytes().chunks(255).collect() };
-    RData::TXT(TXT::from_bytes(parts))
+    TXT::try_new(parts.into_iter()).ok().map(RData::TXT) // no message could hold a longer one
 }
 
 pub(super) fn seconds(ttl: Duration) -> u32 {

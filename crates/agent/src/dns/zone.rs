@@ -151,7 +151,7 @@ impl Zone {
                 Some(machine) => {
                     let mut all = question.addresses(machine.addresses.into_iter());
                     if !all.iter().any(|data| matches!(data, RData::CNAME(_))) {
-                        all.extend(machine.tags.iter().map(|(key, value)| text(key, value)));
+                        all.extend(machine.tags.iter().filter_map(|(key, value)| text(key, value)));
                     }
                     return Some(question.found(all, self.settings.node_ttl));
                 }

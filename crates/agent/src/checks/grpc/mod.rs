@@ -72,7 +72,8 @@ fn succeeded(fields: &HeaderMap) -> Result<(), Error> {
         Ok(code) if code <= ERRORS.len() => ERRORS[code - 1],
         _ => &status,
     };
-    let reason = fields.get("grpc-message").map(|text| percent_decode(text.as_bytes()));
+    let reason = fields.get("grpc-message").filter(|text| !text.is_empty());
+    let reason = reason.map(|text| percent_decode(text.as_bytes()));
     let reason = reason.map(|text| format!(": {}", text.decode_utf8_lossy()));
     Err(format!("gRPC status {name}{}", reason.unwrap_or_default()).into())
 }
