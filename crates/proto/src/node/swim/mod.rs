@@ -225,7 +225,9 @@ impl Swim {
     pub(crate) fn put_buddy(&self, id: NodeId, out: &mut Vec<u8>) {
         let Some(slot) = self.slot_of(id) else { return };
         if let Some(s) = self.suspicions.get(slot) {
-            put_accusation(out, id, s.incarnation, &s.accusers);
+            if !self.is_suppressed_suspicion(&s.accusers) {
+                put_accusation(out, id, s.incarnation, &s.accusers);
+            }
         } else if self.table.standing(slot) == Standing::Failed {
             put_verdict(out, id, self.table.incarnation(slot), &Accusers::default(), 0);
         } else if self.table.standing(slot) != Standing::Alive {

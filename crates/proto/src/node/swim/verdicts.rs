@@ -54,6 +54,14 @@ const ASKING_MAX: usize = PROBES_MAX * 3 / 4;
 pub(crate) const INCARNATION_JUMP: u64 = 1 << 20;
 
 impl Swim {
+    /// Whether this node is the only accuser and has often been wrong recently. Then it keeps the
+    /// suspicion to itself: even the suspect would make all members spread a refutation.
+    pub(crate) fn is_suppressed_suspicion(&self, accusers: &Accusers) -> bool {
+        accusers.len() == 1
+            && accusers.contains(self.me().id)
+            && self.health.suppresses_suspicions()
+    }
+
     /// Whether an incarnation rose faster than an honest member raises it.
     pub(crate) fn is_incarnation_jump(&self, slot: Slot, incarnation: u64, now: Time) -> bool {
         let usual = self.table.incarnation(slot).saturating_add(INCARNATION_JUMP);
@@ -171,7 +179,7 @@ impl SwimCx<'_> {
             suspicion.refused = Some(self.env.now.mono);
         }
         let accusers = suspicion.accusers.clone();
-        if self.is_suppressed_suspicion(reported) {
+        if self.swim.is_suppressed_suspicion(reported) {
             self.env.stats.suspicions_withheld += 1;
         } else {
             self.broadcast_accusers(slot, &accusers, opened);
@@ -184,16 +192,6 @@ impl SwimCx<'_> {
             self.probe_as_witness(slot, self.env.config.witnesses);
         }
         self.swim.suspicions.attend(slot, &self.timeouts());
-    }
-
-    fn is_own_suspicion(&self, accusers: &Accusers) -> bool {
-        accusers.len() == 1 && accusers.contains(self.env.id)
-    }
-
-    /// Whether this node is the only accuser and has often been wrong recently. Then it does not
-    /// broadcast the suspicion.
-    pub(crate) fn is_suppressed_suspicion(&self, accusers: &Accusers) -> bool {
-        self.is_own_suspicion(accusers) && self.swim.health.suppresses_suspicions()
     }
 
     /// Broadcasts accusers as long as they help other members: the first one, those that are needed
