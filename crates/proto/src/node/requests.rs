@@ -24,7 +24,7 @@ pub(super) const FETCHES_MAX: usize = 16;
 pub(super) const PAGES_MAX: u32 = 10_000;
 /// After this many unanswered requests in a row to a live member, streams to it are considered
 /// blocked.
-const BLOCKED_AFTER: u32 = 3;
+pub(super) const BLOCKED_AFTER: u32 = 3;
 
 /// A request of ours that waits for a response.
 #[derive(Debug)]

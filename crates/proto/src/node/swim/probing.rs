@@ -8,11 +8,11 @@ use crate::base::time::Time;
 use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
 use crate::detection::probe::{Probe, Purpose, Timer, direct_timeout, nack_after};
 use crate::flow::RECALLS_MAX;
-use crate::io::{Alarm, Status};
+use crate::io::{Alarm, RequestId, Status};
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
 use crate::node::packets::BytesFor;
-use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::requests::{BLOCKED_AFTER, PendingRequest, RequestKind};
 use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::peers;
@@ -39,7 +39,10 @@ impl SwimCx<'_> {
             let period = self.swim.health.stretch(self.env.config.probe_period);
             self.swim.next_probe = now + period;
             match self.swim.table.next_to_probe(&mut self.swim.rng_probe) {
-                Some(slot) => self.probe(slot, Purpose::Round, period),
+                Some(slot) => {
+                    self.probe(slot, Purpose::Round, period);
+                    self.retry_blocked_streams(slot, period);
+                }
                 // There is no member to suspect wrongly.
                 None => self.swim.health.probe_succeeded(),
             }
@@ -281,21 +284,36 @@ impl SwimCx<'_> {
         if !self.env.config.stream_probe || probe.stream.is_some() {
             return;
         }
-        let ping = Ping { seq, target: probe.target.short(), fingerprints: self.fingerprints() };
-        let asked = PendingRequest {
-            ask: RequestKind::StreamProbe,
-            peer: Some(probe.target),
-            addr: probe.addr,
-        };
-        let start = self.env.begin();
-        ping.put(&mut self.env.out.bytes);
-        self.swim.put_buddy(probe.target, &mut self.env.out.bytes);
         let timeout = probe.ends_at.since(self.env.now.mono);
-        let stream = self.gossip().ask(start, asked, timeout);
+        let stream = self.ping_by_stream(seq, probe.target, probe.addr, timeout);
         if let Some(probe) = self.swim.probes.get_mut(seq) {
             probe.stream = stream;
             self.env.stats.stream_probes_sent += u64::from(stream.is_some());
         }
+    }
+
+    /// Finds out whether the streams to a member work again, even if no sync needs one. The request
+    /// belongs to no probe, so its failure accuses nobody.
+    fn retry_blocked_streams(&mut self, slot: Slot, timeout: Duration) {
+        let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
+        if self.env.unanswered.get(&addr).is_some_and(|&times| times >= BLOCKED_AFTER) {
+            self.ping_by_stream(0, id, addr, timeout);
+        }
+    }
+
+    fn ping_by_stream(
+        &mut self,
+        seq: u16,
+        target: NodeId,
+        addr: SocketAddr,
+        timeout: Duration,
+    ) -> Option<RequestId> {
+        let ping = Ping { seq, target: target.short(), fingerprints: self.fingerprints() };
+        let asked = PendingRequest { ask: RequestKind::StreamProbe, peer: Some(target), addr };
+        let start = self.env.begin();
+        ping.put(&mut self.env.out.bytes);
+        self.swim.put_buddy(target, &mut self.env.out.bytes);
+        self.gossip().ask(start, asked, timeout)
     }
 
     /// Handles the end of a probe that nothing answered.
