@@ -507,6 +507,7 @@ fn forgetting(choices: &mut Choices<'_>, out: &mut Vec<u8>) {
             upto: Hlc(0),
             gone,
             forced: gone & 1 == 1,
+            of_deleted: false,
             settling: Vec::new(),
         }
         .put(out);

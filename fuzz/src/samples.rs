@@ -393,6 +393,7 @@ pub fn forgettings() -> Samples {
         upto: clock,
         gone,
         forced: true,
+        of_deleted: false,
         settling: vec![tidings_proto::state::garbage::Settling { writer: 1, digest: 2 }],
     };
     let consent =

@@ -82,6 +82,7 @@ fn a_stranger_gets_no_more_bytes_than_it_sent() {
         upto: Hlc(0),
         gone: 0,
         forced: false,
+        of_deleted: false,
         settling: Vec::new(),
     };
     let wait = secs(1);

@@ -37,6 +37,8 @@ pub struct CollectRequest {
     pub gone: u64,
     /// The coordinator is short of room, so the pass does not wait for absent members.
     pub forced: bool,
+    /// The values to fold are deleted, so no write of a member that has left can count twice.
+    pub of_deleted: bool,
     /// Departed writers that the coordinator wants to fold.
     pub settling: Vec<Settling>,
 }
@@ -78,7 +80,7 @@ impl CollectRequest {
             put_u64(out, self.gone);
             put_u64(out, self.upto.0);
             self.cut.put(out);
-            out.push(u8::from(self.forced));
+            out.extend([self.forced, self.of_deleted].map(u8::from));
             put_varint(out, self.settling.len() as u64);
             for settling in &self.settling {
                 put_u64(out, settling.writer);
@@ -98,6 +100,7 @@ impl CollectRequest {
             cut: WriteSet::read(&mut r, CUT_MAX)?,
             // The requests of older releases end here.
             forced: !r.is_empty() && r.u8("forced")? != 0,
+            of_deleted: !r.is_empty() && r.u8("of deleted")? != 0,
             settling: (0..if r.is_empty() { 0 } else { r.count(FOLDED_MAX, 12, "writers")? })
                 .map(|_| Ok(Settling { writer: r.u64("writer")?, digest: r.u32("digest")? }))
                 .collect::<Decoded<_>>()?,
@@ -429,6 +432,12 @@ impl Store {
     }
 
     fn has(&self, ShortDot { writer, seq }: ShortDot, applied: HasApplied) -> bool {
-        self.vector.find_short(writer).is_some_and(|(origin, _)| applied(Dot { origin, seq }))
+        // A resync drops the writers that the peer has dropped before it compares the values.
+        let dropped = || {
+            let (&origin, _) = self.pruned.range(NodeId::first_with_short(writer)..).next()?;
+            (origin.short() == writer).then_some(origin)
+        };
+        let origin = self.vector.origin_of(writer).or_else(dropped);
+        origin.is_some_and(|origin| applied(Dot { origin, seq }))
     }
 }

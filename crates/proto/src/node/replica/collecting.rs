@@ -130,7 +130,8 @@ impl CollectionPass {
         };
         let settling = if round == 1 { self.rewrite.writers.clone() } else { Vec::new() };
         let CollectionPass { id: pass, upto, gone, forced, .. } = *self;
-        CollectRequest { pass, round, head, cut, upto, gone, forced, settling }
+        let of_deleted = self.rewrite.of_deleted;
+        CollectRequest { pass, round, head, cut, upto, gone, forced, of_deleted, settling }
     }
 
     /// Lost writes that no round contains yet.
@@ -221,7 +222,8 @@ impl Replica {
     /// The names of members that delay garbage collection: those that are absent or are late
     /// to confirm. On a node that does not coordinate the pass, the name of the coordinator.
     pub(crate) fn blocking_members(&self, swim: &Swim, env: &Env) -> Vec<String> {
-        if self.store.tombstones() == 0 {
+        let many_writers = self.store.vector().len() > env.config.limits.writers / 2;
+        if self.store.tombstones() == 0 && !many_writers {
             return Vec::new();
         }
         let now = env.now.mono;
@@ -492,7 +494,7 @@ impl ReplicaCx<'_> {
             yes: false,
             head,
             clock: self.agrees_upto(request.forced),
-            settled: self.settled(&request.settling, request.forced),
+            settled: self.settled(request),
             gone: 0,
             writes: WriteSet::default(),
         };

@@ -24,7 +24,7 @@ use crate::node::packets::Source;
 use crate::node::replica::ReplicaCx;
 use crate::state::census::writers_tolerated;
 use crate::state::entry::Entry;
-use crate::state::garbage::{CUT_MAX, Settling};
+use crate::state::garbage::{CUT_MAX, CollectRequest, Settling};
 use crate::state::store::{EntrySlot, MergeResult};
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::{DecodeError, Reader};
@@ -48,6 +48,7 @@ pub(super) struct Rewrite {
     pub(super) writers: Vec<Settling>,
     /// A value has so many writers that its fold cannot wait for absent members.
     pub(super) is_urgent: bool,
+    pub(super) of_deleted: bool,
     values: Vec<EntrySlot>,
     entries: Vec<(EntrySlot, Dot)>,
 }
@@ -105,7 +106,8 @@ impl ReplicaCx<'_> {
         }
         let slots = store.slots_from(departed.next_entry, ENTRIES_EXAMINED);
         store.forget_removed_writers(slots.clone());
-        departed.next_entry = slots.end;
+        // A store that keeps growing must not keep the search at its end.
+        departed.next_entry = if slots.len() < ENTRIES_EXAMINED as usize { 0 } else { slots.end };
         let is_kept =
             |&writer: &NodeId| store.entries_of(writer) > 0 && self.swim.has_departed(writer);
         let kept = store.vector().origins().filter(is_kept).count();
@@ -139,21 +141,24 @@ impl ReplicaCx<'_> {
         let crowded = &store.census().crowded;
         let may = self.swim.is_majority() && !self.swim.has_older_member(self.env.now.mono);
         let all_present = self.swim.absent().next().is_none();
-        let (mut writers, mut values, mut is_urgent) = (BTreeSet::new(), Vec::new(), false);
+        let (mut writers, mut values, mut kind) = (BTreeSet::new(), Vec::new(), (false, false));
         let (mut examined, mut next) = (0, start);
         for &slot in crowded.range(start..).chain(crowded.range(..start)).take_while(|_| may) {
             let entry = &store.kept(slot).entry;
             let Some(value) = &entry.merged else { continue };
             let urgent = value.context().writers() > URGENT_WRITERS;
+            let deleted = !entry.is_live();
             let foldable = value.foldable().map(|dot| dot.writer);
-            let gone: Vec<u64> = foldable.filter(|&it| self.may_fold(it, urgent)).collect();
+            let gone: Vec<u64> =
+                foldable.filter(|&it| self.may_fold(it, urgent || deleted)).collect();
             let is_due = gone.len() > writers_tolerated(entry, &self.env.config.limits);
-            if is_due && (urgent || all_present) && (values.is_empty() || urgent == is_urgent) {
+            if is_due && (urgent || all_present) && (values.is_empty() || (urgent, deleted) == kind)
+            {
                 for writer in value.last_fold().map(|dot| dot.writer).into_iter().chain(gone) {
                     writers.extend((writers.len() < FOLDED_MAX).then_some(writer));
                 }
                 values.push(slot);
-                is_urgent = urgent;
+                kind = (urgent, deleted);
             }
             (examined, next) = (examined + entry.bytes(), slot + 1);
             if examined >= VALUE_BYTES_EXAMINED {
@@ -164,28 +169,33 @@ impl ReplicaCx<'_> {
         let writers = writers.into_iter().map(settling).collect();
         let departed = &mut self.replica.gc.departed;
         let entries = std::mem::take(&mut departed.to_rewrite.entries);
-        departed.to_rewrite = Rewrite { writers, is_urgent, values, entries };
+        let (is_urgent, of_deleted) = kind;
+        departed.to_rewrite = Rewrite { writers, is_urgent, of_deleted, values, entries };
         departed.next_value = next;
     }
 
     /// Whether the writer with this short id has departed. A member that has left may not have
-    /// handed over its last writes, so its writers are only folded if that is urgent.
-    fn may_fold(&self, writer: u64, is_urgent: bool) -> bool {
+    /// handed over its last writes, so its writers are only folded `even_if_left`.
+    fn may_fold(&self, writer: u64, even_if_left: bool) -> bool {
         let has_left = |slot| self.swim.table.standing(slot) == Standing::Left;
         self.replica.store.vector().origin_of(writer).is_none_or(|origin| {
             self.is_gone(origin)
-                && (is_urgent || !self.swim.member_of(origin).is_some_and(has_left))
+                && (even_if_left || !self.swim.member_of(origin).is_some_and(has_left))
         })
     }
 
-    /// A bit for each of these writers that this node agrees to fold.
-    pub(super) fn settled(&self, writers: &[Settling], is_urgent: bool) -> u64 {
-        let may = is_urgent || self.swim.absent().next().is_none();
+    /// A bit for each writer of the request that this node agrees to fold.
+    pub(super) fn settled(&self, request: &CollectRequest) -> u64 {
+        let may = request.forced || self.swim.absent().next().is_none();
         let agrees = |&Settling { writer, digest }: &Settling| {
-            may && self.may_fold(writer, is_urgent)
+            may && self.may_fold(writer, request.forced || request.of_deleted)
                 && self.replica.store.digest_of(writer) == digest
         };
-        writers.iter().enumerate().fold(0, |mask, (at, it)| mask | u64::from(agrees(it)) << at)
+        request
+            .settling
+            .iter()
+            .enumerate()
+            .fold(0, |mask, (at, it)| mask | u64::from(agrees(it)) << at)
     }
 
     /// Folds and adopts under a writer id that is used only this once, so nothing has to wait for the

@@ -376,8 +376,9 @@ impl ReplicaCx<'_> {
             true => (store.live_keyspaces(), most),
             false => (store.keyspaces().count(), 2 * most),
         };
-        let in_flight = self.replica.writes.waiting().map(|e| &*e.keyspace);
-        let opening: BTreeSet<&str> = in_flight.filter(|name| !is_open(name)).collect();
+        let in_flight = self.replica.writes.waiting().filter(|e| e.is_live() || !with_value);
+        let opening: BTreeSet<&str> =
+            in_flight.map(|e| &*e.keyspace).filter(|name| !is_open(name)).collect();
         !opening.contains(keyspace) && open + opening.len() >= most
     }
 
