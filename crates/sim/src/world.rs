@@ -323,6 +323,7 @@ impl World {
 
     fn launch(&mut self, host: usize, node: Node) {
         let (h, now) = (&mut self.hosts[host], self.now);
+        self.checker.writer_started(node.view().writer());
         h.node = Some(node);
         h.tuner = Tuner::default();
         h.life += 1;

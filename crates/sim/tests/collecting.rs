@@ -9,6 +9,7 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::Command;
+use tidings_proto::limits::TOMBSTONE_OVERHEAD_BYTES;
 use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::wire::packet::{begin, seal};
 use tidings_proto::{Config, NodeId, Time};
@@ -23,8 +24,9 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
+/// Tombstones do not wait for absent members, as when they exceed their budget.
 fn quick() -> Config {
-    Config { gc_interval: secs(2), ..Config::local() }
+    Config { gc_interval: secs(2), tombstone_bytes_max: 0, ..Config::local() }
 }
 
 fn tombstones(world: &World) -> Vec<usize> {
@@ -78,12 +80,12 @@ fn tombstones_are_collected_when_all_know_the_deletes() {
     assert_eq!(total(&world, |s| s.bytes_digest), spent);
 }
 
-/// A failed member delays garbage collection for `gc_interval`, and is named meanwhile. When it
+/// A failed member delays garbage collection until it is removed, and is named meanwhile. When it
 /// comes back, no deleted key does.
 #[test]
-fn a_failed_member_delays_deletes_only_for_a_while() {
+fn a_failed_member_delays_deletes_until_it_is_removed() {
     for durable in [false, true] {
-        let config = Config { durable, gc_interval: secs(20), ..quick() };
+        let config = Config { durable, ..Config::local() };
         let mut world = joined(2, WorldConfig::default(), 6, &config);
         for i in 0..20 {
             world.set(i % 6, format!("k{i}"), "v");
@@ -97,11 +99,12 @@ fn a_failed_member_delays_deletes_only_for_a_while() {
         for i in 0..20 {
             world.delete(i % 5, format!("k{i}"));
         }
-        world.run_for(secs(30));
+        world.run_for(secs(300));
         assert_eq!(world.view(1).tombstones(), 20);
         let named =
             |world: &World| (0..5).any(|host| world.view(host).members_blocking_gc() == ["n5"]);
         assert!(named(&world), "who delays it is named");
+        world.command(0, Command::ForceLeave { name: "n5".to_owned(), prune: false });
         world.run_for(secs(30));
         assert!((0..5).all(|host| world.view(host).tombstones() == 0), "durable {durable}");
         assert!(!named(&world));
@@ -449,16 +452,17 @@ fn large_clusters_collect_tombstones() {
     assert_eq!(total(&world, |s| s.gc_passes_abandoned), 0);
 }
 
-/// One member is away for a day, and another one dies every five minutes under a new name. No
-/// tombstone is kept for longer than an hour. With `SOAK=1` there are 100,000 deletes.
+/// One member is away for a day, and another one dies every five minutes under a new name. The
+/// tombstones that wait for them stay within their budget. With `SOAK=1` there are 100,000 deletes.
 #[test]
-fn a_day_of_deaths_and_deletes_leaves_no_tombstone_after_an_hour() {
+fn a_day_of_deaths_and_deletes_keeps_tombstones_within_their_budget() {
     let deletes = if soak() { 100_000 } else { 2_000 };
-    let mut world = joined(9, WorldConfig::default(), 5, &Config::lan());
+    let config = Config { tombstone_bytes_max: 100 * TOMBSTONE_OVERHEAD_BYTES, ..Config::lan() };
+    let mut world = joined(9, WorldConfig::default(), 5, &config);
     world.crash(4);
     let rounds = 24 * 12;
     for round in 0..rounds {
-        let spot = world.add_node(&format!("spot-{round}"), Config::lan());
+        let spot = world.add_node(&format!("spot-{round}"), config.clone());
         world.join(spot, &[0]);
         world.run_for(secs(5));
         for i in 0..deletes / rounds + 1 {
@@ -477,12 +481,11 @@ fn a_day_of_deaths_and_deletes_leaves_no_tombstone_after_an_hour() {
         }
         world.crash(spot);
         world.run_for(secs(290));
+        assert!(tombstones(&world).iter().all(|&held| held < 100), "round {round}");
     }
-    world.run_for(secs(3600));
-    assert_eq!(tombstones(&world), vec![0; 4]);
     world.restart(4);
     world.run_for(secs(120));
-    assert_eq!(tombstones(&world), vec![0; 5]);
+    assert!(tombstones(&world).iter().all(|&held| held < 100));
     assert!(world.up().all(|host| world.view(host).entry_counts().0 == 0));
 }
 

@@ -89,17 +89,19 @@ fn a_cluster_that_comes_back_at_other_addresses_finds_itself() {
     assert_found(&world);
 }
 
-/// Two members on disk have the same address, because one of them lost its disk and started again.
+/// Two members on disk have the same address, because a new host has taken that of a failed one.
 #[test]
 fn two_identities_at_one_remembered_address_are_contacted_once() {
     let mut world = joined(23, WorldConfig::default(), 3, &lasting());
     world.destroy(2);
     world.run_for(secs(10));
+    world.rename(2, "new");
     world.restart(2);
     world.run_for(secs(10));
     world.crash(1);
     world.restart(1);
     assert_eq!(remembered_on_disk(&world, 1), 3);
+    world.command(0, Command::ForceLeave { name: "n2".to_owned(), prune: false });
     world.run_for(secs(20));
     assert_found(&world);
 }

@@ -271,7 +271,7 @@ fn rejected_entries_arrive_once_there_is_space() {
 #[test]
 fn a_full_member_resyncs_once_after_an_absence() {
     let limits = Limits { entries: 40, ..Limits::default() };
-    let config = Config { gc_interval: secs(2), limits, ..Config::local() };
+    let config = Config { gc_interval: secs(2), tombstone_bytes_max: 0, limits, ..Config::local() };
     let mut world = joined(24, WorldConfig::default(), 3, &config);
     world.set(0, "deleted", "v");
     world.run_for(secs(1));

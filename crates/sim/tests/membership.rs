@@ -417,7 +417,7 @@ fn force_leave_applies_to_failed_members_only() {
 
 /// Rule 7: a copied or rolled-back data directory is detected at the start.
 #[test]
-fn a_rolled_back_or_cloned_directory_draws_a_new_identity() {
+fn a_rolled_back_directory_writes_under_a_new_writer() {
     let config = Config { durable: true, ..Config::lan() };
     let mut world = joined(44, WorldConfig::default(), 5, &config);
     world.run_for(secs(2));
@@ -427,13 +427,13 @@ fn a_rolled_back_or_cloned_directory_draws_a_new_identity() {
         world.run_for(ms(20));
     }
     world.run_for(secs(2));
-    let id = world.id(3);
+    let writer = world.view(3).writer();
     world.crash(3);
     world.disk_mut(3).roll_back(old);
     world.run_for(ms(200));
     world.restart(3);
     world.run_for(secs(10));
-    assert_ne!(world.id(3), id, "a rolled-back node lives on under its old identity");
+    assert_ne!(world.view(3).writer(), writer);
     world.set(3, "after", "v");
     world.run_for(secs(10));
     assert!(world.all_see_alive(5), "{:?}", counts(&world));
@@ -491,7 +491,11 @@ fn a_disputed_incarnation_causes_few_syncs() {
     let mut world = World::converged(48, recorded(), 12, &Config::lan());
     world.run_for(secs(5));
     let newcomer = world.add_node("newcomer", Config::lan());
-    state_itself(&mut world, 2, newcomer, 1 << 40);
+    let liar = world.add_node("liar", Config::lan());
+    world.join(liar, &[newcomer]);
+    world.run_for(secs(2));
+    world.crash(liar);
+    state_for(&mut world, liar, 2, newcomer, 1 << 40);
     world.join(newcomer, &[0]);
     world.run_for(secs(30));
     assert!(world.all_see_alive(13), "{:?}", counts(&world));
@@ -510,14 +514,19 @@ fn member_syncs(world: &World) -> u64 {
 
 /// A packet of `host` with its own record at this incarnation.
 fn state_itself(world: &mut World, host: usize, to: usize, incarnation: u64) {
+    state_for(world, host, host, to, incarnation);
+}
+
+/// `sender` claims an incarnation for `host`.
+fn state_for(world: &mut World, sender: usize, host: usize, to: usize, incarnation: u64) {
     let (key, facts) = (HashKey::for_cluster("tidings"), world.facts_at_start(host).clone());
     let sum = record_checksum(&key, incarnation, &facts.bytes);
     let mut bytes = Vec::new();
-    let start = begin(&mut bytes, &key, facts.id);
+    let start = begin(&mut bytes, &key, world.id(sender));
     let precedence = Precedence::new(incarnation, Standing::Alive, sum);
     put_record(&mut bytes, precedence, &facts.bytes, &Accusers::default());
     seal(&mut bytes, start, &key);
-    world.inject(to, host, &bytes);
+    world.inject(to, sender, &bytes);
 }
 
 /// Four hundred nodes join at once, through one seed or several, and all get to know each other.

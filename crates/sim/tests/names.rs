@@ -154,7 +154,7 @@ fn the_copy_of_a_lone_node_shares_no_numbers_with_it() {
         }
         world.run_for(ms(50));
     }
-    assert_ne!(world.id(copy), world.id(original));
+    assert_ne!(world.view(copy).writer(), world.view(original).writer());
     world.crash(copy);
     world.set_join(copy, &[original]);
     world.restart(copy);

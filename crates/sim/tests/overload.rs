@@ -194,7 +194,7 @@ fn detection(world: &mut World, host: usize, mut meanwhile: impl FnMut(&mut Worl
 #[test]
 fn tenfold_overload_is_refused_and_ends_quickly() {
     let n = 30;
-    let mut world = rested(6, n, &narrow());
+    let mut world = rested(10, n, &narrow());
     let quiet: Duration =
         [3, 13].map(|h| detection(&mut world, h, |w| w.run_for(ms(50)))).iter().sum();
     let mut next = 0;

@@ -155,17 +155,10 @@ fn a_delete_removes_a_value_of_any_kind_and_then_the_key_takes_another_kind() {
     assert!((0..3).all(|host| number(&world, host, "n") == Some(5)));
 
     world.delete(1, "n");
-    let early = world.set(1, "n", "plain");
-    let held = CommandError::Kind { holds: "counter" };
-    assert_eq!(world.reply_to(early), Some(&Err(held)));
+    let set = world.set(1, "n", "plain");
+    assert!(matches!(world.reply_to(set), Some(Ok(_))), "{:?}", world.reply_to(set));
     settle(&mut world, SETTLED);
-    assert!((0..3).all(|host| world.get(host, "n").is_none()));
-    let accepted = (0..120).any(|_| {
-        world.run_for(Duration::from_secs(1));
-        let set = world.set(2, "n", "plain");
-        matches!(world.reply_to(set), Some(Ok(_)))
-    });
-    assert!(accepted, "the key never takes a plain value");
+    assert!((0..3).all(|host| world.get(host, "n").as_deref() == Some(b"plain")));
 }
 
 /// Creates a set with this many elements at all nodes.
@@ -408,7 +401,8 @@ fn a_key_has_its_kind_while_the_first_write_waits_for_the_disk() {
 #[test]
 fn an_old_copy_does_not_replace_a_value_of_another_kind_that_followed_its_delete() {
     for (seed, plain) in (0..20).zip([true, false].into_iter().cycle()) {
-        let config = Config { gc_interval: Duration::from_secs(2), ..Config::local() };
+        let gc_interval = Duration::from_secs(2);
+        let config = Config { gc_interval, tombstone_bytes_max: 0, ..Config::local() };
         let mut world = joined(seed, WorldConfig::default(), 4, &config);
         update(&mut world, 0, "k", Kind::Max, Operation::Offer(7));
         world.set(0, "other", "v");

@@ -77,19 +77,19 @@ fn folds_count_exactly_with_partitions_departures_and_old_backups() {
         let (mut rng, mut config) = (Rng::from_u64(seed), durable());
         config.limits.writers = 512;
         let mut world = cluster(seed, 5, config);
-        let mut backup = world.disk(4).snapshot();
+        let mut backup = world.back_up(4);
         for n in 0..60 {
             let host = rng.index(5);
             folds += if world.is_up(host) { world.node(host).stats().values_folded } else { 0 };
             match rng.below(10) {
                 0 => world.split_off([host, rng.index(5)]),
                 1..=3 => world.net.heal(),
-                4 => backup = world.disk(4).snapshot(),
+                4 => backup = world.back_up(4),
                 5 => {
                     assert_holds(&mut world, n);
                     world.run_for(secs(1));
                     world.crash(4);
-                    world.disk_mut(4).roll_back(backup.clone());
+                    world.roll_back(4, backup.clone());
                     restart(&mut world, 4);
                 }
                 6 if world.is_up(3) => {
@@ -163,6 +163,26 @@ fn a_delete_stops_waiting_for_a_member_that_is_removed_or_forgotten() {
         }
         world.run_for(secs(if removed { 20 } else { 300 }));
         assert_eq!(world.view(1).tombstones(), 0, "{restarted} {removed}");
+    }
+}
+
+#[test]
+fn a_delete_does_not_wait_for_a_member_that_went_while_this_node_was_down() {
+    for how in ["left", "removed", "pruned"] {
+        let mut world = cluster(1, 3, durable());
+        world.crash(0);
+        if how == "left" {
+            world.command(2, Command::Leave);
+            world.run_for(secs(10));
+        }
+        world.crash(2);
+        world.run_for(secs(20));
+        world.command(1, Command::ForceLeave { name: "n2".to_owned(), prune: how == "pruned" });
+        restart(&mut world, 0);
+        world.delete(0, "k");
+        world.run_for(secs(30));
+        assert_eq!(world.view(0).members_blocking_gc(), [""; 0], "{how}");
+        assert_eq!(world.view(0).tombstones(), 0, "{how}");
     }
 }
 

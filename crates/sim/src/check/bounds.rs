@@ -11,15 +11,16 @@ use tidings_proto::node::Usage;
 use crate::world::World;
 
 /// Checks that all data structures of running nodes are within their limits. In a run without
-/// forged packets they must also be plausible: no more members than identities ever started, and no
+/// forged packets they must also be plausible: no more members or writers than ever started, and no
 /// more keys than were written.
 pub fn within_limits(world: &World, honest: bool) -> Result<(), String> {
     let all = |n: usize| if honest { n } else { usize::MAX };
     let started = all(world.checker.identities_started());
+    let writers = all(world.checker.writers_started());
     let written = all(world.commands as usize * WRITES_PER_COMMAND_MAX);
     for host in world.up() {
         for holding in world.view(host).usage() {
-            if let Some(found) = check_usage(&holding, started, written) {
+            if let Some(found) = check_usage(&holding, started, writers, written) {
                 return Err(format!("rule 8: {} holds {found}", world.name(host)));
             }
         }
@@ -27,10 +28,12 @@ pub fn within_limits(world: &World, honest: bool) -> Result<(), String> {
     Ok(())
 }
 
-fn check_usage(holding: &Usage, started: usize, written: usize) -> Option<String> {
+fn check_usage(holding: &Usage, started: usize, writers: usize, written: usize) -> Option<String> {
     let explained = match holding.what {
-        "members" | "removed members" | "suspicions" | "evidence" | "cursors" | "writers"
-        | "event senders" => started,
+        "members" | "removed members" | "suspicions" | "evidence" | "cursors" | "event senders" => {
+            started
+        }
+        "writers" => writers,
         "entries" | "staged entries" | "writes under way" => written,
         _ => holding.max,
     };
@@ -99,11 +102,13 @@ mod tests {
     #[test]
     fn a_list_that_is_too_long_is_found() {
         let of = |what, count| Usage { what, count, max: 64 };
-        assert_eq!(check_usage(&of("requests under way", 64), 3, 9), None);
-        assert!(check_usage(&of("requests under way", 65), 3, 9).is_some());
-        let found = check_usage(&of("members", 4), 3, 9).expect("more than ever were");
+        assert_eq!(check_usage(&of("requests under way", 64), 3, 5, 9), None);
+        assert!(check_usage(&of("requests under way", 65), 3, 5, 9).is_some());
+        let found = check_usage(&of("members", 4), 3, 5, 9).expect("more than ever were");
         assert_eq!(found, "4 members: expected 3");
-        assert!(check_usage(&of("entries", 10), 3, 9).is_some());
+        assert_eq!(check_usage(&of("writers", 5), 3, 5, 9), None);
+        assert!(check_usage(&of("writers", 6), 3, 5, 9).is_some());
+        assert!(check_usage(&of("entries", 10), 3, 5, 9).is_some());
         let world = joined(1, WorldConfig::default(), 3, &Config::local());
         assert_eq!(within_limits(&world, true), Ok(()));
     }

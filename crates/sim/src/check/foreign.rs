@@ -1,7 +1,7 @@
 //! Rule 10: a node accepts no packet from another cluster and no forged packet. All identities that
 //! it reports must belong to its own cluster, and a foreign packet changes nothing but counters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::NodeId;
 use tidings_proto::base::clocks::Dot;
@@ -14,6 +14,8 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(super) struct Identities {
     clusters: BTreeMap<NodeId, String>,
+    /// One for each process, and those of folds and adoptions, which only their writes show.
+    writers: BTreeSet<NodeId>,
 }
 
 impl Identities {
@@ -25,7 +27,18 @@ impl Identities {
         self.clusters.len()
     }
 
-    pub(super) fn event(&self, event: &Event, cluster: &str) -> Option<String> {
+    pub(super) fn writer_started(&mut self, writer: NodeId) {
+        self.writers.insert(writer);
+    }
+
+    pub(super) fn writers(&self) -> usize {
+        self.writers.len()
+    }
+
+    pub(super) fn event(&mut self, event: &Event, cluster: &str) -> Option<String> {
+        if let Event::Key { dot, .. } = event {
+            self.writer_started(dot.origin);
+        }
         let (what, id) = match event {
             Event::Member { member, .. } => ("member", member.id),
             Event::User(event) => ("event", event.origin),

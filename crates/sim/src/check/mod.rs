@@ -135,6 +135,16 @@ impl Checker {
 
     pub(crate) fn identity_started(&mut self, id: NodeId, cluster: &str) {
         self.identities.identity_started(id, cluster);
+        self.identities.writer_started(id);
+    }
+
+    pub(crate) fn writer_started(&mut self, writer: NodeId) {
+        self.identities.writer_started(writer);
+    }
+
+    /// The number of writer ids that were ever in use.
+    pub(crate) fn writers_started(&self) -> usize {
+        self.identities.writers()
     }
 
     /// The number of identities that were ever started.

@@ -1,11 +1,12 @@
 //! Rule 20: a delete wins against an earlier write, even if its node had not seen that write. An
 //! unseen write may only survive on a host that was no longer remembered, as a live or a failed
-//! member, when the tombstone was collected.
+//! member, when the tombstone was collected, or if tombstones have exceeded their budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::io::{CommandId, Reply, Status};
+use tidings_proto::limits::Limits;
 
 use crate::world::World;
 
@@ -67,11 +68,15 @@ impl World {
         let is_forgotten = |other: usize| {
             view.member_by_id(self.id(other)).is_none_or(|member| member.status > Status::Failed)
         };
+        // Only lowered limits let a scenario reach the budget for tombstones.
+        let is_over_budget = view.config().limits != Limits::default()
+            && self.up().any(|host| self.node(host).stats().gc_passes_forced > 0);
         for (key, grant) in grants.0.iter_mut().filter(|(_, grant)| !grant.seen) {
             let applied =
                 self.acknowledgement(grant.delete).is_some_and(|(_, dot)| view.covers(dot));
             if applied && self.entry(host, key).is_none() && grant.collected_at.insert(host) {
-                grant.excused |= (0..self.len()).any(|h| is_forgotten(h) && self.has_value(h, key));
+                grant.excused |= is_over_budget
+                    || (0..self.len()).any(|h| is_forgotten(h) && self.has_value(h, key));
             }
         }
         self.grants = grants;

@@ -41,14 +41,18 @@ pub fn vectors_hold(world: &World) -> Result<(), String> {
 }
 
 /// Checks the values that merge in the state that survived a crash. Values that were cleared are
-/// skipped, because they may have been garbage-collected.
+/// skipped, because they may have been garbage-collected. A fold removes the names of
+/// writers, so only rule 19 can tell whether it counts their writes.
 pub(super) fn missing_on_disk(disk: &Store, seen: &Observed) -> Option<String> {
     let mut keys = seen.updated.iter().filter(|(place, _)| !seen.cleared.contains(place));
     keys.find_map(|((keyspace, key), updates)| {
-        let value = disk.find(keyspace, key).and_then(|kept| kept.entry.merged.as_ref());
+        let entry = disk.find(keyspace, key).map(|kept| &kept.entry);
+        let value = entry.and_then(|entry| entry.merged.as_ref());
         let (dot, _) = updates.iter().find(|&&(dot, kind)| {
             let included = value.is_some_and(|value| {
-                value.kind() > kind || value.context().upto(dot.origin.short()) >= dot.seq
+                let last = value.context().upto(dot.origin.short());
+                let is_folded = last == 0 && entry.is_some_and(|entry| entry.is_extended());
+                value.kind() > kind || last >= dot.seq || is_folded
             });
             disk.vector().covers(dot) && !included
         })?;

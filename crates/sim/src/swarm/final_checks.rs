@@ -200,10 +200,12 @@ impl Run<'_> {
         let every = if contest { Duration::from_millis(100) } else { self.period() };
         let churn_host = dying.then(|| self.add_churn_host());
         let (mut values, mut died) = (self.values, self.world.now());
-        // Tombstones wait for a failed member until it is forgotten or an operator removes it.
+        // Tombstones wait for a failed member until it is forgotten or an operator removes it. Only
+        // a majority forgets.
         let removes = self.config(0).member_retention > within / 4;
         deletes_are_collected(&mut self.world, within, every, &mut |world| {
-            if removes {
+            let is_outnumbered = |host| world.view(host).counts().0 <= world.view(host).failed();
+            if removes || world.members().any(is_outnumbered) {
                 remove_failed_members(world);
             }
             if contest {
@@ -285,11 +287,15 @@ impl Run<'_> {
     }
 }
 
-/// Does what an operator does about members that will not come back.
+/// Does what an operator does about members that will not come back. Those that a node only knows
+/// from its disk are not listed, but its status names them.
 fn remove_failed_members(world: &mut World) {
-    for host in world.members().filter(|&host| world.view(host).failed() > 0).collect::<Vec<_>>() {
-        let failed = world.view(host).members().filter(|member| member.status == Status::Failed);
-        for name in failed.map(|member| member.name).collect::<Vec<_>>() {
+    for host in world.members().collect::<Vec<_>>() {
+        let view = world.view(host);
+        let failed = view.members().filter(|member| member.status == Status::Failed);
+        let unlisted =
+            view.members_blocking_gc().into_iter().filter(|it| view.member(it).is_none());
+        for name in failed.map(|member| member.name).chain(unlisted).collect::<Vec<_>>() {
             world.command(host, Command::ForceLeave { name, prune: false });
         }
     }
