@@ -126,7 +126,9 @@ async fn a_node_that_learns_of_many_members_at_once_lists_them_all() {
 #[tokio::test(start_paused = true)]
 async fn a_flag_that_was_deleted_during_a_long_partition_is_reported() {
     let network = Network::seeded(1);
-    let nodes = cluster(&network, 3, &Config::local()).await;
+    let mut config = Config::local();
+    config.tombstone_bytes_max = 0; // the tombstone is gone when the partition heals
+    let nodes = cluster(&network, 3, &config).await;
     nodes[0].flags().set("old", ValueType::Bool, true).await.unwrap();
     sleep(SECOND).await;
     network.partition(["n2"]);

@@ -66,6 +66,20 @@ impl Fixture {
         self.agents.insert(index, Agent::start(&format!("n{index}"), &flags));
     }
 
+    /// The id of a member that has joined and left. Updates from unknown ids are dropped.
+    fn former_member(&mut self) -> NodeId {
+        let seed = self.agents[1].gossip.clone();
+        self.add(AGENTS, &["--bind", &free_address(), "--join", &seed]);
+        let (id, name) = (self.id(AGENTS), format!("n{AGENTS}"));
+        let mut former = self.agents.pop().unwrap();
+        let all_see = |status| self.agents.iter().all(|it| it.sees(&name, status)).then_some(());
+        eventually("it joins", || all_see("alive"));
+        former.signal("TERM");
+        assert_eq!(former.wait(), Some(0));
+        eventually("it leaves", || all_see("left"));
+        id
+    }
+
     fn all_meet(&self) {
         for agent in &self.agents {
             eventually("all members are alive and ready", || {
@@ -445,7 +459,7 @@ fn an_attacker_with_a_stolen_key_is_contained_and_reported() {
     let mut fixture = Fixture::start();
     fixture.write(1, "before", "value");
     let thief = Thief::new(&fixture.keyring, CLUSTER).unwrap();
-    let mut liar = Liar { thief, sender: Sender::new(), id: NodeId::from_u128(77 << 64 | 77) };
+    let mut liar = Liar { thief, sender: Sender::new(), id: fixture.former_member() };
     false_verdicts_exclude_nobody(&fixture, &mut liar);
     timestamps_from_the_future_lose_no_write(&fixture, &mut liar);
     two_values_of_a_write_are_reported(&fixture, &mut liar);

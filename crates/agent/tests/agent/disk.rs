@@ -59,7 +59,8 @@ impl SmallDisk {
 
     /// Fills it to the last page.
     fn fill(&self) {
-        let mut file = fs::File::create(self.path("ballast")).unwrap();
+        let mut file =
+            fs::File::options().create(true).append(true).open(self.path("ballast")).unwrap();
         for _ in 0..10_000 {
             match file.write_all(&[0; 4096]) {
                 Ok(()) => {}
@@ -114,7 +115,11 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
         })
         .expect("a full disk refuses a write");
     assert_eq!(refused.status, 503, "{}", refused.text());
-    assert_eq!(refused.text(), "the data directory does not accept writes");
+    let failure = refused.text();
+    assert!(
+        failure.starts_with("outcome unknown: the data directory does not accept"),
+        "{failure}"
+    );
     eventually("the log names directory and reason", || {
         agent.log().lines().any(|l| l.contains(data) && l.contains("disk full")).then_some(())
     });
@@ -279,11 +284,10 @@ fn an_agent_killed_on_a_full_disk_comes_back_as_a_member_and_writes_when_there_i
             };
             members.as_array().unwrap().iter().any(back).then_some(())
         });
-        let refused = agent.put("/v1/kv/full", b"no");
-        assert_eq!(
-            (refused.status, refused.text().as_str()),
-            (503, "the data directory does not accept writes")
-        );
+        disk.fill(); // a start gives unused space back
+        let refused = agent.put("/v1/kv/full", &[b'x'; 500_000]);
+        assert_eq!(refused.status, 503);
+        assert!(refused.text().contains("the data directory does not accept writes"));
     }
 
     disk.free();

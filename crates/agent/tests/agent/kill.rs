@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
+use tidings_proto::NodeId;
+use tidings_proto::base::clocks::Dot;
 
 use crate::support::{
     Agent, Dice, PATIENCE, eventually, free_address, random_seed, request, say, tidings,
@@ -359,7 +361,9 @@ fn check_dots(seats: &[Seat], written: &[Written], state: &State) {
     let mut last: BTreeMap<&str, u64> = BTreeMap::new();
     for (write, token) in written.iter().filter_map(|w| Some((w, w.acknowledged.as_ref()?))) {
         let (origin, seq) = &token.dot;
-        assert!(seats.iter().any(|seat| seat.id == *origin), "{write:?}: of no member");
+        let dot = Dot { origin: NodeId::parse(origin).unwrap(), seq: *seq };
+        let is_from = |seat: &Seat| dot.is_from(NodeId::parse(&seat.id).unwrap());
+        assert!(seats.iter().any(is_from), "{write:?}: of no member");
         let other = named.insert(&token.dot, &write.key);
         assert!(other.is_none(), "{:?} names {} and {other:?}", token.dot, write.key);
         // The list has one writer after the other, each through one agent.

@@ -59,7 +59,7 @@ fn an_agent_on_a_copied_directory_ends_and_the_original_stays() {
 }
 
 #[test]
-fn a_copy_under_another_name_does_not_retire_the_stopped_original() {
+fn a_copy_under_another_name_and_its_stopped_original_both_become_members() {
     let home = tempfile::tempdir().unwrap();
     let seed = Agent::start("seed", &[]);
     let start = |name: &str| {
@@ -67,16 +67,20 @@ fn a_copy_under_another_name_does_not_retire_the_stopped_original() {
         let agent =
             Agent::start(name, &["--join", &seed.gossip, "--data-dir", data.to_str().unwrap()]);
         agent.wait_until_ready();
-        let id = agent.get("/v1/tidings/status").json()["id"].clone();
-        (agent, id)
+        agent
     };
-    let (mut original, id) = start("original");
+    let mut original = start("original");
     original.signal("TERM");
     assert_eq!(original.wait(), Some(0));
     copy(&home.path().join("original"), &home.path().join("copy"));
-    let (_copy, other_id) = start("copy");
-    assert_ne!(other_id, id);
-    assert_eq!(start("original").1, id);
+    let both = [("copy", start("copy")), ("original", start("original"))];
+    for (name, agent) in &both {
+        let key = format!("/v1/kv/{name}");
+        eventually("it takes writes", || (agent.put(&key, b"v").status == 200).then_some(()));
+        eventually("its write arrives", || (seed.get(&key).status == 200).then_some(()));
+    }
+    let are_members = || both.iter().all(|(name, _)| seed.sees(name, "alive"));
+    eventually("both are members", || are_members().then_some(()));
 }
 
 /// The only member that knows of the writes after the backup is away when the agent returns.

@@ -55,8 +55,8 @@ fn a_delete_removes_values_of_all_kinds() {
     assert_eq!(agent.get("/v1/kv/some/hits?raw").text(), "5", "it counts from zero again");
     assert!(run_with(&agent, &["kv", "delete", "--recurse", "some/"]).status.success());
     assert_eq!(agent.get("/v1/kv/some/?recurse").status, 404);
-    let early = agent.put("/v1/kv/some/hits", b"v");
-    assert!(early.status == 409 && early.text().contains("wait a minute"), "{}", early.text());
+    assert_eq!(agent.put("/v1/kv/some/hits", b"v").status, 200, "it takes another kind at once");
+    assert_eq!(agent.get("/v1/kv/some/hits?raw").text(), "v");
 }
 
 #[test]
