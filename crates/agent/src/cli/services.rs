@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
-
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json, table};
+use crate::api::catalog::{Check, HealthEntry, Service};
 use crate::api::services::ServiceSummary;
 use crate::failure::Failure;
 
@@ -19,41 +18,7 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-/// An instance as `/v1/health/service` returns it.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry {
-    node: Node,
-    service: Service,
-    checks: Vec<Check>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    #[serde(rename = "Node")]
-    name: String,
-    address: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Service {
-    #[serde(rename = "ID")]
-    id: String,
-    address: String,
-    port: u16,
-    tags: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    name: String,
-    status: String,
-}
-
-impl Entry {
+impl HealthEntry {
     /// The worst status of its checks.
     fn status(&self) -> &str {
         let has = |status: &&str| self.checks.iter().any(|check| check.status == *status);
@@ -73,7 +38,7 @@ impl Entry {
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let Some(name) = &flags.name else { return list(agent, flags.json) };
     let json = block_on(agent.get(&format!("/v1/health/service/{}", segment(name))))?;
-    let entries: Vec<Entry> = read_json(&json)?;
+    let entries: Vec<HealthEntry> = read_json(&json)?;
     if entries.is_empty() {
         let text = format!("no node offers the service {name:?}: `tidings services` lists all");
         return Err(Failure::Failed(text));
@@ -87,7 +52,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     ))
 }
 
-fn row(entry: &Entry) -> Vec<String> {
+fn row(entry: &HealthEntry) -> Vec<String> {
     let Service { id, tags, .. } = &entry.service;
     let bad = |check: &&Check| check.status != "passing";
     let bad: Vec<String> = entry.checks.iter().filter(bad).map(|c| plain(&c.name)).collect();

@@ -146,17 +146,12 @@ fn what_only_consul_has_is_refused_with_the_reason() {
         ("GET", "/v1/query"),
         ("GET", "/v1/connect/ca/roots"),
         ("PUT", "/v1/acl/token"),
-        ("PUT", "/v1/catalog/register"),
         ("PUT", "/v1/session/create"),
         ("PUT", "/v1/txn"),
     ] {
         let answer = agent.request(method, path, b"{}");
         assert_eq!(answer.status, 501, "{method} {path}");
         assert!(answer.text().starts_with(path), "{}", answer.text());
-    }
-    for (path, instead) in [("/v1/catalog/node-services/a", "/v1/catalog/node/NAME")] {
-        let answer = agent.get(path);
-        assert!(answer.status == 501 && answer.text().contains(instead), "{}", answer.text());
     }
 }
 

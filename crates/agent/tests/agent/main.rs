@@ -8,6 +8,7 @@ mod backup;
 mod blocking;
 #[cfg(target_os = "linux")]
 mod bounds;
+mod catalog;
 #[cfg(target_os = "linux")]
 mod chaos;
 mod cli;
@@ -19,6 +20,7 @@ mod coordinates;
 mod disk;
 mod dns;
 mod expiry;
+mod external;
 mod flags;
 mod guard;
 #[cfg(target_os = "linux")]

@@ -7,11 +7,11 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use serde_json::Value;
 use tidings::Service;
 use tidings::services::{Check, Health};
 
 use super::shape;
+use crate::api::catalog as api;
 use crate::checks::CheckView;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
@@ -27,8 +27,8 @@ enum Status {
 #[serde(rename_all = "PascalCase")]
 struct Entry {
     aggregated_status: &'static str,
-    service: Option<Value>,
-    checks: Option<Vec<Value>>,
+    service: Option<api::Service>,
+    checks: Option<Vec<api::Check>>,
 }
 
 /// A service with its own checks and those of the node.

@@ -4,11 +4,14 @@ mod agent;
 mod catalog;
 mod coordinates;
 mod events;
+mod external;
 mod filter;
 mod health;
 mod local_health;
+mod lookup;
 mod members;
 mod monitor;
+mod selection;
 mod services;
 mod shape;
 mod status;
@@ -43,10 +46,12 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/kv", kv_methods())
         .route("/v1/kv/", kv_methods())
         .route("/v1/kv/{*key}", kv_methods())
+        .merge(lookup::routes(catalog::ENDPOINTS))
+        .merge(lookup::routes(health::ENDPOINTS))
         .merge(discovery())
 }
 
-/// Services, checks and nodes. Their long answers are compressed.
+/// Registrations, and the services and checks of this agent. Their long answers are compressed.
 fn discovery() -> Router<Arc<App>> {
     Router::new()
         .route("/v1/agent/services", get(services::services))
@@ -65,14 +70,8 @@ fn discovery() -> Router<Arc<App>> {
         .route("/v1/agent/check/fail/{*id}", put(services::fail))
         .route("/v1/agent/check/update/{*id}", put(services::update))
         .route("/v1/catalog/datacenters", get(catalog::datacenters))
-        .route("/v1/catalog/nodes", get(catalog::nodes))
-        .route("/v1/catalog/node/{name}", get(catalog::node))
-        .route("/v1/catalog/services", get(catalog::services))
-        .route("/v1/catalog/service/{name}", get(catalog::service))
-        .route("/v1/health/service/{name}", get(health::service))
-        .route("/v1/health/checks/{name}", get(health::checks))
-        .route("/v1/health/node/{name}", get(health::node))
-        .route("/v1/health/state/{state}", get(health::state))
+        .route("/v1/catalog/register", put(external::register))
+        .route("/v1/catalog/deregister", put(external::deregister))
         .route("/v1/status/leader", get(status::leader))
         .route("/v1/status/peers", get(status::peers))
         .layer(middleware::from_fn(gzip::compress))

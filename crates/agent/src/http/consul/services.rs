@@ -1,17 +1,19 @@
 //! Consul's agent endpoints: the services and checks of this agent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Map, Value};
+use serde::Serialize;
 use tidings::services::Health;
 use tokio::time::timeout;
 
 use super::filter::{Element, Filter};
 use super::shape;
+use crate::api::catalog::Service;
 use crate::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
 use crate::http::server::blocking::{IndexKind, ReadResult, Wait};
 use crate::http::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
@@ -21,6 +23,15 @@ use crate::http::server::{ApiError, App, body_within, json};
 /// Bytes of a registration. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct HashedService<'a> {
+    #[serde(flatten)]
+    service: Service,
+    content_hash: String,
+    datacenter: &'a str,
+}
+
 pub(super) async fn services(
     State(app): State<Arc<App>>,
     query: Query,
@@ -28,7 +39,7 @@ pub(super) async fn services(
     let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
     let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
     let entries = services.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
-    json(&entries.collect::<Map<String, Value>>(), query.pretty())
+    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
 }
 
 /// `/v1/agent/service/ID`. Clients can wait for a change with the hash of the last answer.
@@ -40,16 +51,15 @@ pub(super) async fn service(
     let read = || async {
         let own = &app.registrar.service(&id).ok_or_else(|| unknown("service", &id))?;
         let value = shape::service(own, 1, 1);
-        let hash = blake3::hash(value.to_string().as_bytes());
+        let hash = blake3::hash(&serde_json::to_vec(&value).map_err(ApiError::internal)?);
         let hash = u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"));
         Ok(ReadResult { index: hash, signature: hash, value })
     };
     let wait = Wait::parse_hash(&query)?;
     let reading = wait.read(app.catalog.latest(), |index| *index, IndexKind::Hash, read).await?;
-    let (hash, mut service) = (format!("{:016x}", reading.index), reading.value);
-    service["ContentHash"] = hash.clone().into();
-    service["Datacenter"] = app.datacenter().into();
-    let headers = [("x-consul-contenthash", hash)];
+    let (content_hash, datacenter) = (format!("{:016x}", reading.index), app.datacenter());
+    let headers = [("x-consul-contenthash", content_hash.clone())];
+    let service = HashedService { service: reading.value, content_hash, datacenter };
     Ok((headers, json(&service, query.pretty())?).into_response())
 }
 
@@ -61,7 +71,7 @@ pub(super) async fn checks(
     let filter = Filter::parse(&query, Element::Check)?;
     let entry = |c: &crate::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
     let entries = checks.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
-    json(&entries.collect::<Map<String, Value>>(), query.pretty())
+    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
 }
 
 pub(super) async fn register(

@@ -1,184 +1,163 @@
-//! The JSON of Consul for nodes, services and checks. All endpoints take it from here.
+//! Describes nodes, services and checks as Consul does. All endpoints take them from here.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
+use tidings::Service;
 use tidings::services::{Check, Health, Host, Instance};
-use tidings::{Member, NodeId, Service, Status};
 use tidings_settings::duration;
 
+use crate::api::catalog as api;
 use crate::checks::CheckView;
 
-/// A node, whether it offers services or not.
-pub(super) struct NodeFacts<'a> {
-    id: NodeId,
-    name: &'a str,
-    addr: SocketAddr,
-    tags: &'a BTreeMap<String, String>,
-    alive: bool,
-}
-
-impl<'a> From<&'a Host> for NodeFacts<'a> {
-    fn from(host: &'a Host) -> NodeFacts<'a> {
-        let Host { id, name, addr, tags, alive, .. } = host;
-        NodeFacts { id: *id, name, addr: *addr, tags, alive: *alive }
-    }
-}
-
-impl<'a> From<&'a Member> for NodeFacts<'a> {
-    fn from(member: &'a Member) -> NodeFacts<'a> {
-        let Member { id, name, addr, tags, status, .. } = member;
-        NodeFacts { id: *id, name, addr: *addr, tags, alive: *status != Status::Failed }
-    }
-}
-
-pub(super) fn node(facts: &NodeFacts<'_>, datacenter: &str) -> Value {
-    let address = facts.addr.ip().to_string();
-    let own = |(name, _): &(&String, &String)| !name.starts_with('.');
-    json!({
-        "ID": uuid(facts.id.as_u128()),
-        "Node": facts.name,
-        "Address": address,
-        "Datacenter": datacenter,
-        "TaggedAddresses": node_addresses(&address),
-        "Meta": facts.tags.iter().filter(own).collect::<BTreeMap<_, _>>(),
-        "CreateIndex": 1,
-        "ModifyIndex": 1,
-    })
-}
-
-fn node_addresses(address: &str) -> Value {
-    let family = if address.contains(':') { "ipv6" } else { "ipv4" };
-    json!({
-        "lan": address,
-        format!("lan_{family}"): address,
-        "wan": address,
-        format!("wan_{family}"): address,
-    })
-}
-
-pub(super) fn service(service: &Service, created: u64, modified: u64) -> Value {
-    json!({
-        "ID": service.id,
-        "Service": service.name,
-        "Tags": service.tags,
-        "Address": service.address,
-        "TaggedAddresses": service_addresses(service),
-        "Meta": service.meta,
-        "Port": service.port,
-        "Weights": weights(service),
-        "EnableTagOverride": false,
-        "Proxy": {},
-        "Connect": {},
-        "PeerName": "",
-        "CreateIndex": created,
-        "ModifyIndex": modified,
-    })
-}
-
-fn service_addresses(service: &Service) -> Value {
-    let address = |(tag, (address, port)): (&String, &(String, u16))| {
-        (tag.clone(), json!({ "Address": address, "Port": port }))
+pub(super) fn node(host: &Host, datacenter: &str) -> api::Node {
+    let address = host.address();
+    let tagged_addresses = match &host.external {
+        Some(external) => external.tagged_addresses.clone(),
+        None => {
+            let tags = ["lan", "wan"].into_iter().chain(tags_of(host.addr.ip()));
+            tags.map(|tag| (tag.to_owned(), address.clone())).collect()
+        }
     };
-    service.tagged_addresses.iter().map(address).collect::<serde_json::Map<_, _>>().into()
+    api::Node {
+        id: node_id(host),
+        name: host.name.clone(),
+        address,
+        datacenter: datacenter.to_owned(),
+        tagged_addresses,
+        meta: host.tags.clone(),
+        create_index: 1,
+        modify_index: 1,
+    }
 }
 
-fn weights(service: &Service) -> Value {
-    json!({ "Passing": service.weights.passing, "Warning": service.weights.warning })
+/// Empty for an external node that was registered without one.
+pub(super) fn node_id(host: &Host) -> String {
+    host.external.as_ref().map_or_else(|| uuid(host.id.as_u128()), |node| node.id.clone())
 }
 
-/// An element of `/v1/catalog/service/NAME`.
-pub(super) fn catalog_entry(instance: &Instance, datacenter: &str) -> Value {
-    let (host, service) = (node(&NodeFacts::from(&*instance.host), datacenter), &instance.service);
-    json!({
-        "ID": host["ID"],
-        "Node": host["Node"],
-        "Address": host["Address"],
-        "Datacenter": datacenter,
-        "TaggedAddresses": host["TaggedAddresses"],
-        "NodeMeta": host["Meta"],
-        "ServiceKind": "",
-        "ServiceID": service.id,
-        "ServiceName": service.name,
-        "ServiceTags": service.tags,
-        "ServiceAddress": service.address,
-        "ServiceTaggedAddresses": service_addresses(service),
-        "ServiceWeights": weights(service),
-        "ServiceMeta": service.meta,
-        "ServicePort": service.port,
-        "ServiceSocketPath": "",
-        "ServiceEnableTagOverride": false,
-        "ServiceProxy": {},
-        "ServiceConnect": {},
-        "ServiceLocality": null,
-        "CreateIndex": instance.created,
-        "ModifyIndex": instance.modified,
-    })
+/// A service of an agent, which tags the address of the service by its family.
+pub(super) fn service(service: &Service, created: u64, modified: u64) -> api::Service {
+    let mut described = as_registered(service, created, modified);
+    for tag in service.address.parse().map(tags_of).into_iter().flatten() {
+        let own = || api::Address { address: service.address.clone(), port: service.port };
+        described.tagged_addresses.entry(tag.to_owned()).or_insert_with(own);
+    }
+    described
 }
 
-/// An element of `/v1/health/service/NAME`.
-pub(super) fn health_entry(instance: &Instance, datacenter: &str) -> Value {
-    let facts = NodeFacts::from(&*instance.host);
-    let mut checks = node_checks(&facts, &instance.host.checks);
+/// The service of an instance. Its indexes do not follow its health.
+pub(super) fn offered(instance: &Instance) -> api::Service {
+    let describe = if instance.host.external.is_some() { as_registered } else { service };
+    describe(&instance.service, instance.created, instance.registered)
+}
+
+pub(super) fn catalog_entry(instance: &Instance, datacenter: &str) -> api::CatalogEntry {
+    api::CatalogEntry::new(node(&instance.host, datacenter), offered(instance))
+}
+
+pub(super) fn health_entry(instance: &Instance, datacenter: &str) -> api::HealthEntry {
+    let mut checks = node_checks(&instance.host);
     checks.extend(service_checks(instance));
-    json!({
-        "Node": node(&facts, datacenter),
-        "Service": service(&instance.service, instance.created, instance.modified),
-        "Checks": checks,
-    })
+    api::HealthEntry { node: node(&instance.host, datacenter), service: offered(instance), checks }
 }
 
-/// The checks of a node itself. The first says whether the node is alive; it has Consul's name.
-pub(super) fn node_checks(facts: &NodeFacts<'_>, checks: &[Check]) -> Vec<Value> {
-    let mut alive = Check::new("serfHealth");
-    "Serf Health Status".clone_into(&mut alive.name);
-    alive.kind = String::new();
-    alive.health = if facts.alive { Health::Passing } else { Health::Critical };
-    let output = match facts.alive {
-        true => "Agent alive and reachable",
-        false => "Agent not live or unreachable",
+/// The checks of a node itself. A member has one that says whether it is alive.
+pub(super) fn node_checks(host: &Host) -> Vec<api::Check> {
+    let alive = host.external.is_none().then(|| {
+        let (health, output) = match host.alive {
+            true => (Health::Passing, "Agent alive and reachable"),
+            false => (Health::Critical, "Agent not live or unreachable"),
+        };
+        let (name, output) = ("Serf Health Status".to_owned(), output.to_owned());
+        Check { name, health, output, kind: String::new(), ..Check::new("serfHealth") }
+    });
+    let all = host.checks.iter().chain(&alive).map(|own| check(&host.name, own, None));
+    sorted(all.map(|check| api::Check { create_index: 1, modify_index: 1, ..check }).collect())
+}
+
+pub(super) fn service_checks(instance: &Instance) -> Vec<api::Check> {
+    let Instance { host, service, created, modified, .. } = instance;
+    let describe = |own| api::Check {
+        create_index: *created,
+        modify_index: *modified,
+        ..check(&host.name, own, Some(service))
     };
-    let others = checks.iter().map(|own| check(facts.name, own, "", None));
-    std::iter::once(check(facts.name, &alive, output, None)).chain(others).collect()
+    sorted(service.checks.iter().map(describe).collect())
 }
 
-/// The checks of one service. Their output stays with the owner.
-pub(super) fn service_checks(instance: &Instance) -> Vec<Value> {
-    let (node, service) = (&instance.host.name, &instance.service);
-    service.checks.iter().map(|own| check(node, own, "", Some(service))).collect()
+/// Checks of one node in Consul's order.
+pub(super) fn sorted(mut checks: Vec<api::Check>) -> Vec<api::Check> {
+    checks.sort_by_cached_key(|check| check.id.to_lowercase());
+    checks
 }
 
-/// A check of this agent, with its output.
-pub(super) fn own_check(node: &str, view: &CheckView) -> Value {
-    let mut value = check(node, &view.check, &view.output, view.service.as_ref());
-    value["Interval"] = json!(duration::show(view.interval));
-    value["Timeout"] = json!(duration::show(view.timeout));
-    value
-}
-
-fn check(node: &str, check: &Check, output: &str, service: Option<&Service>) -> Value {
-    json!({
-        "Node": node,
-        "CheckID": check.id,
-        "Name": check.name,
-        "Status": check.health.as_str(),
-        "Notes": check.notes,
-        "Output": output,
-        "ServiceID": service.map_or("", |service| &service.id),
-        "ServiceName": service.map_or("", |service| &service.name),
-        "ServiceTags": service.map_or(&[][..], |service| &service.tags),
-        "Type": check.kind,
-        "Interval": "",
-        "Timeout": "",
-        "ExposedPort": 0,
-        "Definition": {},
-        "CreateIndex": 1,
-        "ModifyIndex": 1,
-    })
+/// A check of this agent, with what only the agent knows.
+pub(super) fn own_check(node: &str, view: &CheckView) -> api::Check {
+    api::Check {
+        output: view.output.clone(),
+        interval: duration::show(view.interval),
+        timeout: duration::show(view.timeout),
+        ..check(node, &view.check, view.service.as_ref())
+    }
 }
 
 pub(super) fn uuid(number: u128) -> String {
     let hex = format!("{number:032x}");
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}
+
+fn as_registered(service: &Service, created: u64, modified: u64) -> api::Service {
+    let address = |(tag, (address, port)): (&String, &(String, u16))| {
+        (tag.clone(), api::Address { address: address.clone(), port: *port })
+    };
+    let mut proxy = object(&service.proxy);
+    for always in ["MeshGateway", "Expose"] {
+        proxy.entry(always).or_insert_with(|| Map::new().into());
+    }
+    let weights = service.weights;
+    api::Service {
+        kind: service.kind.clone(),
+        id: service.id.clone(),
+        name: service.name.clone(),
+        tags: service.tags.clone(),
+        address: service.address.clone(),
+        tagged_addresses: service.tagged_addresses.iter().map(address).collect::<BTreeMap<_, _>>(),
+        meta: service.meta.clone(),
+        port: service.port,
+        weights: api::Weights { passing: weights.passing, warning: weights.warning },
+        enable_tag_override: service.enable_tag_override,
+        proxy,
+        connect: object(&service.connect),
+        peer_name: String::new(),
+        create_index: created,
+        modify_index: modified,
+    }
+}
+
+fn check(node: &str, check: &Check, service: Option<&Service>) -> api::Check {
+    api::Check {
+        node: node.to_owned(),
+        id: check.id.clone(),
+        name: check.name.clone(),
+        status: check.health.as_str().to_owned(),
+        notes: check.notes.clone(),
+        output: check.output.clone(),
+        service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
+        service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
+        service_tags: service.map(|service| service.tags.clone()).unwrap_or_default(),
+        kind: check.kind.clone(),
+        definition: object(&check.definition),
+        ..api::Check::default()
+    }
+}
+
+/// Programs that use the library can store any text. What is not an object must not spoil a lookup.
+fn object(json: &str) -> Map<String, Value> {
+    if json.is_empty() { Map::new() } else { serde_json::from_str(json).unwrap_or_default() }
+}
+
+fn tags_of(ip: IpAddr) -> [&'static str; 2] {
+    if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] }
 }

@@ -36,10 +36,6 @@ fn refusal(path: &str) -> ApiError {
     let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
         ("session" | "txn", _) => return ApiError::needs_consensus(path),
         ("query", _) => "ask for /v1/health/service/NAME?passing&near=_agent",
-        ("catalog", "register" | "deregister") => {
-            "register at the agent of the node: /v1/agent/service/register"
-        }
-        ("catalog", "node-services") => "ask for /v1/catalog/node/NAME",
         ("agent", "health") => "ask for /v1/health/service/NAME",
         ("agent", "metrics") => "/metrics has the metrics in the format of Prometheus",
         ("agent", "host") => "ask for /v1/tidings/status",

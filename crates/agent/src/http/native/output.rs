@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tidings::questions::Question;
-use tidings::services::{Health, Instance};
+use tidings::services::{Health, Host, Instance};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -40,15 +40,16 @@ pub(super) async fn service(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let listing = app.catalog.service(&name);
+    let listing = app.catalog.service_in_any_case(&name);
     if listing.instances.is_empty() {
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
     let mut described: Vec<_> = listing.instances.iter().map(|i| describe(i)).collect();
     let ill = listing.instances.iter().enumerate().filter(|(_, i)| i.health() != Health::Passing);
+    let has_agent = |host: &Host| host.alive && host.external.is_none();
     let mut asked = JoinSet::new();
-    for (at, instance) in ill.filter(|(_, instance)| instance.host.alive).take(ASKED_MAX) {
+    for (at, instance) in ill.filter(|(_, instance)| has_agent(&instance.host)).take(ASKED_MAX) {
         let (node, host, id) = (app.node.clone(), instance.host.id, instance.service.id.clone());
         let own = app.registrar.clone();
         asked.spawn(async move {
@@ -77,7 +78,7 @@ fn describe(instance: &Instance) -> api::Instance {
         id: check.id.clone(),
         name: check.name.clone(),
         status: check.health.as_str().to_owned(),
-        output: check.notes.clone(),
+        output: if check.output.is_empty() { &check.notes } else { &check.output }.clone(),
     });
     api::Instance {
         node: host.name.clone(),

@@ -12,9 +12,10 @@ use tidings::Node;
 use tidings::services::Catalog;
 use tokio::sync::{Notify, mpsc};
 
+use super::answers::Answers;
 use super::guard::Guard;
 use super::reload::ReloadRequest;
-use super::{ApiError, blocking, feed, keys, listing, query};
+use super::{feed, keys, listing};
 use crate::api::writers::Writers;
 use crate::checks::Registrar;
 use crate::config::Settings;
@@ -29,6 +30,7 @@ pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) about: AgentInfo,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) answers: Answers,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) guard: Mutex<Guard>,
     pub(crate) journal: Journal,
@@ -80,6 +82,7 @@ impl App {
         App {
             catalog: node.catalog(),
             keys: keys::Keys::new(node.clone(), index_base),
+            answers: Answers::default(),
             registrar,
             node,
             about,
@@ -111,11 +114,6 @@ impl App {
     /// The name that clients of Consul expect.
     pub(crate) fn datacenter(&self) -> &str {
         &self.about.datacenter
-    }
-
-    /// Waits as the query says until any service or member changes. Returns the index.
-    pub(crate) async fn follow_all(&self, query: &query::Query) -> Result<u64, ApiError> {
-        blocking::Wait::parse(query)?.follow(self.catalog.latest(), |index| *index).await
     }
 
     /// Returns whether the tokens have changed.

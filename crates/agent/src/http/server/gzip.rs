@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
@@ -21,16 +21,13 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
     head.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
     // The answers here are complete in memory, so this neither waits nor copies.
     let body = match to_bytes(body, usize::MAX).await {
-        Ok(body) if accepted && body.len() >= BYTES_MIN => body,
-        Ok(body) => return Response::from_parts(head, Body::from(body)),
+        Ok(body) => body,
         Err(error) => {
             let text = format!("the response was interrupted: {error}");
             return ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
         }
     };
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let compressed = encoder.write_all(&body).and_then(|()| encoder.finish());
-    let Ok(compressed) = compressed else {
+    let Some(compressed) = accepted.then(|| compressed(&body)).flatten() else {
         return Response::from_parts(head, Body::from(body));
     };
     head.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -38,8 +35,18 @@ pub(crate) async fn compress(request: Request, next: Next) -> Response {
     Response::from_parts(head, Body::from(compressed))
 }
 
+/// `None` if the answer is not worth it.
+pub(crate) fn compressed(body: &[u8]) -> Option<Bytes> {
+    if body.len() < BYTES_MIN {
+        return None;
+    }
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = encoder.write_all(body).and_then(|()| encoder.finish());
+    Some(compressed.expect("writing to memory never fails").into_boxed_slice().into())
+}
+
 /// Whether the client names gzip and does not exclude it with `q=0`.
-fn accepts(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts(headers: &HeaderMap) -> bool {
     let values = headers.get_all(header::ACCEPT_ENCODING).iter();
     let mut codings = values.filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(','));
     codings.any(|coding| {

@@ -1,5 +1,6 @@
 //! What all handlers share: state, errors, queries, limits and connections. It has no routes.
 
+pub(super) mod answers;
 pub(super) mod app;
 pub(super) mod blocking;
 pub(super) mod body;
