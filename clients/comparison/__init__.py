@@ -1,0 +1,1 @@
+"""Sends the same requests to Consul and Tidings, and compares the answers."""
