@@ -51,6 +51,7 @@ test-simulated:
 test-integrations:          ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
+	./clients/migration
 	./clients/page
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./packaging/test-names
