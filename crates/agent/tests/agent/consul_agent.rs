@@ -33,7 +33,12 @@ fn the_statistics_name_the_leader_of_the_status() {
 #[test]
 fn joining_the_own_address_succeeds() {
     let agent = Agent::start("a", &[]);
-    assert_eq!(agent.put(&format!("/v1/agent/join/{}", agent.gossip), b"").status, 200);
+    // The second one is another way to write it.
+    for addr in [agent.gossip.clone(), agent.gossip.replace("127.0.0.1", "%5B::ffff:127.0.0.1%5D")]
+    {
+        let answer = agent.put(&format!("/v1/agent/join/{addr}"), b"");
+        assert_eq!(answer.status, 200, "{addr}: {}", answer.text());
+    }
     assert_eq!(agent.statuses().len(), 1);
 }
 
@@ -46,8 +51,7 @@ fn a_single_agent_has_a_coordinate() {
         assert_eq!(agent.get(&format!("/v1/coordinate/node/{name}")).json(), nodes);
     }
     assert_eq!(agent.get("/v1/coordinate/node/b").status, 404);
-    let placed = json!({ "Node": "a.dc1", "Segment": "", "Coord": nodes[0]["Coord"] });
-    let expected = json!([{ "Datacenter": "dc1", "AreaID": "wan", "Coordinates": [placed] }]);
+    let expected = json!([{ "Datacenter": "dc1", "AreaID": "wan", "Coordinates": nodes }]);
     assert_eq!(agent.get("/v1/coordinate/datacenters").json(), expected);
 }
 

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tidings::Error;
-use tidings::errors::CommandError;
+use tidings::errors::{CommandError, JoinFailure};
 use tidings::stats::Stats;
 use tidings_proto::View;
 
@@ -134,18 +134,17 @@ pub(super) async fn join(
             }
         },
     };
-    if !addrs.is_empty() && addrs.iter().all(|addr| *addr == app.node.addr()) {
-        // Scripts give all agents the same list of addresses.
-        return Ok(StatusCode::OK.into_response());
-    }
-    app.node.join(addrs).await.map_err(|error| match error {
+    let has_address = !addrs.is_empty();
+    match app.node.join(addrs).await {
+        Ok(_) => Ok(StatusCode::OK.into_response()),
+        // The address leads to this agent. Scripts give all agents the same list of addresses.
+        Err(Error::Refused(CommandError::JoinFailed {
+            reason: JoinFailure::NoAddress, ..
+        })) if has_address => Ok(StatusCode::OK.into_response()),
         // The request was correct, so the failure to join is not the caller's fault.
-        Error::Refused(refused) => {
-            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, refused.to_string())
-        }
-        error => error.into(),
-    })?;
-    Ok(StatusCode::OK.into_response())
+        Err(Error::Refused(refused)) => Err(ApiError::internal(refused)),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Response, ApiError> {

@@ -10,7 +10,6 @@ use tidings::{Member, Status};
 use tidings_proto::View;
 use tidings_proto::detection::coordinates::{Coordinate, DIMENSIONS};
 
-use super::members::wan_name;
 use crate::http::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
@@ -63,14 +62,13 @@ pub(super) async fn node(
     Ok((blocking::headers(index), json(&placed, query.pretty())?).into_response())
 }
 
-/// `/v1/coordinate/datacenters`: the only one, with the members of `/v1/agent/members?wan`.
+/// `/v1/coordinate/datacenters`: the only one. Consul lists its servers, and this all members.
 pub(super) async fn datacenters(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
     let datacenter = app.datacenter();
-    let mut coordinates = app.node.query(|view, _| placed(view)).await?;
-    coordinates.iter_mut().for_each(|it| it.node = wan_name(&it.node, datacenter));
+    let coordinates = app.node.query(|view, _| placed(view)).await?;
     json(&[Datacenter { datacenter, area_id: "wan", coordinates }], query.pretty())
 }
 

@@ -43,17 +43,12 @@ pub(super) async fn members(
     let record = |member: &Member| {
         let record = MemberRecord::new(member, datacenter);
         if wan {
-            MemberRecord { name: wan_name(&member.name, datacenter), ..record }
+            MemberRecord { name: format!("{}.{datacenter}", member.name), ..record }
         } else {
             record
         }
     };
     json(&members.iter().map(record).collect::<Vec<_>>(), query.pretty())
-}
-
-/// The name of a member among those of all datacenters.
-pub(super) fn wan_name(name: &str, datacenter: &str) -> String {
-    format!("{name}.{datacenter}")
 }
 
 impl MemberRecord {
