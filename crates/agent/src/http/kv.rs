@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -16,7 +16,6 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_M
 use tidings_settings::duration;
 
 use super::server::blocking::{self, Wait};
-use super::server::body::json_body;
 use super::server::budget::Footprint;
 use super::server::keys::{Listing, Scope};
 use super::server::query::{Query, cleaned, moved, path_bytes};
@@ -30,6 +29,9 @@ use crate::api::writers::Writers;
 const CONSUL_KEYSPACE: &str = "kv";
 const CONSUL_PREFIX: &str = "/v1/kv/";
 const NATIVE_PREFIX: &str = "/v1/tidings/kv/";
+
+/// The answer for a larger value may need a part of the budget.
+const QUICK_BYTES_MAX: usize = 16 * 1024;
 
 /// How long each part of a recursive delete waits for room in the backlog.
 const DELETE_PATIENCE: Duration = Duration::from_secs(600);
@@ -47,6 +49,27 @@ pub(super) async fn consul_read(
         return Ok(redirect);
     }
     read(&app, CONSUL_KEYSPACE, &key, &query, false).await
+}
+
+/// Answers the most frequent request at once: that for one small key, without an index. `None`
+/// leaves the request to [`consul_read`], which gives the same answer.
+pub(super) fn quick_read(app: &App, uri: &Uri) -> Option<Response> {
+    uri.path().strip_prefix(CONSUL_PREFIX)?;
+    let key = path_bytes(uri.path(), CONSUL_PREFIX);
+    let query = Query::parse(uri.query().unwrap_or(""));
+    let scope = scope(CONSUL_KEYSPACE, &key, &query);
+    query.check_common(app.datacenter()).ok()?;
+    if scope.is_prefix || Wait::parse(&query).ok()?.may_block() {
+        return None;
+    }
+    let mut keys = app.keys.now();
+    let listing = keys.read(scope);
+    let entry = listing.entries.first()?;
+    let is_small = entry.merged.is_none() && entry.value.as_ref()?.len() <= QUICK_BYTES_MAX;
+    if !is_small || keys.counts_reads(CONSUL_KEYSPACE) {
+        return None;
+    }
+    render(listing, scope, &query, None).ok()
 }
 
 pub(super) async fn consul_write(
@@ -178,10 +201,13 @@ pub(super) async fn keyspaces(
 /// stored under such a path stay reachable there.
 fn redirect(app: &App, uri: &Uri, key: &[u8], query: &Query) -> Option<Response> {
     let clean = cleaned(uri.path().strip_prefix(CONSUL_PREFIX)?)?;
-    let is_prefix = query.has("recurse") || query.has("keys");
-    let scope = Scope { keyspace: CONSUL_KEYSPACE, key, is_prefix };
+    let scope = scope(CONSUL_KEYSPACE, key, query);
     let may_be_stored = !app.has_joined() || app.keys.now().has_any(scope);
     (!may_be_stored).then(|| moved(uri, &format!("{CONSUL_PREFIX}{clean}")))
+}
+
+fn scope<'a>(keyspace: &'a str, key: &'a [u8], query: &Query) -> Scope<'a> {
+    Scope { keyspace, key, is_prefix: query.has("recurse") || query.has("keys") }
 }
 
 fn native_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
@@ -201,7 +227,7 @@ async fn read(
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let wait = Wait::parse(query)?;
-    let scope = Scope { keyspace, key, is_prefix: query.has("recurse") || query.has("keys") };
+    let scope = scope(keyspace, key, query);
     if !scope.is_prefix && key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
     }
@@ -223,11 +249,7 @@ async fn read(
     if counted {
         app.node.keyspace(keyspace).count_read(key).await?;
     }
-    let headers = blocking::headers(listing.index);
-    let mut response = render(listing, scope, query, native.then(|| app.writers()))?;
-    let own = std::mem::replace(response.headers_mut(), headers);
-    response.headers_mut().extend(own);
-    Ok(response)
+    render(listing, scope, query, native.then(|| app.writers()))
 }
 
 /// Only the native interface has `writers`.
@@ -237,11 +259,12 @@ fn render(
     query: &Query,
     mut writers: Option<Writers>,
 ) -> Result<Response, ApiError> {
+    let mut headers = blocking::headers(listing.index);
     // Consul lists the names of an empty store, but not those of an empty prefix.
     let lists_root = writers.is_none() && scope.key.is_empty() && query.has("keys");
     match listing.entries.first() {
-        None if !lists_root => return Ok(StatusCode::NOT_FOUND.into_response()),
-        Some(entry) if !scope.is_prefix && query.has("raw") => return Ok(raw(entry)),
+        None if !lists_root => return Ok((StatusCode::NOT_FOUND, headers).into_response()),
+        Some(entry) if !scope.is_prefix && query.has("raw") => return Ok(raw(entry, headers)),
         _ => {}
     }
     let footprint = Footprint::of_listing(&listing);
@@ -258,7 +281,9 @@ fn render(
         let records = places.map(move |at| entry_record(&listing.entries[at], writers.as_mut()));
         chunks::json_list(records, query.pretty())
     };
-    let mut response = json_body(body.map_err(ApiError::internal)?);
+    let mut response = Response::new(body.map_err(ApiError::internal)?);
+    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    *response.headers_mut() = headers;
     if response.body().size_hint().exact().is_none() {
         response.extensions_mut().insert(footprint);
     }
@@ -276,14 +301,14 @@ fn key_name(key: &[u8], prefix_bytes: usize, separator: &[u8]) -> String {
     String::from_utf8_lossy(&key[..end]).into_owned()
 }
 
-fn raw(entry: &EntryView) -> Response {
-    let bytes = readable(entry).map_or(Bytes::new(), Bytes::from_owner);
-    let headers = [
-        (header::CONTENT_TYPE, "text/plain"),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::CONTENT_SECURITY_POLICY, "sandbox"),
-    ];
-    (headers, bytes).into_response()
+fn raw(entry: &EntryView, mut headers: HeaderMap) -> Response {
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    let mut response =
+        Response::new(readable(entry).map_or(Bytes::new(), Bytes::from_owner).into());
+    *response.headers_mut() = headers;
+    response
 }
 
 /// Only the native interface has `writers`, and the fields that Consul lacks.

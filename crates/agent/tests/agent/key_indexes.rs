@@ -172,3 +172,18 @@ fn a_key_that_was_stored_with_a_leading_slash_stays_reachable() {
     assert_eq!(agent.request("DELETE", "/v1/kv//app/a", b"").status, 200);
     assert_eq!(agent.get("/v1/kv/?keys").json(), json!(["app/a"]));
 }
+
+#[test]
+fn a_read_without_an_index_gets_the_answer_of_one_with_an_old_index() {
+    let agent = Agent::start("a", &[]);
+    agent.put("/v1/kv/a%20b?flags=7", b"v");
+    for query in ["", "stale", "raw", "pretty", "keys", "dc=other", "wait=x", "stale&consistent"] {
+        let [quick, routed] = ["", "&index=1"].map(|index| {
+            let mut answer = agent.get(&format!("/v1/kv/a%20b?{query}{index}"));
+            answer.headers.retain(|(name, _)| name != "date");
+            answer.headers.sort();
+            (answer.status, answer.headers, answer.body)
+        });
+        assert_eq!(quick, routed, "{query}");
+    }
+}

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{Method, Uri};
 use axum::response::Response;
 use hyper::body::Incoming;
 use hyper::service::Service;
@@ -15,23 +17,37 @@ use hyper_util::service::TowerToHyperService;
 use super::budget::Budget;
 use super::{App, error, guard};
 
+/// Gives a small answer to a GET without the router, if it can.
+type Shortcut = fn(&App, &Uri) -> Option<Response>;
+
 pub(crate) struct Pipeline {
     app: Arc<App>,
+    shortcut: Shortcut,
     budget: Budget,
     router: TowerToHyperService<Router>,
 }
 
 impl Pipeline {
-    pub(crate) fn new(app: Arc<App>, routes: Router<Arc<App>>) -> Pipeline {
+    pub(crate) fn new(app: Arc<App>, routes: Router<Arc<App>>, shortcut: Shortcut) -> Pipeline {
         let router = TowerToHyperService::new(routes.with_state(Arc::clone(&app)));
-        Pipeline { app, budget: Budget::new(), router }
+        Pipeline { app, shortcut, budget: Budget::new(), router }
     }
 
+    /// The boxes keep the future small, which is copied several times for every request.
     pub(super) async fn answer(&self, request: Request<Incoming>) -> Response {
-        let (head, body) = request.map(Body::new).into_parts();
+        let (head, body) = request.into_parts();
         if let Err(refusal) = guard::check(&self.app, &head) {
-            return Box::pin(guard::refuse(refusal, body)).await;
+            return Box::pin(guard::refuse(refusal, Body::new(body))).await;
         }
+        if head.method == Method::GET
+            && let Some(response) = (self.shortcut)(&self.app, &head.uri)
+        {
+            return response;
+        }
+        Box::pin(self.route(head, Body::new(body))).await
+    }
+
+    async fn route(&self, head: Parts, body: Body) -> Response {
         let (method, uri) = (head.method.clone(), head.uri.clone());
         let response = self.budget.limit(head, body, |request| self.router.call(request)).await;
         error::explain_method(&method, uri.path(), response)
