@@ -30,7 +30,9 @@ fn stalled_readers_of_any_large_answer_make_room_for_others() {
     assert_eq!(agent.get("/v1/kv/k0?raw").body.len(), 512 * 1024);
     let added = memory_mib(&agent, "VmHWM:") - before;
     assert!(added < 64, "{added} MiB");
-    assert!(read_answer(readers.into_iter().next().unwrap()).is_err(), "the first was cut off");
+    // The budget has room for 47 of them. Which ones lose their connection is a matter of timing.
+    let cut_off = readers.into_iter().map(read_answer).filter(Result::is_err).count();
+    assert!(cut_off > 100, "{cut_off} were cut off");
 }
 
 #[test]
