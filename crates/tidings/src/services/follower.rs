@@ -71,6 +71,7 @@ impl Follower {
     pub(crate) fn restart(&mut self, view: &View<'_>) {
         self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
         self.me = Some(view.me().id);
+        self.members_changed = true;
         self.externals.restart(view);
         for member in view.members() {
             self.members.insert(member.id);
