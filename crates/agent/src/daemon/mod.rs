@@ -131,8 +131,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     tokio::spawn(sample(Arc::clone(&app)));
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
-    warn_about(&loaded.settings, &node);
-    loaded.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    warn_about(&loaded, &node);
     loop {
         tokio::select! {
             action = signals.next() => match action {
@@ -166,7 +165,9 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
 }
 
 /// Logs what an operator may not have meant.
-fn warn_about(settings: &Settings, node: &Node) {
+fn warn_about(loaded: &Loaded, node: &Node) {
+    let settings = &loaded.settings;
+    loaded.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     if settings.advertised().is_none() && node.addr().ip().is_loopback() {
         tracing::warn!(
             "this host has no route to others yet: it takes an address once it has one, or from --advertise"
