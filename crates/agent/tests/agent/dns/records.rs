@@ -1,9 +1,10 @@
 //! Tests which records each name has.
 
-use hickory_proto::rr::RecordType::{A, AAAA, ANY, CNAME, NS, PTR, SOA, SRV};
+use hickory_proto::rr::RecordType::{A, AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT};
 use serde_json::json;
 
 use super::client::Server;
+use crate::support::eventually;
 
 fn with_services(settings: &str, services: &[(&str, &str)]) -> Server {
     let server = Server::start("127.0.0.1:0", settings);
@@ -116,6 +117,31 @@ fn a_node_is_also_found_by_its_id() {
     server.expect(&[
         (&format!("{}.node.consul.", id.as_str().unwrap().to_uppercase()), A, "127.0.0.1"),
         ("00000000-0000-0000-0000-000000000000.node.consul.", A, "NXDomain"),
+    ]);
+}
+
+#[test]
+fn external_nodes_and_their_services_have_names() {
+    let server = with_services("", &[("web", "10.0.0.1")]);
+    for node in [
+        json!({ "Node": "Db.Lan", "Address": "10.3.0.1", "NodeMeta": { "k": "v" },
+                "TaggedAddresses": { "lan_ipv6": "fd00::e" }, "Service": { "Service": "db" } }),
+        json!({ "Node": "named", "Address": "web.service.consul",
+                "Service": { "Service": "shop", "Port": 5 } }),
+    ] {
+        let answer = server.agent.put("/v1/catalog/register", node.to_string().as_bytes());
+        assert_eq!(answer.status, 200, "{}", answer.text());
+    }
+    eventually("both are known", || server.ask("shop.service.consul.", A).answers.pop());
+    server.expect(&[
+        ("db.service.consul.", A, "10.3.0.1"),
+        ("db.service.consul.", AAAA, "fd00::e"),
+        ("db.lan.node.consul.", A, "10.3.0.1"),
+        ("db.lan.node.consul.", TXT, "k=v"),
+        ("lan.node.consul.", A, ""),
+        ("1.0.3.10.in-addr.arpa.", PTR, "Db.Lan.node.dc1.consul."),
+        ("named.node.consul.", A, "web.service.consul., 10.0.0.1"),
+        ("shop.service.consul.", SRV, "1 1 5 web.service.consul., +web.service.consul. 10.0.0.1"),
     ]);
 }
 
