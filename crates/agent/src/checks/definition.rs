@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidings::services::{Check, Health, Weights};
 use tidings::{Error, Service};
 
-use super::document::Fields;
+use super::document::{Fields, short};
 use super::{address, mesh, probe};
 
 /// A service with the checks that its agent runs.
@@ -40,6 +40,8 @@ pub(crate) struct CheckDefinition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Http,
+    /// The data directory, which has what was registered over HTTP.
+    Saved,
     /// A service file. Only these can run scripts, and only if the agent's settings allow it.
     File {
         scripts: bool,
@@ -161,6 +163,9 @@ impl Definition {
         let records = || checks.iter().map(|check| check.record(Health::Critical));
         mesh::read(fields, &mut service, |service| admit(service, records()).is_ok());
         fields.warn_of_unused("a service");
+        if source == Source::Http {
+            warn_where_consul_refuses(fields, &service);
+        }
         Ok(Definition { service, checks })
     }
 }
@@ -188,6 +193,9 @@ impl CheckDefinition {
         let interval = fields.duration("Interval")?;
         if interval.is_none() && probe.is_periodic() {
             return Err(fields.refuse("Interval", "the time between two checks, such as \"10s\""));
+        }
+        if interval.is_some() && matches!(probe, Probe::Ttl(_)) && source != Source::Saved {
+            fields.warn("Interval", "none in a check with a TTL; it is ignored");
         }
         let count = |name| Ok::<u16, String>(fields.number(name)?.unwrap_or(0));
         let critical_after = count("FailuresBeforeCritical")?;
@@ -233,6 +241,34 @@ impl CheckDefinition {
 pub(super) fn admit(service: &Service, checks: impl Iterator<Item = Check>) -> Result<(), Error> {
     let checks: BTreeMap<String, Check> = checks.map(|check| (check.id.clone(), check)).collect();
     Service { checks: checks.into_values().collect(), ..service.clone() }.check_limits()
+}
+
+/// These work here, but not if the client ever meets Consul.
+fn warn_where_consul_refuses(fields: &Fields, service: &Service) {
+    let warn = |what: &str| fields.note(format!("{what}, which Consul would refuse"));
+    if fields.value("Port").is_some_and(|port| port.is_string()) {
+        warn("Port is a string");
+    }
+    if service.weights.passing == 0 {
+        warn("Weights.Passing is 0");
+    }
+    if service.meta.len() > 64 {
+        warn("Meta has more than 64 keys");
+    }
+    let given = fields.value("Meta").unwrap_or_default();
+    for (key, value) in &service.meta {
+        let is_letter = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let fault = if !(1..=128).contains(&key.len()) || !key.chars().all(is_letter) {
+            "a key that is not 1 to 128 letters, digits, - and _"
+        } else if key.starts_with("consul-") {
+            "a reserved key"
+        } else if value.len() > 512 || !given[key].is_string() {
+            "a value that is no string of at most 512 bytes"
+        } else {
+            continue;
+        };
+        warn(&format!("Meta.{} has {fault}", short(key)));
+    }
 }
 
 fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, String> {
@@ -302,8 +338,29 @@ mod tests {
         assert_eq!(definition.service.proxy, r#"{"LocalServicePort":1}"#);
         let stored = StoredService::new(&definition.service, definition.checks.iter());
         let fields = Fields::parse(&serde_json::to_vec(&stored).unwrap()).unwrap();
-        assert_eq!(Definition::read(&fields, Source::Http).unwrap(), definition);
+        assert_eq!(Definition::read(&fields, Source::Saved).unwrap(), definition);
         assert_eq!(fields.warnings(), [""; 0]);
+    }
+
+    #[test]
+    fn what_only_consul_refuses_is_kept_with_a_warning() {
+        for (given, expected) in [
+            (json!({ "Port": "80" }), "Port is a string"),
+            (json!({ "Weights": { "Passing": 0 } }), "Weights.Passing is 0"),
+            (json!({ "Meta": { "a.b": "c" } }), "Meta.a.b has a key"),
+            (json!({ "Meta": { "consul-a": "c" } }), "Meta.consul-a has a reserved key"),
+            (json!({ "Meta": { "a": 1 } }), "Meta.a has a value"),
+            (json!({ "Check": { "TTL": "1s", "Interval": "1s" } }), "Check.Interval"),
+            (json!({ "Proxy": 1 }), "Proxy = 1: expected an object"),
+            (json!({ "Proxy": { "Config": "c".repeat(20_000) } }), "Kind, Proxy, Connect"),
+        ] {
+            let mut document = given;
+            document["Name"] = "web".into();
+            let fields = Fields::of("", document).unwrap();
+            Definition::read(&fields, Source::Http).unwrap().service.check_limits().unwrap();
+            let warnings = fields.warnings();
+            assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        }
     }
 
     #[test]

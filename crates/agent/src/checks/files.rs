@@ -77,6 +77,11 @@ fn read_all(
     let (mut defined, mut outer_checks) = (Defined::default(), Vec::new());
     for path in files {
         let file = File { strict: is_strict(&path), path, scripts };
+        if !file.strict && is_misnamed(&file.path) {
+            let expected = "expected a name that ends in .json, .toml or .hcl".to_owned();
+            defined.judge(&file, Err(expected), "this file is ignored");
+            continue;
+        }
         let Some(found) = defined.load(&file, before) else { continue };
         defined.warnings.extend(found.warnings);
         for definition in found.services {
@@ -95,17 +100,26 @@ fn read_all(
     defined
 }
 
-/// The file itself, or the `.json`, `.toml` and `.hcl` files of a directory by name.
+/// The file itself, or those of a directory that are meant to define services, by name.
 pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let files: io::Result<Vec<PathBuf>> =
+    let files: io::Result<BTreeSet<PathBuf>> =
         fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path())).collect();
-    let mut files = files?;
-    files.retain(|file| ["json", "toml", "hcl"].contains(&formats::extension(file).as_str()));
-    files.sort();
-    Ok(files)
+    Ok(files?.into_iter().filter(|file| has_format(file) || is_misnamed(file)).collect())
+}
+
+fn has_format(file: &Path) -> bool {
+    ["json", "toml", "hcl"].contains(&formats::extension(file).as_str())
+}
+
+/// Whether a file only gets a warning: YAML, or a file to whose name an editor has added `.txt`.
+fn is_misnamed(file: &Path) -> bool {
+    match formats::extension(file).as_str() {
+        "txt" => has_format(&file.with_extension("")),
+        extension => extension == "yaml" || extension == "yml",
+    }
 }
 
 /// Whether a fault of this file of a directory is an error. Release 0.2 skipped all other files, so

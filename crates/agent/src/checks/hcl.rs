@@ -298,6 +298,18 @@ mod tests {
     }
 
     #[test]
+    fn the_corpus_causes_no_panic_wherever_it_ends() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/hcl");
+        let mut accepted = 0;
+        for file in std::fs::read_dir(folder).unwrap() {
+            let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+            (0..text.len()).filter_map(|end| text.get(..end)).for_each(|start| drop(parse(start)));
+            accepted += usize::from(parse(&text).is_ok());
+        }
+        assert!(accepted > 0);
+    }
+
+    #[test]
     fn random_text_causes_no_panic() {
         let pieces: Vec<&str> =
             "{|}|[|]|=|,|\"|\\|${|<<-E\n|E|\n| |é|a|0|-|#|/*|*/|b=\"c\"|d{".split('|').collect();
@@ -308,7 +320,7 @@ mod tests {
             let text: String =
                 choices.iter().map(|&n| pieces[usize::from(n) % pieces.len()]).collect();
             if let Ok(document) = parse(&text) {
-                assert!(document.is_object(), "{text:?}");
+                assert_eq!(parse(&format!("# }}\n{text}\n# {{")), Ok(document), "{text:?}");
                 accepted += 1;
             }
         }

@@ -35,7 +35,7 @@ pub(super) fn read(fields: &Fields, source: Source) -> Result<Probe, String> {
     }
     // Before scripts: a program that is meant for a container must not run on the host.
     if let Some((name, kind, why)) = IMPOSSIBLE.into_iter().find(|(name, ..)| fields.is_set(name)) {
-        if source == Source::Http {
+        if !matches!(source, Source::File { .. }) {
             return Err(fields.refuse(name, &format!("{POSSIBLE}: {why}")));
         }
         fields.warn(name, &format!("{POSSIBLE}: {why}, so it is critical"));
@@ -49,7 +49,9 @@ pub(super) fn read(fields: &Fields, source: Source) -> Result<Probe, String> {
 
 fn script(fields: &Fields, name: &str, source: Source) -> Result<Probe, String> {
     let expected = match source {
-        Source::Http => "no script: over HTTP anybody could run one; define it in a service file",
+        Source::Http | Source::Saved => {
+            "no script: over HTTP anybody could run one; define it in a service file"
+        }
         Source::File { scripts: false, strict: true } => "no script, or the setting scripts = true",
         Source::File { scripts: false, strict: false } => {
             fields.warn(name, "the setting scripts = true; without it, the check is critical");

@@ -122,6 +122,38 @@ fn what_consul_refuses_and_earlier_releases_accepted_gets_one_warning() {
     }
     assert!(!log.contains("\"db\""), "{log}");
     assert_eq!(agent.get("/v1/agent/service/web").json()["Address"], "");
+    let is_in_status = || agent.get("/v1/tidings/status").text().contains("Chek is ignored");
+    assert!(is_in_status());
+    register(&agent, "", &json!({ "Name": "web" }));
+    assert!(!is_in_status(), "the warning ends with its cause");
+}
+
+#[test]
+fn the_fields_of_a_mesh_and_the_output_of_a_check_are_shown() {
+    let dir = tempfile::tempdir().unwrap();
+    for is_first in [true, false] {
+        let agent = Agent::start("a", &["--data-dir", dir.path().to_str().unwrap()]);
+        if is_first {
+            let proxy = json!({ "destination_service_id": "db", "config": { "a_b": 1 } });
+            let service = json!({
+                "Name": "p", "Kind": "connect-proxy", "Proxy": proxy, "enable_tag_override": true,
+                "Check": { "TTL": "1h" },
+            });
+            register(&agent, "", &service);
+        }
+        let shown = agent.get("/v1/agent/service/p").json();
+        assert_eq!(
+            (&shown["Kind"], &shown["EnableTagOverride"]),
+            (&json!("connect-proxy"), &json!(true))
+        );
+        assert_eq!(shown["Proxy"]["DestinationServiceID"], "db");
+        assert_eq!(shown["Proxy"]["Config"], json!({ "a_b": 1 }));
+        assert_eq!(put(&agent, "check/fail/service:p?note=full"), 200);
+        eventually("the output is shown", || {
+            let answer = Some(agent.get("/v1/health/checks/p")).filter(|it| it.status == 200)?;
+            (answer.json()[0]["Output"] == "full").then_some(())
+        });
+    }
 }
 
 #[test]

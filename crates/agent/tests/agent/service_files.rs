@@ -81,6 +81,7 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
         ("d.hcl", b"service { name = \"d\" }\nchekcs = [{ name = \"x\" }]\ndatacenter = \"x\""),
         ("e.hcl", b"service {\n name = \"e\n}"),
         ("f.JSON", b"{"),
+        ("g.json.txt", br#"{"name": "g"}"#),
     ]);
     for expected in [
         "a.json: service.chekc is ignored: a service has no such field; did you mean Check?",
@@ -93,6 +94,7 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
         "d.hcl has more than services and checks: the agent ignores datacenter",
         "e.hcl: line 2: this string never ends; this file is ignored",
         "f.JSON: EOF while parsing",
+        "g.json.txt: expected a name that ends in .json, .toml or .hcl",
     ] {
         warns(&agent, expected);
     }

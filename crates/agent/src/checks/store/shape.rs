@@ -81,14 +81,14 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
         records.remove(&owner);
     }
     for service in [fields.objects("services")?, fields.objects("tls_services")?].concat() {
-        let Definition { service, checks } = Definition::read(&service, Source::Http)?;
+        let Definition { service, checks } = Definition::read(&service, Source::Saved)?;
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
         records.insert(id, Record { service: Some(service), checks, maintenance: None });
     }
     for list in ["checks", "tls_checks", "added_checks"] {
         for check in fields.objects(list)? {
             let record = records.entry(check.text("ServiceID")?.unwrap_or_default()).or_default();
-            record.checks.push(Arc::new(CheckDefinition::read(&check, Source::Http, "", "")?));
+            record.checks.push(Arc::new(CheckDefinition::read(&check, Source::Saved, "", "")?));
         }
     }
     let of_node = fields.text("maintenance")?.map(|reason| (NODE.to_owned(), reason));
