@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use tidings::{Node, Service};
-use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -70,7 +69,7 @@ impl Saver {
             while revisions.changed().await.is_ok() {
                 let revision = *revisions.borrow_and_update();
                 // A downgrade is possible while a member is older, and finds only the whole file.
-                let is_mixed = node.members().protocol() < EXTENDED_SINCE;
+                let is_mixed = node.query(|view, _| view.has_older_member()).await.unwrap_or(true);
                 let (changes, at, whole) = {
                     let mut wanted = locked(&wanted);
                     (std::mem::take(&mut wanted.changes), wanted.at, wanted.is_closing || is_mixed)

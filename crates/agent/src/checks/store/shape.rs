@@ -64,7 +64,7 @@ impl<'a> Document<'a> {
                 self.added_checks.extend(checks.map(|check| StoredCheck {
                     service_id: Some(owner),
                     ..StoredCheck::new(check)
-                }))
+                }));
             }
         }
         match (owner, record.maintenance.as_deref()) {
