@@ -227,6 +227,9 @@ impl Defined {
 
 impl File {
     fn parse(&self, content: &Content) -> Result<Found, String> {
+        if content.only_comments {
+            return Ok(Found::default());
+        }
         let source = Source::File { scripts: self.scripts, strict: self.strict };
         let fields = Fields::typed(content.document.clone())?;
         for path in &content.repeated {

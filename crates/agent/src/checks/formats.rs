@@ -17,6 +17,8 @@ pub(super) struct Content {
     pub(super) document: Value,
     /// Fields that a JSON object has more than once. The document has the last of each.
     pub(super) repeated: Vec<String>,
+    /// Whether it has comments and nothing else. That is how people switch a service off.
+    pub(super) only_comments: bool,
 }
 
 /// Reads a file in the format that its extension names, by default JSON. A block of HCL is an
@@ -29,12 +31,14 @@ pub(super) fn read(path: &Path) -> Result<Content, String> {
     let text = crate::text::read(path).map_err(|error| error.to_string())?;
     // Only JSON can begin with a brace, and Consul accepts it in files that are called HCL.
     let format = if text.trim_start().starts_with('{') { String::new() } else { extension(path) };
-    let document = match format.as_str() {
+    let document: Value = match format.as_str() {
         "toml" => toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?,
         "hcl" => parse_hcl(&text)?,
         _ => return parse_json(&text).map_err(|error| error.to_string()),
     };
-    Ok(Content { document, repeated: Vec::new() })
+    let is_empty = document.as_object().is_some_and(serde_json::Map::is_empty);
+    let only_comments = is_empty && !text.trim().is_empty();
+    Ok(Content { document, repeated: Vec::new(), only_comments })
 }
 
 /// The extension in lower case.
@@ -49,7 +53,7 @@ fn parse_hcl(_: &str) -> Result<Value, String> {
 
 fn parse_json(text: &str) -> serde_json::Result<Content> {
     let Repeated(repeated) = serde_json::from_str(text)?;
-    Ok(Content { document: serde_json::from_str(text)?, repeated })
+    Ok(Content { document: serde_json::from_str(text)?, repeated, only_comments: false })
 }
 
 fn one_line(text: &str) -> String {

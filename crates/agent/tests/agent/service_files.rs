@@ -152,3 +152,15 @@ fn a_typo_in_an_hcl_file_and_a_reload_remove_no_service() {
         "web.hcl: line 1: this bracket is never closed; its earlier content stays in use",
     );
 }
+
+#[test]
+fn a_service_that_is_commented_out_is_gone_after_a_reload() {
+    let files = [("a.hcl", r#"service { name = "a" }"#), ("b.toml", r#"name = "b""#)];
+    let (agent, dir) = start(&files.map(|(name, text)| (name, text.as_bytes())));
+    assert_eq!(definitions(&agent)[0].as_object().unwrap().len(), 2);
+    for (name, text) in files {
+        fs::write(dir.path().join(name), format!("# {text}")).unwrap();
+    }
+    assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+    assert_eq!(definitions(&agent)[0], json!({}));
+}
