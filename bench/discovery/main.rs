@@ -31,7 +31,8 @@ fn lookups(tidings: &str) {
     let all = [Agent::start(tidings, "n1", None, Some("0"))];
     let [agent] = &all;
     for number in 0..200 {
-        agent.register_as(&format!("service-{}", number % 50), &number.to_string());
+        // DNS lists instances with the same address and port once.
+        agent.register_as(&format!("service-{}", number % 50), &number.to_string(), 8000 + number);
     }
     pin(std::process::id(), "1");
     for process in [agent.process.id(), std::process::id()] {
@@ -225,12 +226,12 @@ impl Agent {
     }
 
     fn register(&self, name: &str) {
-        self.register_as(name, name);
+        self.register_as(name, name, 8080);
     }
 
-    fn register_as(&self, name: &str, id: &str) {
+    fn register_as(&self, name: &str, id: &str, port: u16) {
         let body = format!(
-            "{{\"Name\": \"{name}\", \"ID\": \"{id}\", \"Port\": 8080, \"Tags\": [\"v1\"]}}"
+            "{{\"Name\": \"{name}\", \"ID\": \"{id}\", \"Port\": {port}, \"Tags\": [\"v1\"]}}"
         );
         let answer = Client::connect(self.http).request("PUT", "/v1/agent/service/register", &body);
         assert_eq!(answer.status, 200, "{}", answer.body);
