@@ -352,6 +352,12 @@ impl<'a> View<'a> {
         session.missing(self.node.replica.store.vector())
     }
 
+    /// How often the key had changed its kind at this write, if that is its last one.
+    pub fn generation(&self, keyspace: &str, key: &[u8], write: Dot) -> Option<u64> {
+        let entry = &self.node.replica.store.find(keyspace, key)?.entry;
+        (entry.dot == write).then(|| entry.fields.generation())
+    }
+
     /// The encoded size of an entry's causal dependencies, and how many writers they name.
     pub fn causal_bytes(&self, keyspace: &str, key: &[u8]) -> Option<(usize, usize)> {
         let causes = self.node.replica.store.find(keyspace, key)?.entry.fields.causes()?;

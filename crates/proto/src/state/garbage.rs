@@ -342,9 +342,14 @@ impl Store {
         self.pruned.get(&origin).copied()
     }
 
-    /// Takes back the removal of a writer that is a member again.
+    /// Takes back the removal of a writer that is a member again. Its earlier writes count as
+    /// applied again, so that the member finds out which of them were deleted.
     pub fn remember_writer(&mut self, origin: NodeId) {
-        self.pruned.remove(&origin);
+        if let Some(last @ 1..) = self.pruned.remove(&origin)
+            && self.vector.len() < self.limits.writers
+        {
+            self.void(origin, 1, last);
+        }
     }
 
     /// Follows the deletes of a peer after all of its entries were received. An entry that the peer

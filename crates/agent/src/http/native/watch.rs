@@ -11,12 +11,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_core::Stream;
-use tidings::watch::{Alarm, Change, What};
-use tidings::{Event, Watch};
+use tidings::Watch;
+use tidings::watch::What;
 use tokio::time::{Instant, Sleep};
 
 use crate::api::watch::{Record, TYPES};
-use crate::api::writers::Writers;
 use crate::http::server::feed::{Cursor, Read};
 use crate::http::server::lines::line;
 use crate::http::server::query::Query;
@@ -31,24 +30,12 @@ const LINES_PER_TURN: usize = 16;
 
 /// Passes the changes from the node to the watchers and the journal until the node stops.
 pub(crate) async fn follow(app: Arc<App>, mut changes: Watch) {
-    while let Some(mut change) = changes.next().await {
-        let mut writers = app.writers();
-        name_member(&mut change, &mut writers);
+    while let Some(change) = changes.next().await {
         app.journal.note(&change);
-        app.feed.add(&change, &mut writers);
+        app.feed.add(&change, &mut app.writers());
         tokio::task::consume_budget().await;
     }
     app.feed.end();
-}
-
-/// Makes an alarm about a write name its member, because operators cannot look up a writer.
-fn name_member(change: &mut Change, writers: &mut Writers) {
-    if let What::Event(Event::Alarm(
-        Alarm::ClockAhead { writer, .. } | Alarm::TwoValues { writer, .. },
-    )) = &mut change.what
-    {
-        *writer = writers.member(*writer);
-    }
 }
 
 pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::clocks::{Dot, Hlc};
-use crate::base::context::ShortDot;
+use crate::base::context::Context;
 use crate::base::id::NodeId;
 use crate::base::policy::POLICIES;
 use crate::config::Damping;
@@ -25,8 +25,8 @@ impl ReplicaCx<'_> {
     /// Applies an entry from another member. Returns false if it could not be stored.
     pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> bool {
         let replaced = entry.superseded.ranges().map(|(origin, _, seq)| Dot { origin, seq });
-        let merged = entry.merged.iter().flat_map(|value| value.context().dots());
-        if self.is_cloned(replaced.chain([entry.dot]).map(ShortDot::from).chain(merged)) {
+        let context = entry.merged.as_ref().map(|value| value.context());
+        if self.is_cloned(replaced.chain([entry.dot]), context) {
             return false;
         }
         let by_gossip = matches!(via, Source::Gossip(_));
@@ -85,9 +85,14 @@ impl ReplicaCx<'_> {
 
     /// Whether one of these writes has our writer id, but was not made here. Then the memory of this
     /// process was copied or rolled back with its virtual machine, and it needs a new identity.
-    pub(super) fn is_cloned(&mut self, mut writes: impl Iterator<Item = ShortDot>) -> bool {
-        let (writer, next) = (self.env.writer.short(), self.replica.writes.next_seq());
-        let is_cloned = writes.any(|write| write.writer == writer && write.seq >= next);
+    pub(super) fn is_cloned(
+        &mut self,
+        mut writes: impl Iterator<Item = Dot>,
+        context: Option<&Context>,
+    ) -> bool {
+        let (writer, next) = (self.env.writer, self.replica.writes.next_seq());
+        let is_cloned = writes.any(|write| write.origin == writer && write.seq >= next)
+            || context.is_some_and(|context| context.upto(writer.short()) >= next);
         if is_cloned {
             self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
         }
@@ -111,7 +116,8 @@ impl ReplicaCx<'_> {
         if same && kept.entry.merged.is_none() && kept.entry.value != entry.value {
             self.env.stats.entries_contradicted += 1;
             let (keyspace, key) = (entry.keyspace.clone(), entry.key.clone());
-            self.env.alarm(Alarm::TwoValues { keyspace, key, writer: entry.dot.origin });
+            let writer = self.swim.author_of(entry.dot.origin);
+            self.env.alarm(Alarm::TwoValues { keyspace, key, writer });
         }
     }
 
@@ -131,7 +137,7 @@ impl ReplicaCx<'_> {
         if !self.replica.clock.observe(now.wall_ms, timestamp) {
             self.env.stats.clock_alarms += 1;
             let by = Duration::from_millis(timestamp.wall_ms().saturating_sub(now.wall_ms));
-            self.env.alarm(Alarm::ClockAhead { by, writer });
+            self.env.alarm(Alarm::ClockAhead { by, writer: self.swim.author_of(writer) });
         }
         let refused = timestamp.is_too_far_ahead(now.wall_ms);
         self.env.stats.entry_future += u64::from(refused);

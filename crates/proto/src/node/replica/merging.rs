@@ -165,7 +165,7 @@ impl ReplicaCx<'_> {
     }
 
     pub(crate) fn apply_delta(&mut self, delta: EntryDelta, via: Source, from: SocketAddr) {
-        if self.is_cloned(delta.change.upto().dots()) {
+        if self.is_cloned(std::iter::empty(), Some(delta.change.upto())) {
             return;
         }
         if self.is_unknown_writer(delta.dot.origin) {

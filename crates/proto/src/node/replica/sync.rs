@@ -464,7 +464,7 @@ impl ReplicaCx<'_> {
         in_sync: InSync,
     ) {
         let last = vectors.entries.iter().copied().chain(beyond.runs().map(|r| (r.origin, r.to)));
-        if self.is_cloned(last.map(|(origin, seq)| Dot { origin, seq }.into())) {
+        if self.is_cloned(last.map(|(origin, seq)| Dot { origin, seq }), None) {
             return;
         }
         let mut won = Vec::new();

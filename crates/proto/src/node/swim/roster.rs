@@ -67,6 +67,11 @@ impl Swim {
         self.table.find(writer).or_else(|| self.table.find_short(writer::member_of(writer)))
     }
 
+    /// The id of that member, which operators can look up; the writer id if it is not known.
+    pub(crate) fn author_of(&self, writer: NodeId) -> NodeId {
+        self.member_of(writer).map_or(writer, |slot| self.table.id(slot))
+    }
+
     /// Whether a writer has ended. All writers of an absent member count as running, because its
     /// disk may hold writes of each of them that nobody else has.
     pub(crate) fn has_departed(&self, writer: NodeId) -> bool {
