@@ -247,7 +247,8 @@ impl Scene {
     }
 
     fn datagram(&mut self, choices: &mut Choices<'_>) {
-        let (from, sender) = (choices.below(CAST), choices.below(CAST));
+        // Most senders are members, because the updates of others are dropped.
+        let (from, sender) = (choices.below(CAST), [0, 1, 2, 3, 4, 1, 2][choices.below(CAST)]);
         let bytes = reseal::packet_of(&key(), id(sender), &frames(choices));
         self.handle(Input::Datagram { from: addr(from), sender: None, bytes: &bytes });
     }

@@ -126,7 +126,8 @@ fn the_corpus_of_a_node_reaches_most_code() {
         }
     }
     // Counters that only a flood moves are tested in `hostile.rs` and in the simulator's
-    // `overload.rs`, those of the broadcast tree in its `tree.rs`, lies of a member in its `liars.rs`.
+    // `overload.rs`, those of the broadcast tree in its `tree.rs`, lies of a member in its `liars.rs`,
+    // and the work on departed writers in its `writers.rs`.
     let elsewhere = [
         "shed_",
         "overloaded",
@@ -135,6 +136,9 @@ fn the_corpus_of_a_node_reaches_most_code() {
         "branches_",
         "entries_contradicted",
         "accusations_forged",
+        "entries_adopted",
+        "values_folded",
+        "gc_passes_forced",
     ];
     // The library counts these. Such packets never reach the core.
     let outside =

@@ -285,22 +285,22 @@ fn is_function(line: &str) -> bool {
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
 const BUDGET: [(&str, usize); 16] = [
-    ("", 2150), // `wire`, `peers` and the files beside the folders
+    ("", 2200), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
-    ("base/", 1150),
+    ("base/", 1180),
     ("convergence/", 650),
     ("detection/", 1300),
     ("dissemination/", 1250),
     ("flow/", 700),
-    ("io/", 750),
+    ("io/", 800),
     ("membership/", 1050),
-    ("node/", 2830),
+    ("node/", 2980),
     ("node/gossip/", 750),
-    ("node/lifecycle/", 870),
-    ("node/replica/", 4780),
-    ("node/swim/", 2620),
-    ("state/", 3050),
+    ("node/lifecycle/", 930),
+    ("node/replica/", 5050),
+    ("node/swim/", 2950),
+    ("state/", 3450),
 ];
 
 #[test]

@@ -122,6 +122,7 @@ impl Checker {
         event: &Event,
         view: &View<'_>,
     ) {
+        self.resurrection.follow_generation(host, life, event, view);
         let found = self.resurrection.event(host, life, event);
         self.note(at, host, found);
         let found = self.sequence.event(host, life, event);

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use tidings_proto::NodeId;
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::io::{Event, MemberChange};
+use tidings_proto::{NodeId, View};
 
 /// The last write of each writer to a key.
 type Writes = BTreeMap<NodeId, u64>;
@@ -26,12 +26,24 @@ struct Key {
     /// Whether the value merges, its timestamp and the write. A merging value wins over any other.
     newest: Option<(bool, Hlc, Dot)>,
     deleted: bool,
+    generation: u64,
     seen: Writes,
     /// The writes removed by the deletes that this observer has seen.
     removed: Writes,
 }
 
 impl Resurrection {
+    /// Call this before `event`. A higher generation of a key wins whatever its timestamp is.
+    pub(super) fn follow_generation(&mut self, host: usize, life: u64, event: &Event, view: &View) {
+        let Event::Key { keyspace, key, dot, .. } = event else { return };
+        let Some(generation @ 1..) = view.generation(keyspace, key, *dot) else { return };
+        let here = self.keys.entry((host, life, Box::from(&**keyspace), Box::from(&**key)));
+        let here = here.or_default();
+        if generation > std::mem::replace(&mut here.generation, generation) {
+            here.newest = None;
+        }
+    }
+
     pub(super) fn event(&mut self, host: usize, life: u64, event: &Event) -> Option<String> {
         match event {
             Event::Key { keyspace, key, value, dot, timestamp, kind } => {

@@ -204,7 +204,7 @@ impl Run<'_> {
         // a majority forgets.
         let removes = self.config(0).member_retention > within / 4;
         deletes_are_collected(&mut self.world, within, every, &mut |world| {
-            let is_outnumbered = |host| world.view(host).counts().0 <= world.view(host).failed();
+            let is_outnumbered = |host| world.view(host).counts().0 <= absent_at(world, host).len();
             if removes || world.members().any(is_outnumbered) {
                 remove_failed_members(world);
             }
@@ -287,16 +287,22 @@ impl Run<'_> {
     }
 }
 
-/// Does what an operator does about members that will not come back. Those that a node only knows
-/// from its disk are not listed, but its status names them.
+/// Does what an operator does about members that will not come back.
 fn remove_failed_members(world: &mut World) {
     for host in world.members().collect::<Vec<_>>() {
-        let view = world.view(host);
-        let failed = view.members().filter(|member| member.status == Status::Failed);
-        let unlisted =
-            view.members_blocking_gc().into_iter().filter(|it| view.member(it).is_none());
-        for name in failed.map(|member| member.name).chain(unlisted).collect::<Vec<_>>() {
+        for name in absent_at(world, host) {
             world.command(host, Command::ForceLeave { name, prune: false });
         }
     }
+}
+
+/// The members that a node lists as failed, and those that only its disk and its status name.
+fn absent_at(world: &World, host: usize) -> Vec<String> {
+    let view = world.view(host);
+    let mut names = view.members_blocking_gc();
+    names.retain(|name| view.member(name).is_none());
+    if view.failed() > 0 {
+        names.extend(view.members().filter(|it| it.status == Status::Failed).map(|it| it.name));
+    }
+    names
 }

@@ -28,6 +28,7 @@ pub(super) fn set(config: &mut Config, values: &BTreeMap<String, String>) -> Res
 pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
     let period = so_far.probe_period.as_millis() as u64;
     let ms = |value: u64| format!("{value}ms");
+    let any = |rng: &mut Rng, names: &[&str]| names[rng.index(names.len())].to_owned();
     match name {
         "probe_period" => ms(scaled(rng, 100, 10_000)),
         "probe_timeout" => ms(whole(rng, period / 5, period * 9 / 10)),
@@ -40,10 +41,7 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "accusers_required" => whole(rng, 1, 7).to_string(),
         "witnesses" | "local_health_max" => whole(rng, 0, 16).to_string(),
         "refused_wait" | "phi_pause" => ms(whole(rng, 0, period * 4)),
-        "detector" => {
-            let names = ["heartbeat", "phi", "phi-normal", "phi-akka", "phi-exponential"];
-            names[rng.index(names.len())].to_owned()
-        }
+        "detector" => any(rng, &["heartbeat", "phi", "phi-normal", "phi-akka", "phi-exponential"]),
         "heartbeat_rounds" => whole(rng, 4, 20).to_string(),
         "heartbeat_fanout" => whole(rng, 2, 6).to_string(),
         "phi_threshold" => hundredths(rng, 300, 1600),
@@ -79,16 +77,10 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "aggregate_interval" => ms(scaled(rng, 20, 5000)),
         "seed_every" => whole(rng, 1, 20).to_string(),
         "cut_quiet" => ms(whole(rng, 0, period * 5)),
-        "split_policy" => {
-            let names = ["keep-majority", "static-quorum", "keep-oldest", "lease"];
-            names[rng.index(names.len())].to_owned()
-        }
+        "split_policy" => any(rng, &["keep-majority", "static-quorum", "keep-oldest", "lease"]),
         "split_quorum" => whole(rng, 1, 10).to_string(),
         "member_retention" => ms(scaled(rng, 20 * period, 2000 * period)),
-        "reconciliation" => {
-            let names = ["sketch", "merkle", "digest"];
-            names[rng.index(names.len())].to_owned()
-        }
+        "reconciliation" => any(rng, &["sketch", "merkle", "digest"]),
         "scrub_cycle" => ms(scaled(rng, 1000, 3_600_000)),
         "event_window" => ms(scaled(rng, 1000, 300_000)),
         "events_per_origin" => whole(rng, 1, 32).to_string(),
