@@ -144,7 +144,7 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
     assert!(probes(&agent) >= acked + 5, "it keeps probing");
     assert_eq!(agent.get("/v1/kv/before?raw").body, b"kept");
     assert_eq!(agent.get("/v1/kv/meanwhile?raw").body, b"v");
-    assert_eq!(agent.put("/v1/kv/still", b"full").status, 503);
+    assert_eq!(agent.put("/v1/kv/still", &[b'x'; 500_000]).status, 503);
 
     disk.free();
     eventually("writes are taken again", || {

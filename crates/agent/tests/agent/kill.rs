@@ -110,7 +110,7 @@ impl Token {
 }
 
 fn dot(record: &Value) -> (String, u64) {
-    (record["node"].as_str().unwrap().to_owned(), record["seq"].as_u64().unwrap())
+    (record["writer"].as_str().unwrap().to_owned(), record["seq"].as_u64().unwrap())
 }
 
 /// What all writers share.

@@ -59,6 +59,8 @@ fn discovery() -> Router<Arc<App>> {
         .route("/v1/agent/maintenance", put(services::maintain_node))
         .route("/v1/agent/service/register", put(services::register))
         .route("/v1/agent/service/{*id}", get(services::service))
+        .route("/v1/agent/service/deregister/", put(no_endpoint))
+        .route("/v1/agent/service/maintenance/", put(no_endpoint))
         .route("/v1/agent/service/deregister/{*id}", put(services::deregister))
         .route("/v1/agent/service/maintenance/{*id}", put(services::maintain_service))
         .route("/v1/agent/health/service/name/{*name}", get(local_health::by_name))

@@ -7,7 +7,16 @@ use crate::http::server::ApiError;
 use crate::http::server::query::{cleaned, moved};
 
 /// Paths that have a handler if a name follows.
-const NEED_A_NAME: [&str; 8] = [
+const NEED_A_NAME: [&str; 17] = [
+    "agent/check/deregister/",
+    "agent/check/fail/",
+    "agent/check/pass/",
+    "agent/check/update/",
+    "agent/check/warn/",
+    "agent/health/service/id/",
+    "agent/health/service/name/",
+    "agent/service/deregister/",
+    "agent/service/maintenance/",
     "catalog/node/",
     "catalog/node-services/",
     "catalog/service/",
@@ -36,7 +45,6 @@ fn refusal(path: &str) -> ApiError {
     let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
         ("session" | "txn", _) => return ApiError::needs_consensus(path),
         ("query", _) => "ask for /v1/health/service/NAME?passing&near=_agent",
-        ("agent", "health") => "ask for /v1/health/service/NAME",
         ("agent", "metrics") => "/metrics has the metrics in the format of Prometheus",
         ("agent", "host") => "ask for /v1/tidings/status",
         ("coordinate", "update") => "every agent measures its own coordinate",
@@ -51,7 +59,7 @@ fn refusal(path: &str) -> ApiError {
         ("agent" | "catalog" | "coordinate" | "event" | "health" | "status" | "internal", _)
         | ("namespace" | "namespaces" | "partition" | "partitions" | "peering" | "peerings", _)
         | ("exported-services", _) => {
-            "docs/guides/services.md lists the supported parts of Consul's API"
+            "docs/reference/consul.md lists the supported parts of Consul's API"
         }
         _ => return ApiError::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}")),
     };
