@@ -297,7 +297,7 @@ const BUDGET: [(&str, usize); 16] = [
     ("membership/", 1050),
     ("node/", 2980),
     ("node/gossip/", 750),
-    ("node/lifecycle/", 930),
+    ("node/lifecycle/", 940),
     ("node/replica/", 5050),
     ("node/swim/", 2950),
     ("state/", 3450),

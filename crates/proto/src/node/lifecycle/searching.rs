@@ -190,17 +190,24 @@ impl SeedSearch {
         first.or(self.unresolved.then_some((None, JoinFailure::Unresolved)))
     }
 
-    /// Starts a round and returns the addresses to contact in it.
-    fn next_round(&mut self, now: Time, is_live: impl Fn(NodeId) -> bool) -> Vec<SocketAddr> {
+    /// Starts a round and returns the addresses to contact in it. While one member is still being
+    /// asked, the others keep their turn: on a slow network the last would never get one.
+    fn next_round(
+        &mut self,
+        now: Time,
+        is_asking: bool,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> Vec<SocketAddr> {
         self.rounds += 1;
-        (self.replaced_old, self.asked_lowest) = (false, false);
+        self.replaced_old = false;
+        self.asked_lowest &= is_asking;
         self.at = now + if self.rounds < QUICK_ROUNDS { ROUND } else { LATER_ROUND };
         for candidate in &mut self.candidates {
             match &mut candidate.last_result {
                 SeedState::Member { id, .. } if !is_live(*id) => {
                     candidate.last_result = SeedState::Nothing;
                 }
-                SeedState::Member { asked, .. } => *asked = false,
+                SeedState::Member { asked, .. } => *asked &= is_asking,
                 SeedState::Nothing | SeedState::Failure(_) => {}
             }
         }
@@ -329,9 +336,11 @@ impl Node {
 
     pub(crate) fn run_search(&mut self) {
         let now = self.env.now.mono;
-        let Some(search) = self.swim.joins.search.as_mut().filter(|search| search.at <= now) else {
+        if self.swim.joins.search.as_ref().is_none_or(|search| now < search.at) {
             return;
-        };
+        }
+        let is_asking = self.is_asking_for_state();
+        let Some(search) = &mut self.swim.joins.search else { return };
         // Addresses that do not answer need not delay this node: `contact_seed` keeps trying the
         // seeds, and members that list a lost node contact it.
         let found = self.swim.synced && !self.swim.table.live().is_empty() && search.rounds > 0;
@@ -354,7 +363,7 @@ impl Node {
         }
         let table = &self.swim.table;
         let is_live = |id| table.find(id).is_some_and(|slot| table.is_live(slot));
-        for addr in search.next_round(now, is_live) {
+        for addr in search.next_round(now, is_asking, is_live) {
             self.send_join(SEARCH, addr);
         }
         self.ask_for_state();
@@ -363,9 +372,7 @@ impl Node {
 
     /// Requests the state from one member at a time, so that it is not transferred twice.
     pub(crate) fn ask_for_state(&mut self) {
-        let syncing = self.replica().pending_requests().any(|(_, request)| {
-            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
-        });
+        let syncing = self.is_asking_for_state();
         let lowest = self.lowest_peer().filter(|&(id, _)| id < self.env.id);
         let Some(search) = self.swim.joins.search.as_mut().filter(|_| !syncing) else { return };
         let next = search
@@ -374,6 +381,12 @@ impl Node {
         if let Some((peer, addr)) = next {
             self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
         }
+    }
+
+    fn is_asking_for_state(&mut self) -> bool {
+        self.replica().pending_requests().any(|(_, request)| {
+            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
+        })
     }
 
     /// A member has sent all of its state and said whether it is in sync itself.
