@@ -48,9 +48,10 @@ test-simulated:
 	nice -n 19 $(TEST) --no-run
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
-test-integrations:          ## unmodified clients of Consul, the start page in a browser, the guides in docs/, and an upgrade
+test-integrations:          ## clients of Consul, a comparison with it, the start page in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
+	./clients/compare
 	./clients/migration
 	./clients/page
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits

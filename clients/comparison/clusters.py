@@ -99,6 +99,8 @@ class Consul(Cluster):
         join = [] if node is first else [f"{first.address}:{first.gossip}"]
         settings = {
             "node_name": node.name,
+            # A random ID could start with a name that a case expects to be unknown, such as "bad".
+            "node_id": f"0000000{node.name[1]}-0000-0000-0000-000000000000",
             "node_meta": {"rack": node.rack},
             "bind_addr": node.address,
             "ports": {**ports, "server": free_port(), "serf_wan": free_port()},

@@ -11,6 +11,8 @@ from support import free_port
 class Backend(http.server.BaseHTTPRequestHandler):
     """Answers /429 with the status 429."""
 
+    wbufsize = -1  # one write for the whole answer, as a check may hang up after the head
+
     def do_GET(self) -> None:
         self.send_response(int(self.path[1:]))
         self.end_headers()
