@@ -212,7 +212,7 @@ impl Replica {
             .filter_map(|origin| self.store.pruned(origin).map(|to| Run { origin, from: 1, to }));
         let vector = self.store.vector();
         // A writer can come back into the vector, and then the requester has to keep it too.
-        let dropped = dropped.filter(|run| vector.upto(run.origin) < run.to);
+        let dropped = dropped.filter(|run| vector.upto(run.origin) < run.to.max(1));
         let runs = vector.origins().flat_map(|origin| vector.runs(origin, u64::MAX));
         let beyond = runs.filter(|run| run.from > 1);
         let applied: WriteSet = dropped.chain(beyond).take(APPLIED_RUNS_MAX).collect();

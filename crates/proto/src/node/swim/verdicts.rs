@@ -370,7 +370,12 @@ impl SwimCx<'_> {
             } else if suspicion.solicit_at <= now {
                 suspicion.attempt += 1;
                 suspicion.solicit_at = now + self.env.config.probe_period * 2;
-                self.probe_as_witness(slot, self.env.config.witnesses);
+                // Nobody else may know of a suspicion that has only this accuser.
+                let alone =
+                    suspicion.accusers.len() == 1 && suspicion.accusers.contains(self.env.id);
+                let witnesses =
+                    if alone { self.swim.table.size() } else { self.env.config.witnesses };
+                self.probe_as_witness(slot, witnesses);
             }
         }
         // Handle many open suspicions together instead of one by one.
