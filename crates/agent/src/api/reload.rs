@@ -13,4 +13,6 @@ pub(crate) struct Reloaded {
     pub(crate) restart: Vec<String>,
     /// Live members that have no key in common with this node any more.
     pub(crate) cut_off: Vec<String>,
+    /// What the agent does not use as the service files say it.
+    pub(crate) warnings: Vec<String>,
 }

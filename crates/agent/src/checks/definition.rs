@@ -96,7 +96,7 @@ pub(crate) struct Tls {
 }
 
 impl Probe {
-    fn is_periodic(&self) -> bool {
+    pub(super) fn is_periodic(&self) -> bool {
         !matches!(self, Probe::Ttl(_) | Probe::Alias { .. } | Probe::Impossible { .. })
     }
 
@@ -134,7 +134,10 @@ impl Definition {
         let Some(name) = fields.word("Name")? else {
             return Err(fields.refuse("Name", "the name of the service"));
         };
-        let id = fields.word("ID")?.unwrap_or_else(|| name.clone());
+        let id = match fields.id("ID")? {
+            Some(id) => id,
+            None => fields.id("Name")?.unwrap_or_default(),
+        };
         let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(&id);
         service.tags = fields.words("Tags")?;
         service.address = address::of_service(fields)?;
@@ -179,9 +182,9 @@ impl CheckDefinition {
         name: &str,
     ) -> Result<CheckDefinition, String> {
         let probe = probe::read(fields, source)?;
-        let id = match fields.word("CheckID")? {
+        let id = match fields.id("CheckID")? {
             Some(id) => id,
-            None => fields.word("ID")?.unwrap_or_else(|| id.to_owned()),
+            None => fields.id("ID")?.unwrap_or_else(|| id.to_owned()),
         };
         let initial = match fields.text("Status")? {
             None => None,

@@ -16,12 +16,21 @@ pub(crate) struct Fields {
     /// Where the object is in the document, such as `Checks[1].`; empty at the top.
     path: String,
     values: BTreeMap<String, (String, Value)>,
-    /// Whether people have typed this, so that spaces around a word are not part of it.
-    is_typed: bool,
+    origin: Origin,
     /// The names that were asked for.
     asked: Arc<Mutex<BTreeSet<String>>>,
     /// The warnings about the whole document.
     warnings: Arc<Mutex<Vec<String>>>,
+}
+
+/// Who has written a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Program,
+    /// Spaces around a word are not part of it.
+    Typed,
+    /// The same, except in IDs: some of them differ in nothing else.
+    TypedWithExactIds,
 }
 
 impl Fields {
@@ -32,20 +41,20 @@ impl Fields {
     }
 
     pub(crate) fn of(path: &str, value: Value) -> Result<Fields, String> {
-        Fields::empty(false).inner(path, value)
+        Fields::empty(Origin::Program).inner(path, value)
     }
 
     /// The top of a file that people have written.
-    pub(super) fn typed(value: Value) -> Result<Fields, String> {
+    pub(super) fn typed(value: Value, origin: Origin) -> Result<Fields, String> {
         match value {
-            Value::Object(_) => Fields::empty(true).inner("", value),
+            Value::Object(_) => Fields::empty(origin).inner("", value),
             value => Err(unexpected("the content", &value, "an object")),
         }
     }
 
-    fn empty(is_typed: bool) -> Fields {
+    fn empty(origin: Origin) -> Fields {
         let (path, values, asked, warnings) = Default::default();
-        Fields { path, values, is_typed, asked, warnings }
+        Fields { path, values, origin, asked, warnings }
     }
 
     fn inner(&self, path: &str, value: Value) -> Result<Fields, String> {
@@ -66,8 +75,8 @@ impl Fields {
                 ));
             }
         }
-        let (is_typed, warnings) = (self.is_typed, self.warnings.clone());
-        Ok(Fields { path, values, is_typed, asked: Arc::default(), warnings })
+        let (origin, warnings) = (self.origin, self.warnings.clone());
+        Ok(Fields { path, values, origin, asked: Arc::default(), warnings })
     }
 
     /// The path of a field and its value, if it is present and not null.
@@ -112,12 +121,26 @@ impl Fields {
         Ok(self.text(name)?.map(|text| self.trimmed(text)))
     }
 
+    /// A word that identifies a service or a check.
+    pub(super) fn id(&self, name: &str) -> Result<Option<String>, String> {
+        if self.origin != Origin::TypedWithExactIds {
+            return self.word(name);
+        }
+        let id = self.text(name)?;
+        if id.as_ref().is_some_and(|id| id.trim() != id) {
+            let effect = "they are part of it, because some IDs differ in nothing else";
+            self.warn(name, &format!("no spaces around an ID; {effect}"));
+        }
+        Ok(id)
+    }
+
     pub(crate) fn words(&self, name: &str) -> Result<Vec<String>, String> {
         Ok(self.texts(name)?.into_iter().map(|text| self.trimmed(text)).collect())
     }
 
     fn trimmed(&self, text: String) -> String {
-        if self.is_typed && !text.trim().is_empty() { text.trim().to_owned() } else { text }
+        let is_typed = self.origin != Origin::Program;
+        if is_typed && !text.trim().is_empty() { text.trim().to_owned() } else { text }
     }
 
     pub(crate) fn flag(&self, name: &str) -> Result<bool, String> {
@@ -135,14 +158,19 @@ impl Fields {
         })
     }
 
-    /// A duration as text; a number counts nanoseconds, as in Go.
+    /// A duration as text; a number counts nanoseconds, as in Go. People rarely mean that.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
         let found = self.read(name, "a duration such as \"10s\"", |value| match value {
             Value::String(text) if text.trim().is_empty() => Some(Duration::ZERO),
             Value::String(text) => duration::parse(&text.to_lowercase().replace(' ', "")),
             value => value.as_u64().map(Duration::from_nanos),
         })?;
-        Ok(found.filter(|duration| !duration.is_zero()))
+        let found = found.filter(|duration| !duration.is_zero());
+        let is_bare = self.value(name).is_some_and(|value| value.is_number());
+        if found.is_some() && is_bare && self.origin != Origin::Program {
+            self.warn(name, "a duration with a unit, such as \"10s\"; a number counts nanoseconds");
+        }
+        Ok(found)
     }
 
     pub(crate) fn texts(&self, name: &str) -> Result<Vec<String>, String> {
@@ -230,9 +258,22 @@ impl Fields {
         unused.filter(|(_, (_, value))| !is_zero(value)).map(|(_, (name, _))| short(name)).collect()
     }
 
-    /// Warns of each such field. Its value may be secret, and is not repeated.
+    /// Those of them that are objects, or lists of objects.
+    pub(super) fn unused_blocks(&self) -> Vec<String> {
+        let is_block = |name: &String| {
+            let value = self.values.get(&plain(name));
+            value.is_some_and(|(_, value)| value.is_object() || value[0].is_object())
+        };
+        self.unused().into_iter().filter(is_block).collect()
+    }
+
+    /// Warns of each unused field. Its value may be secret, and is not repeated.
     pub(crate) fn warn_of_unused(&self, what: &str) {
         for name in self.unused().into_iter().take(WARNINGS_MAX + 1) {
+            if plain(&name) == "token" {
+                self.note(format!("{}{name} is ignored: ACL tokens are not used", self.path));
+                continue;
+            }
             let hint = self.meant(&name).map(|meant| format!("; did you mean {meant}?"));
             let (path, hint) = (&self.path, hint.unwrap_or_default());
             self.note(format!("{path}{name} is ignored: {what} has no such field{hint}"));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
 use super::definition::{CheckDefinition, Definition, Source, admit};
-use super::document::Fields;
+use super::document::{Fields, Origin};
 use super::formats::{self, Content};
 
 /// The content of all service files.
@@ -23,8 +23,8 @@ pub(crate) struct Defined {
     check_files: BTreeMap<String, PathBuf>,
 }
 
-/// The last usable content of the files whose errors are only warnings. It stays in use while such
-/// a file is broken, so that a typo and a reload remove no service.
+/// The last usable content of each file. It stays in use while the file has a fault that is only a
+/// warning, so that a typo and a reload remove no service.
 pub(super) type Readable = BTreeMap<PathBuf, Content>;
 
 /// Something that a file says and that the agent does not use as it is written.
@@ -66,23 +66,37 @@ pub(crate) fn examine(
     (defined, errors)
 }
 
-fn read_all(
-    mut files: Vec<PathBuf>,
-    named: &[PathBuf],
-    scripts: bool,
-    before: &Readable,
-) -> Defined {
-    let is_strict = |file: &PathBuf| named.contains(file) || is_strict(file);
-    files.sort_by_key(|file| !is_strict(file));
-    let (mut defined, mut outer_checks) = (Defined::default(), Vec::new());
-    for path in files {
-        let file = File { strict: is_strict(&path), path, scripts };
+fn read_all(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool, before: &Readable) -> Defined {
+    let read_as = |origin| {
+        let file = |path: &PathBuf| {
+            let strict = named.contains(path) || is_strict(path);
+            File { path: path.clone(), strict, scripts, origin }
+        };
+        define(files.iter().map(file).collect(), before)
+    };
+    let trimmed = read_as(Origin::Typed);
+    if trimmed.errors.is_empty() {
+        return trimmed;
+    }
+    // Release 0.2 accepted IDs that differ only in the spaces around them.
+    let exact = read_as(Origin::TypedWithExactIds);
+    if exact.errors.len() < trimmed.errors.len() { exact } else { trimmed }
+}
+
+fn define(files: Vec<File>, before: &Readable) -> Defined {
+    let (mut defined, mut loaded, mut outer_checks) = (Defined::default(), Vec::new(), Vec::new());
+    for mut file in files {
         if !file.strict && is_misnamed(&file.path) {
             let expected = "expected a name that ends in .json, .toml or .hcl".to_owned();
             defined.judge(&file, Err(expected), "this file is ignored");
             continue;
         }
         let Some(found) = defined.load(&file, before) else { continue };
+        file.strict &= !found.is_outdated;
+        loaded.push((file, found));
+    }
+    loaded.sort_by_key(|(file, _)| !file.strict);
+    for (file, found) in loaded {
         defined.warnings.extend(found.warnings);
         for definition in found.services {
             let added = defined.add_service(&file.path, definition);
@@ -132,6 +146,7 @@ struct File {
     path: PathBuf,
     strict: bool,
     scripts: bool,
+    origin: Origin,
 }
 
 /// What one file defines.
@@ -141,6 +156,23 @@ struct Found {
     /// Checks outside the definition of a service, each with the id of its service if it has one.
     checks: Vec<(Option<String>, CheckDefinition)>,
     warnings: Vec<Warning>,
+    /// The blocks at the top of the file that are neither services nor checks.
+    other_blocks: Vec<String>,
+    /// Whether this is the earlier content of the file. It loses against all that is current.
+    is_outdated: bool,
+}
+
+impl Found {
+    /// A new block that may be a misspelling of something that the file no longer defines.
+    fn misspelt_block(&self, earlier: &Found) -> Option<&String> {
+        let block = self.other_blocks.iter().find(|name| !earlier.other_blocks.contains(name))?;
+        (!earlier.ids().is_subset(&self.ids())).then_some(block)
+    }
+
+    fn ids(&self) -> BTreeSet<(&str, &str)> {
+        let services = self.services.iter().map(|it| ("service", it.service.id.as_str()));
+        services.chain(self.checks.iter().map(|(_, check)| ("check", check.id.as_str()))).collect()
+    }
 }
 
 impl Defined {
@@ -151,19 +183,30 @@ impl Defined {
 
     fn load(&mut self, file: &File, before: &Readable) -> Option<Found> {
         let parse = |content: Content| Ok((file.parse(&content)?, content));
-        let mut loaded = formats::read(&file.path).and_then(parse);
-        if let Err(error) = loaded.as_ref().map_err(String::clone) {
-            loaded = before.get(&file.path).cloned().ok_or_else(String::new).and_then(parse);
-            let effect = match loaded {
-                Ok(_) => "its earlier content stays in use",
-                Err(_) => "this file is ignored",
-            };
-            self.judge(file, Err(error), effect);
-        }
-        let (found, content) = loaded.ok()?;
-        if !file.strict {
-            self.readable.insert(file.path.clone(), content);
-        }
+        let earlier = || {
+            let (found, content) = parse(before.get(&file.path)?.clone()).ok()?;
+            Some((Found { is_outdated: true, ..found }, content))
+        };
+        let (found, content) = match formats::read(&file.path).and_then(parse) {
+            Ok((found, content)) => {
+                let earlier = if found.other_blocks.is_empty() { None } else { earlier() };
+                match earlier.and_then(|old| Some((found.misspelt_block(&old.0)?.clone(), old))) {
+                    Some((block, old)) => {
+                        let text = format!("{block} is neither a service nor a check; {KEPT}");
+                        self.warnings.push(file.warning(text));
+                        old
+                    }
+                    None => (found, content),
+                }
+            }
+            Err(error) => {
+                let earlier = earlier();
+                let effect = if earlier.is_some() { KEPT } else { "this file is ignored" };
+                self.judge(file, Err(error), effect);
+                earlier?
+            }
+        };
+        self.readable.insert(file.path.clone(), content);
         Some(found)
     }
 
@@ -231,7 +274,7 @@ impl File {
             return Ok(Found::default());
         }
         let source = Source::File { scripts: self.scripts, strict: self.strict };
-        let fields = Fields::typed(content.document.clone())?;
+        let fields = Fields::typed(content.document.clone(), self.origin)?;
         for path in &content.repeated {
             fields.note(format!("{path} occurs more than once: only the last one counts"));
         }
@@ -248,6 +291,7 @@ impl File {
             for check in [fields.objects("check")?, fields.objects("checks")?].concat() {
                 found.checks.push(outer_check(&check, source)?);
             }
+            found.other_blocks = fields.unused_blocks();
             found.warnings.extend(self.other_fields(&fields, &found));
         }
         found.warnings.extend(fields.warnings().into_iter().map(|text| self.warning(text)));
@@ -293,7 +337,10 @@ fn outer_check(
         None => fields.word("ID")?,
     };
     let name = name.ok_or_else(|| fields.refuse("Name", "the name of the check"))?;
-    Ok((fields.word("ServiceID")?, CheckDefinition::read(fields, source, &name, &name)?))
+    let has_id = fields.is_set("ID") || fields.is_set("CheckID");
+    let id = if has_id { None } else { fields.id("Name")? };
+    let (service, id) = (fields.id("ServiceID")?, id.as_ref().unwrap_or(&name));
+    Ok((service, CheckDefinition::read(fields, source, id, &name)?))
 }
 
 fn check_limits(Definition { service, checks }: &Definition) -> Result<(), String> {
@@ -306,6 +353,7 @@ fn twice(what: &str, id: &str, other: &Path) -> String {
     format!("{what} {id:?} is defined twice, also in {other:?}: expected a unique ID for each")
 }
 
+const KEPT: &str = "its earlier content stays in use";
 /// Fields of a service that Consul's settings do not have.
 const SERVICE_FIELDS: [&str; 6] = ["Name", "ID", "Port", "Tags", "Address", "Meta"];
 /// Ignored settings that one warning names.

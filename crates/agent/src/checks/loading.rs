@@ -6,27 +6,32 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::Service;
-use tidings::services::Health;
+use tidings::Node;
+use tidings::services::{Check, Health};
 
 use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
 use super::{CheckDefinition, Defined, Definition, Probe, Registrar, Saved, files};
 
-/// The services that this agent offered before it restarted, by id.
+/// The checks that this agent published before it restarted, by owner.
 #[derive(Default)]
-struct Offered(BTreeMap<String, Arc<Service>>);
+struct Offered(BTreeMap<String, Vec<Check>>);
 
 impl Offered {
+    fn by(node: &Node) -> Offered {
+        let services = node.services().list().into_iter();
+        let services = services.map(|service| (service.id.clone(), service.checks.clone()));
+        Offered(services.chain([(NODE.to_owned(), node.services().node_checks())]).collect())
+    }
+
     fn health(&self, owner: &str, check: &str) -> Option<Health> {
-        Some(self.0.get(owner)?.checks.iter().find(|known| known.id == check)?.health)
+        Some(self.0.get(owner)?.iter().find(|known| known.id == check)?.health)
     }
 }
 
 impl Registrar {
     pub(super) fn restore(self: &Arc<Registrar>, saved: Saved, files: Defined) {
-        let offered = self.node.services().list().into_iter();
-        let offered = Offered(offered.map(|service| (service.id.clone(), service)).collect());
+        let offered = Offered::by(&self.node);
         let (mut state, silence) = (self.state(), saved.age().saturating_sub(REPORTS_SAVED_EVERY));
         let add_checks = |state: &mut State, owner: &str| {
             for check in &saved.records[owner].checks {
@@ -56,7 +61,7 @@ impl Registrar {
             saver.begin_with(owners.iter().map(|owner| (owner.clone(), state.record(owner))));
         }
         // A service can be offered still whose file was removed while the agent was down.
-        owners.extend(offered.0.into_keys().chain([NODE.to_owned()]));
+        owners.extend(offered.0.into_keys());
         owners.iter().for_each(|owner| self.publish(&state, owner));
     }
 
@@ -102,7 +107,7 @@ impl Registrar {
                 self.put_service(state, definition, offered);
             }
         }
-        self.put_node_checks(state, files.checks);
+        self.put_node_checks(state, files.checks, offered);
     }
 
     fn put_service(self: &Arc<Registrar>, state: &mut State, new: Definition, offered: &Offered) {
@@ -119,12 +124,18 @@ impl Registrar {
         }
     }
 
-    fn put_node_checks(self: &Arc<Registrar>, state: &mut State, checks: Vec<CheckDefinition>) {
+    fn put_node_checks(
+        self: &Arc<Registrar>,
+        state: &mut State,
+        checks: Vec<CheckDefinition>,
+        offered: &Offered,
+    ) {
         let ids: BTreeSet<&String> = checks.iter().map(|check| &check.id).collect();
         state.retain_checks(NODE, |old| !old.from_file || ids.contains(&old.definition.id));
         for check in checks {
             if !is_running(state, NODE, &check) {
-                self.run(state, Arc::new(check), NODE, true, None);
+                let recorded = offered.health(NODE, &check.id);
+                self.run(state, Arc::new(check), NODE, true, recorded);
             }
         }
     }

@@ -14,6 +14,7 @@ mod probe;
 
 // What is registered.
 mod loading;
+mod namesakes;
 mod registrar;
 mod state;
 mod store;

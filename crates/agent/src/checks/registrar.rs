@@ -12,7 +12,7 @@ use super::clock::Clock;
 use super::definition::admit;
 use super::state::{self, NODE, NODE_MAINTENANCE, SERVICE_MAINTENANCE, State, Subject};
 use super::store::Saver;
-use super::{CheckDefinition, Defined, Definition, Saved, children, cut};
+use super::{CheckDefinition, Defined, Definition, Saved, children, cut, namesakes};
 
 /// All registrations of this agent.
 #[derive(Debug)]
@@ -41,6 +41,7 @@ impl Registrar {
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         children::reap_orphans(&runners)?;
         let saver = data_dir.map(|dir| Saver::start(dir, &saved, node.clone(), &runners));
+        runners.spawn(namesakes::log(node.clone()));
         let clock = Arc::new(Clock::new());
         runners.spawn({
             let clock = clock.clone();

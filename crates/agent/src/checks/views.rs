@@ -5,8 +5,8 @@ use std::time::Duration;
 use tidings::Service;
 use tidings::services::Check;
 
-use super::Registrar;
 use super::state::{NODE, Running, State};
+use super::{Registrar, namesakes};
 
 /// Warnings that are listed. One more says how many others there are.
 const WARNINGS_MAX: usize = 100;
@@ -18,8 +18,9 @@ pub(crate) struct CheckView {
     pub(crate) output: String,
     /// The service that it belongs to, if any.
     pub(crate) service: Option<Service>,
-    pub(crate) interval: Duration,
-    pub(crate) timeout: Duration,
+    /// Only a check that runs periodically has this, and `timeout`.
+    pub(crate) interval: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 impl Registrar {
@@ -53,18 +54,25 @@ impl Registrar {
 
     /// What is ignored or unusable in the current definitions.
     pub(crate) fn warnings(&self) -> Vec<String> {
+        let namesakes = namesakes::warnings(&self.node);
         let state = self.state();
         let over_http = state.warnings.iter().flat_map(|(subject, warnings)| {
             warnings.iter().map(|warning| subject.warning(warning))
         });
-        let mut all = state.file_warnings.iter().cloned().chain(over_http);
-        let mut listed: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
-        let more = Some(all.count()).filter(|count| *count > 0);
-        listed.extend(
-            more.map(|count| format!("{count} more warnings about services are in the log")),
-        );
-        listed
+        listed(namesakes.into_iter().chain(state.file_warnings.iter().cloned()).chain(over_http))
     }
+
+    /// Those of the warnings that concern service files.
+    pub(crate) fn file_warnings(&self) -> Vec<String> {
+        listed(self.state().file_warnings.iter().cloned())
+    }
+}
+
+fn listed(mut all: impl Iterator<Item = String>) -> Vec<String> {
+    let mut listed: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
+    let more = Some(all.count()).filter(|count| *count > 0);
+    listed.extend(more.map(|count| format!("{count} more warnings about services are in the log")));
+    listed
 }
 
 fn service(state: &State, id: &str) -> Option<Service> {
@@ -76,12 +84,12 @@ fn views(state: &State, owner: &str) -> Vec<CheckView> {
         check: running.definition.record(running.health),
         output: running.output.clone(),
         service: service(state, owner),
-        interval: running.definition.interval,
-        timeout: running.definition.timeout,
+        interval: running.definition.probe.is_periodic().then_some(running.definition.interval),
+        timeout: running.definition.probe.is_periodic().then_some(running.definition.timeout),
     };
     let maintenance = state.maintenance_check(owner).map(|check| {
-        let (output, never) = (check.notes.clone(), Duration::ZERO);
-        CheckView { check, output, service: service(state, owner), interval: never, timeout: never }
+        let output = check.notes.clone();
+        CheckView { check, output, service: service(state, owner), interval: None, timeout: None }
     });
     state.checks_of(owner).map(view).chain(maintenance).collect()
 }

@@ -1,4 +1,5 @@
-//! `tidings reload`: prints the settings that changed and those that need a restart.
+//! `tidings reload`: prints the settings that changed, those that need a restart, and the warnings
+//! about service files.
 
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json};
@@ -25,15 +26,15 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.json {
         return print_json(&json);
     }
-    let Reloaded { changed, restart, cut_off } = read_json(&json)?;
+    let Reloaded { changed, restart, cut_off, warnings } = read_json(&json)?;
     let [changed, restart, cut_off] = [changed, restart, cut_off].map(|it| plain(&it.join(", ")));
     print_line(&format!("changed: {}", if changed.is_empty() { "nothing" } else { &changed }))?;
     if !cut_off.is_empty() {
         let todo = "copy this keyring to them, then run `tidings reload` there";
         print_line(&format!("cut off because they have none of these keys: {cut_off}; {todo}"))?;
     }
-    match restart.is_empty() {
-        true => Ok(()),
-        false => print_line(&format!("needs a restart: {restart}")),
+    if !restart.is_empty() {
+        print_line(&format!("needs a restart: {restart}"))?;
     }
+    warnings.iter().try_for_each(|warning| print_line(&format!("warning: {}", plain(warning))))
 }

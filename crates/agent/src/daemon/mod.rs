@@ -302,7 +302,7 @@ async fn reload_settings(
         changed.push("services".to_owned()); // the same path with other services
     }
     running.apply_reloadable(newer);
-    Ok(Reloaded { changed, restart, cut_off: Vec::new() })
+    Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings: app.registrar.file_warnings() })
 }
 
 /// Tags may be refused for their size, so they come first.

@@ -91,6 +91,25 @@ impl Directory {
         Some(Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() })
     }
 
+    /// The nodes of these instances whose names can lead to another node.
+    pub(super) fn ambiguous_hosts(&self, instances: &[Arc<Instance>]) -> HashSet<NodeId> {
+        // `machine` always finds a member whose name is in lower case.
+        let is_doubtful =
+            |host: &&Host| host.external.is_some() || host.name.contains(char::is_uppercase);
+        let mut hosts = instances.iter().map(|i| &*i.host).filter(is_doubtful).peekable();
+        if hosts.peek().is_none() {
+            return HashSet::new();
+        }
+        let mut named: HashMap<String, Vec<NodeId>> = HashMap::new();
+        for member in self.node.members().iter().filter(is_present) {
+            named.entry(member.name.to_lowercase()).or_default().push(member.id);
+        }
+        let has_namesake = |host: &&Host| {
+            named.get(&host.name.to_lowercase()).is_some_and(|ids| ids[..] != [host.id])
+        };
+        hosts.filter(has_namesake).map(|host| host.id).collect()
+    }
+
     /// The owner of the first known address in a network. A node comes before a service.
     pub(super) fn owner(&self, network: IpNet) -> Option<Owner> {
         let (mut owners, index) = (locked(&self.owners), *self.catalog.latest().borrow());

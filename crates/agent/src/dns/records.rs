@@ -8,6 +8,7 @@ use std::time::Duration;
 use hickory_proto::rr::rdata::name::CNAME;
 use hickory_proto::rr::rdata::{A, AAAA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use tidings::NodeId;
 use tidings::services::{Health, Instance};
 
 use super::addresses::{Address, Addresses};
@@ -62,12 +63,18 @@ impl Question<'_> {
         data
     }
 
-    /// The SRV records of these instances, one for each target and port.
-    pub(super) fn locations(&self, instances: &[Arc<Instance>], ttl: Duration) -> Found {
+    /// The SRV records of these instances, one for each target and port. The names of `ambiguous`
+    /// nodes are not used as targets.
+    pub(super) fn locations(
+        &self,
+        instances: &[Arc<Instance>],
+        ambiguous: &HashSet<NodeId>,
+        ttl: Duration,
+    ) -> Found {
         let (mut found, ttl) = (Found::default(), seconds(ttl));
         let mut ports: HashMap<Name, Vec<u16>> = HashMap::with_capacity(instances.len());
         for instance in instances {
-            let Some((target, addresses)) = self.target(instance) else { continue };
+            let Some((target, addresses)) = self.target(instance, ambiguous) else { continue };
             let (port, weights) = (instance.service.port, instance.service.weights);
             let known = ports.entry(target.clone()).or_default();
             if known.contains(&port) {
@@ -91,13 +98,19 @@ impl Question<'_> {
     }
 
     /// The name for the SRV record of an instance, and its addresses unless it is a host name.
-    fn target(&self, instance: &Instance) -> Option<(Name, Option<Addresses>)> {
+    fn target(
+        &self,
+        instance: &Instance,
+        ambiguous: &HashSet<NodeId>,
+    ) -> Option<(Name, Option<Addresses>)> {
         let main = match Address::of_service(&instance.service) {
             Some(own) => own,
             None => {
                 let addresses = Addresses::of_host(&instance.host)?;
                 match (&addresses.main, self.domain.name_of(&instance.host.name, "node")) {
-                    (Address::Ip(_), Some(name)) => return Some((name, Some(addresses))),
+                    (Address::Ip(_), Some(name)) if !ambiguous.contains(&instance.host.id) => {
+                        return Some((name, Some(addresses)));
+                    }
                     _ => addresses.main,
                 }
             }

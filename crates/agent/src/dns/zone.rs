@@ -59,7 +59,9 @@ impl Zone {
                 match self.directory.owner(network) {
                     Some((owner, kind)) if is_address => {
                         let pointer = domain.name_of(&owner, kind).map(|to| RData::PTR(PTR(to)));
-                        Some(question.found(pointer, Duration::ZERO))
+                        let ttl =
+                            if kind == "node" { self.settings.node_ttl } else { Duration::ZERO };
+                        Some(question.found(pointer, ttl))
                     }
                     _ if recursion => return None,
                     owner => owner.map(|_| Found::default()),
@@ -150,7 +152,8 @@ impl Zone {
             Subject::Node(name) => match directory.machine(&name) {
                 Some(machine) => {
                     let mut all = question.addresses(machine.addresses.into_iter());
-                    if !all.iter().any(|data| matches!(data, RData::CNAME(_))) {
+                    let is_alias = all.iter().any(|data| matches!(data, RData::CNAME(_)));
+                    if !is_alias || question.kind == RecordType::TXT {
                         all.extend(machine.tags.iter().filter_map(|(key, value)| text(key, value)));
                     }
                     return Some(question.found(all, self.settings.node_ttl));
@@ -186,7 +189,8 @@ impl Zone {
             return (name == "consul" && tag.is_none()).then(|| self.this_agent(asked, ttl))?;
         }
         if asked.kind == RecordType::SRV {
-            return Some(asked.locations(&instances, ttl));
+            let ambiguous = self.directory.ambiguous_hosts(&instances);
+            return Some(asked.locations(&instances, &ambiguous, ttl));
         }
         let all = instances.iter().filter_map(|i| Addresses::of_instance(i, asked.name));
         Some(asked.found(asked.addresses(all), ttl))

@@ -120,3 +120,11 @@ fn a_bad_request_names_its_fault_and_changes_nothing() {
     assert_eq!(get(&agent, "health/state/any"), before);
     assert_eq!(get(&agent, "catalog/node/new"), Value::Null);
 }
+
+#[test]
+fn the_statuses_unknown_and_maintenance_are_critical() {
+    let agent = Agent::start("a", &[]);
+    let checks = ["unknown", "maintenance"].map(|it| json!({ "Name": it, "Status": it }));
+    put(&agent, "catalog/register", &json!({ "Node": "x", "Address": "x.test", "Checks": checks }));
+    assert_eq!(each(&agent, "health/node/x", "/Status"), json!(["critical", "critical"]));
+}

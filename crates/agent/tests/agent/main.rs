@@ -35,6 +35,7 @@ mod misuse;
 mod names;
 #[cfg(target_os = "linux")]
 mod network;
+mod node_checks;
 mod overload;
 mod plan;
 mod receipts;

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, eventually, tidings};
+use crate::support::{Agent, eventually, run, tidings};
 
 /// An agent that may run scripts, with a directory of these files.
 fn start(files: &[(&str, &[u8])]) -> (Agent, TempDir) {
@@ -85,7 +85,7 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
     ]);
     for expected in [
         "a.json: service.chekc is ignored: a service has no such field; did you mean Check?",
-        "a.json: service.token is ignored",
+        "a.json: service.token is ignored: ACL tokens are not used",
         "b.json: port occurs more than once",
         "b.json: ID is ignored: id replaces it",
         "c.toml: address = \"db:80\": expected an IP address or a host name",
@@ -163,4 +163,87 @@ fn a_service_that_is_commented_out_is_gone_after_a_reload() {
     }
     assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
     assert_eq!(definitions(&agent)[0], json!({}));
+}
+
+/// What `tidings reload` prints. It has to succeed.
+fn reload(agent: &Agent, flags: &[&str]) -> String {
+    let output = run(&[&["--http-addr", &agent.http, "reload"], flags].concat());
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_reload_prints_the_warnings_about_files() {
+    let (agent, dir) = start(&[("web.hcl", HCL.as_bytes())]);
+    let file = dir.path().join("web.hcl");
+    fs::write(&file, "service {").unwrap();
+    let fault = "line 1: this bracket is never closed; its earlier content stays in use";
+    let warning = format!("{}: {fault}", file.display());
+    assert_eq!(reload(&agent, &[]), format!("changed: nothing\nwarning: {warning}\n"));
+    let answer: Value = serde_json::from_str(&reload(&agent, &["--json"])).unwrap();
+    assert_eq!(answer["warnings"], json!([warning]));
+    fs::write(&file, HCL).unwrap();
+    assert_eq!(reload(&agent, &[]), "changed: nothing\n");
+}
+
+#[test]
+fn a_misspelt_block_and_a_reload_remove_nothing() {
+    for (name, text, right, wrong) in [
+        ("a.hcl", r#"service { name = "a" }"#, "service", "servcie"),
+        ("a.hcl", r#"service { name = "a" } check { name = "c" ttl = "1h" }"#, "check", "chk"),
+        ("a.json", r#"{"services": [{"name": "a"}], "ports": {"dns": 1}}"#, "services", "srv"),
+    ] {
+        let (agent, dir) = start(&[(name, text.as_bytes())]);
+        let before = definitions(&agent);
+        fs::write(dir.path().join(name), text.replace(right, wrong)).unwrap();
+        for _ in 0..2 {
+            let printed = reload(&agent, &[]);
+            let fault = "is neither a service nor a check; its earlier content stays in use";
+            assert!(printed.contains(&format!("{name}: {wrong} {fault}")), "{printed}");
+            assert_eq!(definitions(&agent), before);
+        }
+        fs::write(dir.path().join(name), r#"{"services": [], "datacenter": "x"}"#).unwrap();
+        reload(&agent, &[]);
+        assert_eq!(definitions(&agent), [json!({}), json!({})]);
+    }
+}
+
+#[test]
+fn a_number_as_a_duration_gets_a_warning_only_in_files() {
+    let text = r#"{"name": "a", "checks": [{"ttl": 30}, {"tcp": "127.0.0.1:1", "interval": 10,
+        "timeout": 5, "deregister_critical_service_after": 90}]}"#;
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("a.json"), text).unwrap();
+    let output = run(&["validate", dir.path().to_str().unwrap()]);
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains("0 errors and 4 warnings"), "{printed}");
+    for field in [
+        "[0].ttl = 30",
+        "[1].interval = 10",
+        "[1].timeout = 5",
+        "[1].deregister_critical_service_after = 90",
+    ] {
+        let expected = format!("a.json: checks{field}: expected a duration with a unit");
+        assert!(printed.contains(&expected), "{printed}");
+    }
+    let agent = Agent::start("a", &[]);
+    let body = br#"{"Name": "a", "Check": {"TTL": 30000000000}}"#;
+    assert_eq!(agent.put("/v1/agent/service/register", body).status, 200);
+    assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([]));
+}
+
+#[test]
+fn ids_that_differ_only_in_spaces_all_load() {
+    let (agent, _dir) = start(&[
+        ("a.json", br#"{"name": "web", "id": "w", "port": 1, "check": {"ttl": "1h"}}"#),
+        ("b.json", br#"{"name": "web", "id": "w ", "port": 2, "check": {"ttl": "1h"}}"#),
+        ("c.json", br#"{"services": [{"name": " db"}, {"name": "db"}]}"#),
+        ("d.json", br#"{"check": {"name": "c", "ttl": "1h"}}"#),
+        ("e.json", br#"{"check": {"name": "c ", "service_id": "w ", "ttl": "1h"}}"#),
+    ]);
+    let [services, checks] = definitions(&agent);
+    assert_eq!([&services["w"]["Port"], &services["w "]["Port"]], [1, 2]);
+    assert_eq!([&services["db"]["Service"], &services[" db"]["Service"]], ["db", "db"]);
+    assert_eq!([&checks["c"]["ServiceID"], &checks["c "]["ServiceID"]], ["", "w "]);
+    warns(&agent, "b.json: id = \"w \": expected no spaces around an ID");
 }

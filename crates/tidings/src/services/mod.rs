@@ -160,6 +160,12 @@ impl Services {
         offers.services.values().filter(|service| !service.id.is_empty()).cloned().collect()
     }
 
+    /// The checks of this node that concern all its services. After a restart with a data
+    /// directory, they have their last results.
+    pub fn node_checks(&self) -> Vec<Check> {
+        self.offers().borrow().services.get("").map_or(Vec::new(), |node| node.checks.clone())
+    }
+
     fn offers(&self) -> &watch::Sender<Offers> {
         &self.node.shared().services.offers
     }

@@ -126,7 +126,10 @@ fn check(fields: &Fields) -> Result<Check, String> {
     let Some(id) = fields.text("CheckID")?.or(name.clone()) else {
         return Err(fields.refuse("CheckID", "an ID or a name for the check"));
     };
-    let health = fields.text("Status")?.map_or(Some(Health::Critical), |it| Health::parse(&it));
+    let health = match fields.text("Status")?.as_deref() {
+        None | Some("unknown" | "maintenance") => Some(Health::Critical),
+        Some(status) => Health::parse(status),
+    };
     let definition = fields.object("Definition")?;
     let is_defined = |kind: &&str| definition.as_ref().is_some_and(|it| it.is_set(kind));
     let kind = ["http", "tcp", "udp", "grpc", "ttl"].into_iter().find(is_defined);

@@ -97,8 +97,8 @@ pub(super) fn sorted(mut checks: Vec<api::Check>) -> Vec<api::Check> {
 pub(super) fn own_check(node: &str, view: &CheckView) -> api::Check {
     api::Check {
         output: view.output.clone(),
-        interval: duration::show(view.interval),
-        timeout: duration::show(view.timeout),
+        interval: view.interval.map(duration::show).unwrap_or_default(),
+        timeout: view.timeout.map(duration::show).unwrap_or_default(),
         ..check(node, &view.check, view.service.as_ref())
     }
 }

@@ -4,7 +4,8 @@ use hickory_proto::rr::RecordType::{A, AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT}
 use serde_json::json;
 
 use super::client::Server;
-use crate::support::eventually;
+use crate::catalog::{each, get, put};
+use crate::support::{Agent, eventually};
 
 fn with_services(settings: &str, services: &[(&str, &str)]) -> Server {
     let server = Server::start("127.0.0.1:0", settings);
@@ -170,10 +171,41 @@ fn settings_choose_the_domains_the_ttls_and_whether_warnings_count() {
     let names = ["web.service", "db.service", "db2.service", "data.service", "n1.node"];
     let ttls = names.map(|name| server.ask(&format!("{name}.corp."), A).answers[0].ttl);
     assert_eq!(ttls, [5, 9, 7, 8, 3]);
+    assert_eq!(server.ask("1.0.0.127.in-addr.arpa.", PTR).answers[0].ttl, 3);
     let soa = server.ask("none.service.corp.", A).authorities.remove(0);
     assert_eq!((soa.name.to_ascii().as_str(), soa.ttl), ("corp.", 2));
 
     let lenient = with_services("", &[]);
     lenient.register(warning);
     assert_eq!(lenient.ask("ill.service.consul.", A).answers[0].ttl, 0);
+}
+
+#[test]
+fn an_external_node_with_a_host_name_has_its_meta_as_text() {
+    let server = with_services("", &[]);
+    let node = json!({ "Node": "db", "Address": "db.example.test", "NodeMeta": { "k": "v" } });
+    put(&server.agent, "catalog/register", &node);
+    server.expect(&[("db.node.consul.", TXT, "k=v"), ("db.node.consul.", A, "db.example.test.")]);
+}
+
+#[test]
+fn an_external_node_keeps_its_address_when_a_member_takes_its_name() {
+    let server = with_services("", &[]);
+    let (agent, service) = (&server.agent, json!({ "Service": "db", "Port": 5 }));
+    let node = json!({ "Node": "Twin", "Address": "10.3.0.1", "Service": service });
+    put(agent, "catalog/register", &node);
+    let _member = Agent::start("twin", &["--join", &agent.gossip]);
+    let warning = "external node \"Twin\" has the name of a member";
+    eventually(warning, || agent.log().contains(warning).then_some(()));
+    assert!(get(agent, "tidings/status")["warnings"][0].as_str().unwrap().starts_with(warning));
+    let srv = "1 1 5 0a030001.addr.dc1.consul., +0a030001.addr.dc1.consul. 10.3.0.1";
+    server.expect(&[
+        ("db.service.consul.", SRV, srv),
+        ("0a030001.addr.dc1.consul.", A, "10.3.0.1"),
+        ("twin.node.consul.", A, "127.0.0.1"),
+    ]);
+    put(agent, "catalog/deregister", &json!({ "Node": "twin" }));
+    assert_eq!(each(agent, "catalog/nodes", "/Node"), json!(["N1", "twin"]));
+    assert_eq!(get(agent, "tidings/status")["warnings"], json!([]));
+    server.expect(&[("db.service.consul.", SRV, "NXDomain")]);
 }
