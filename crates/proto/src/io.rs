@@ -669,9 +669,10 @@ pub enum Alarm {
         /// The identity that this node gives up.
         id: NodeId,
     },
-    /// No longer raised: a node that restarts alone keeps its identity.
+    /// None of the members that this node remembers answered when it started, so it continues
+    /// alone with the data of its disk.
     Alone {
-        /// The identity that this node gives up.
+        /// The identity of this node.
         id: NodeId,
     },
     /// No seed answers, so this node is not ready. Contains the first seed and the reason; without an

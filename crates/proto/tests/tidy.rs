@@ -295,12 +295,12 @@ const BUDGET: [(&str, usize); 16] = [
     ("flow/", 700),
     ("io/", 800),
     ("membership/", 1050),
-    ("node/", 2980),
+    ("node/", 2990),
     ("node/gossip/", 750),
     ("node/lifecycle/", 940),
     ("node/replica/", 5050),
-    ("node/swim/", 2960),
-    ("state/", 3450),
+    ("node/swim/", 2980),
+    ("state/", 3460),
 ];
 
 #[test]

@@ -7,9 +7,9 @@ use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::policy::{Consistency, Policy};
 use tidings_proto::base::rng::Rng;
 use tidings_proto::base::session::Session;
-use tidings_proto::io::{Command, Stats};
+use tidings_proto::io::{Alarm, Command, Event, Stats};
 use tidings_sim::setup::{joined, settle, soak};
-use tidings_sim::{World, WorldConfig};
+use tidings_sim::{Record, World, WorldConfig};
 
 #[test]
 fn a_disk_that_is_rolled_back_while_the_witnesses_are_down_loses_nothing() {
@@ -184,6 +184,40 @@ fn a_delete_does_not_wait_for_a_member_that_went_while_this_node_was_down() {
         assert_eq!(world.view(0).members_blocking_gc(), [""; 0], "{how}");
         assert_eq!(world.view(0).tombstones(), 0, "{how}");
     }
+}
+
+#[test]
+fn a_node_that_restarts_without_its_members_says_so() {
+    let config = WorldConfig { record: Record::Events, ..WorldConfig::default() };
+    let mut world = joined(1, config, 2, &durable());
+    write(&mut world, 0, 0);
+    let is_alone = |event: &Event| matches!(event, Event::Alarm(Alarm::Alone { .. }));
+    let alarms = |world: &World| world.seen().events(0).iter().filter(|it| is_alone(&it.1)).count();
+    restart(&mut world, 0);
+    assert_eq!(alarms(&world), 0);
+    world.crash(1);
+    restart(&mut world, 0);
+    assert_eq!(alarms(&world), 1);
+    world.run_for(secs(31));
+    assert_eq!(world.view(0).failed(), 1);
+}
+
+#[test]
+fn a_delete_waits_for_an_absent_member_after_all_disks_were_replaced() {
+    let mut world = older_write_behind_a_partition(1, durable());
+    world.crash(0);
+    restart(&mut world, 1);
+    restart(&mut world, 0);
+    for host in [0, 1] {
+        world.destroy(host);
+        world.set_join(host, &[1 - host]);
+        restart(&mut world, host);
+        world.run_for(secs(5));
+    }
+    world.run_for(secs(60));
+    world.net.heal();
+    world.run_for(secs(90));
+    assert!(world.all_see_alive(3) && world.up().all(|host| world.get(host, "k").is_none()));
 }
 
 #[test]

@@ -86,9 +86,9 @@ impl Alarm {
                 f,
                 "identity {id} is in use elsewhere, or its data directory was rolled back"
             ),
-            Alarm::Alone { .. } => f.write_str(
-                "no known member answers: this node continues alone, with a new identity",
-            ),
+            Alarm::Alone { .. } => {
+                f.write_str("no known member answers: this node continues alone")
+            }
             Alarm::ClockAhead { by, writer } => {
                 write!(f, "a write of {writer} is {by:.1?} ahead of this node's clock")
             }

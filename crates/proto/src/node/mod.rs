@@ -333,6 +333,9 @@ impl Node {
             self.replica.events.expire(now);
             self.swim().remove_departed();
             self.replica().find_departed_writers();
+            if self.swim.synced {
+                self.swim().list_unmet();
+            }
             self.remove_unmet();
             self.swim().run_flaps();
             self.deliver_notices();

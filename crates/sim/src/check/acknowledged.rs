@@ -131,7 +131,11 @@ impl Holders {
 
     pub(super) fn hold(&self, world: &World) -> Result<(), String> {
         for (dot, written) in &world.seen().written {
-            if self.held.get(dot).is_none_or(BTreeMap::is_empty) {
+            // A process that has lost its name ends, and without a disk its data goes with it.
+            let is_gone = |&host: &usize| {
+                world.is_up(host) && world.view(host).left() && !world.is_durable(host)
+            };
+            if self.held.get(dot).is_none_or(|holders| holders.keys().all(is_gone)) {
                 continue;
             }
             let cluster = world.cluster(written.host);

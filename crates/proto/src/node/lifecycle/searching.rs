@@ -438,6 +438,8 @@ impl Node {
                 return self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
             }
             self.env.alarm(Alarm::StartedAlone { answered, seeds });
+        } else if self.swim.table.live().is_empty() && self.swim.absent().next().is_some() {
+            self.env.alarm(Alarm::Alone { id: self.env.id });
         }
         self.replica.store.assume_causes_complete();
         self.swim.synced = true;

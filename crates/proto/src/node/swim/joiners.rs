@@ -64,7 +64,11 @@ impl SwimCx<'_> {
             }
             return Ok(Some(refusal));
         }
+        let is_new = !self.swim.knows(joiner);
         self.apply_record(record, Source::Gossip(joiner));
+        if is_new && self.swim.synced {
+            self.list_unmet(); // the joiner has no disk that names them
+        }
         self.put_members_page(&MemberDigest { cursor: 0, fingerprints: vec![0] }, response);
         Ok(None)
     }

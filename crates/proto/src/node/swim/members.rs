@@ -481,8 +481,8 @@ impl SwimCx<'_> {
 
     pub(crate) fn force_leave(&mut self, name: &str, prune: bool) -> Result<Reply, CommandError> {
         let unknown = || CommandError::UnknownMember { name: name.to_owned() };
-        let listed = self.swim.table.find_name(name);
-        let slot = listed.or_else(|| self.list_unmet(name)).ok_or_else(unknown)?;
+        self.list_unmet();
+        let slot = self.swim.table.find_name(name).ok_or_else(unknown)?;
         if slot == ME || self.swim.table.is_live(slot) {
             return Err(CommandError::MemberAlive { name: name.to_owned() });
         }

@@ -10,7 +10,7 @@ use crate::base::writer;
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::membership::table::Slot;
-use crate::node::swim::{Swim, SwimCx};
+use crate::node::swim::{MemberNotice, Swim, SwimCx};
 
 /// The members on disk of which this process has not heard yet.
 #[derive(Debug, Default)]
@@ -108,15 +108,19 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    /// Lists a member that only the disk knows as failed, so that an operator can remove it. Every
-    /// record that the member has sent itself wins against this one.
-    pub(super) fn list_unmet(&mut self, name: &str) -> Option<Slot> {
-        let facts = self.swim.unmet.members.values().find(|facts| *facts.name == *name)?.clone();
-        self.swim.unmet.remove(facts.id);
-        let sum = record_checksum(&self.env.key, 0, &facts.bytes);
-        let (facts, failed) =
-            (self.swim.facts.intern(facts), Precedence::new(0, Standing::Failed, sum));
-        Some(self.swim.table.insert(facts, failed, self.env.now.mono, &mut self.swim.rng_probe))
+    /// Lists the members that only the disk knows as failed. Then operators see them, and members
+    /// that join later wait for them too. Every record that such a member sends wins against this.
+    pub(crate) fn list_unmet(&mut self) {
+        for facts in std::mem::take(&mut self.swim.unmet.members).into_values() {
+            if self.swim.is_replaced(&facts) || self.swim.table.find(facts.id).is_some() {
+                continue;
+            }
+            let sum = record_checksum(&self.env.key, 0, &facts.bytes);
+            let (facts, now) = (self.swim.facts.intern(facts), self.env.now.mono);
+            let failed = Precedence::new(0, Standing::Failed, sum);
+            let slot = self.swim.table.insert(facts, failed, now, &mut self.swim.rng_probe);
+            self.swim.notices.push(MemberNotice::Added(slot));
+        }
     }
 }
 
