@@ -80,6 +80,18 @@ async fn a_directory_in_use_is_named_and_free_again_after_stop() {
 }
 
 #[tokio::test]
+async fn a_blank_directory_takes_the_corrected_name_of_its_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let in_cluster = |name: &str| node("a").cluster(name).data_dir(dir.path());
+    started(in_cluster("shpo")).await.stop().await;
+    let a = started(in_cluster("shop")).await;
+    a.keyspace("kv").set("k", "v").await.unwrap();
+    a.stop().await;
+    assert!(in_cluster("shpo").start().await.is_err());
+    started(in_cluster("shop")).await.stop().await;
+}
+
+#[tokio::test]
 async fn the_directory_of_another_cluster_is_refused_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let in_cluster = |name: &str| node("a").cluster(name).data_dir(dir.path());

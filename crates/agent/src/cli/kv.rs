@@ -27,6 +27,7 @@ use super::{
 use crate::api::conflict::{Conflict, Write};
 use crate::api::kv::{Entry, Key, OperationRequest};
 use crate::api::watch::{Line, Record};
+use crate::api::writers::Author;
 use crate::failure::{Failure, print_error};
 use crate::text;
 
@@ -403,7 +404,10 @@ fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
     let conflicts: Vec<Conflict> = read_json(&body)?;
     let row = |lost: Conflict| {
         let value = lost.value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
-        let name = |write: Write| format!("{}:{}", write.dot.by.node, write.dot.seq);
+        let name = |write: Write| {
+            let Author { node, writer } = write.dot.by;
+            format!("{}:{}", if writer.is_empty() { node } else { writer }, write.dot.seq)
+        };
         vec![
             super::plain(&lost.keyspace),
             shown(&lost.key.into_bytes()),

@@ -141,6 +141,17 @@ fn a_stopped_directory_gives_the_same_snapshot_and_is_not_changed() {
 }
 
 #[test]
+fn a_directory_without_any_write_replaces_no_snapshot() {
+    let site = Site::filled();
+    site.ok("snapshot save file");
+    let (file, blank) = (site.dir.path().join("file"), site.dir.path().join("blank"));
+    let saved = fs::read(&file).unwrap();
+    Agent::start("b", &["--data-dir", blank.to_str().unwrap()]).kill();
+    assert!(site.fails("snapshot save file --data-dir blank", 1).contains("never received"));
+    assert_eq!(fs::read(&file).unwrap(), saved);
+}
+
+#[test]
 fn damaged_input_is_refused_before_anything_is_written() {
     let site = Site::start("a", &[]);
     let (whole, export) = (fs::read_to_string(VERSION_1).unwrap(), many_keys(3000));

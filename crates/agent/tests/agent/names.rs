@@ -83,6 +83,31 @@ fn a_copy_under_another_name_and_its_stopped_original_both_become_members() {
     eventually("both are members", || are_members().then_some(()));
 }
 
+#[test]
+fn an_agent_on_a_restored_directory_corrects_its_services_when_it_meets_the_others() {
+    let home = tempfile::tempdir().unwrap();
+    let [data, backup] = ["data", "backup"].map(|name| home.path().join(name));
+    let mut a = Agent::start("a", &["--data-dir", data.to_str().unwrap()]);
+    a.wait_until_ready();
+    assert_eq!(a.put("/v1/kv/k", b"v").status, 200);
+    a.kill();
+    copy(&data, &backup);
+    let mut a = Agent::start("a", &["--data-dir", data.to_str().unwrap()]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    a.wait_until_ready();
+    assert_eq!(a.put("/v1/agent/service/register", br#"{"Name":"later"}"#).status, 200);
+    let is_listed = || b.get("/v1/catalog/services").text().contains("later");
+    eventually("the service is listed", || is_listed().then_some(()));
+    a.signal("TERM");
+    assert_eq!(a.wait(), Some(0));
+    let a = Agent::start("a", &["--data-dir", backup.to_str().unwrap()]);
+    a.wait_until_ready();
+    assert_eq!(a.put(&format!("/v1/agent/join/{}", b.gossip), b"").status, 200);
+    eventually("a is back", || b.sees("a", "alive").then_some(()));
+    let entries = || b.get("/v1/health/service/later").json();
+    eventually("the service is withdrawn", || (entries() == serde_json::json!([])).then_some(()));
+}
+
 /// The only member that knows of the writes after the backup is away when the agent returns.
 #[test]
 fn an_agent_on_a_restored_directory_loses_no_write() {

@@ -67,6 +67,23 @@ fn an_agent_reports_which_writes_it_lacks() {
     }
 }
 
+/// Each start of an agent is another writer.
+#[test]
+fn a_full_session_is_refused_before_its_write() {
+    let home = tempfile::tempdir().unwrap();
+    let [data, session] = ["data", "session"].map(|name| home.path().join(name));
+    let add = ["kv", "update", "hits", "add", "1", "--session", session.to_str().unwrap()];
+    let mut accepted = 0;
+    for _ in 0..34 {
+        let mut agent = Agent::start("a", &["--data-dir", data.to_str().unwrap()]);
+        agent.wait_until_ready();
+        accepted += usize::from(run_with(&agent, &add).status.success());
+        assert_eq!(agent.get("/v1/kv/hits?raw").text(), accepted.to_string());
+        agent.kill();
+    }
+    assert!(accepted >= 32);
+}
+
 #[test]
 fn a_keyspace_is_declared_once_and_holds_everywhere() {
     let (a, b) = pair();

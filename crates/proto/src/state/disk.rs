@@ -58,6 +58,11 @@ pub fn is_entry(place: &[u8]) -> bool {
     place.first() == Some(&ENTRY)
 }
 
+/// Whether the node has never stored a write or met a member.
+pub fn is_blank(pairs: &[(Vec<u8>, Vec<u8>)]) -> bool {
+    !pairs.iter().any(|(at, _)| matches!(at.first(), Some(&(ENTRY | ORIGIN | MEMBER))))
+}
+
 /// Whether there are entries, and none of them has the checksum that this cluster gives it.
 pub fn is_of_another_cluster(pairs: &[(Vec<u8>, Vec<u8>)], cluster: &str) -> bool {
     let key = HashKey::for_cluster(cluster);

@@ -56,11 +56,11 @@ impl Stored {
         })
     }
 
-    /// Refuses the data of another cluster. If the name was not recorded, the checksums of the
+    /// Refuses the data of another cluster; a blank directory has none. If the name was not recorded, the checksums of the
     /// entries decide, because they depend on it.
     pub(crate) fn check_cluster(&self, cluster: &str) -> Result<(), DataDirFault> {
         let foreign = match &self.cluster {
-            Some(recorded) => recorded != cluster,
+            Some(recorded) => recorded != cluster && !disk::is_blank(&self.pairs),
             None => disk::is_of_another_cluster(&self.pairs, cluster),
         };
         if foreign {
@@ -121,7 +121,7 @@ impl DataFile {
             path: path.to_owned(),
             database: Ok(database),
             opening,
-            unrecorded: stored.cluster.is_none().then(|| cluster.to_owned()),
+            unrecorded: (stored.cluster.as_deref() != Some(cluster)).then(|| cluster.to_owned()),
             has_entries: stored.pairs.iter().any(|(key, _)| disk::is_entry(key)),
         })
     }

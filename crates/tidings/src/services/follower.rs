@@ -22,6 +22,7 @@ pub(crate) struct Follower {
     catalog: Arc<Catalog>,
     /// The identity of this node at the last event.
     me: Option<NodeId>,
+    writer: Option<NodeId>,
     keys: BTreeSet<Arc<[u8]>>,
     /// Members that have changed. One can keep its identity under a new name, and another can take
     /// over the name under a new identity.
@@ -29,8 +30,8 @@ pub(crate) struct Follower {
     names: BTreeSet<String>,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
-    /// Rises when a node other than the owner has changed an entry of this node, or when a member
-    /// of an older release may be unable to read one.
+    /// Rises when another process has changed an entry of this node, such as an earlier one whose
+    /// disk was rolled back, or when a member of an older release may be unable to read one.
     disturbed: watch::Sender<u64>,
     externals: Externals,
 }
@@ -46,7 +47,7 @@ impl Follower {
         match event {
             Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
                 self.keys.insert(key.clone());
-                if key.starts_with(&me.0) && !dot.is_from(me) {
+                if key.starts_with(&me.0) && Some(dot.origin) != self.writer {
                     self.disturbed.send_modify(|count| *count += 1);
                 }
             }
@@ -70,7 +71,7 @@ impl Follower {
     /// Reads everything again, because the core was started or replaced.
     pub(crate) fn restart(&mut self, view: &View<'_>) {
         self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
-        self.me = Some(view.me().id);
+        (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
         self.members_changed = true;
         self.externals.restart(view);
         for member in view.members() {

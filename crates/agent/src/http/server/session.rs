@@ -12,6 +12,8 @@ use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::{EntryView, Policy, PolicyError, Token};
 use tidings::session::{SESSION_WAIT, Session};
+use tidings_proto::View;
+use tidings_proto::base::session::SESSION_WRITERS_MAX;
 use tidings_settings::duration;
 
 use super::query::Query;
@@ -73,6 +75,14 @@ impl SessionHeader {
             Err(Error::Refused(CommandError::UnknownKeyspace { .. })) if writes => {}
             other => other?,
         }
+        // A full session is refused before the write, because its client will try again.
+        if writes && own.dots().count() >= SESSION_WRITERS_MAX {
+            let mut full = own.clone();
+            let room =
+                move |view: &View<'_>| view.make_room(&mut full, view.writer()).then_some(full);
+            let shortened = app.node.query(move |view, _| room(view)).await?;
+            *own = shortened.ok_or(Error::Refused(CommandError::SessionFull))?;
+        }
         Ok(InSession { session })
     }
 }
@@ -99,7 +109,7 @@ impl InSession {
         response: Response,
     ) -> Result<Response, ApiError> {
         if let Some(mut session) = self.session.take() {
-            let remember = move |view: &tidings_proto::View<'_>| -> Result<Session, CommandError> {
+            let remember = move |view: &View<'_>| -> Result<Session, CommandError> {
                 let entries: Vec<EntryView> = match many {
                     true => view.entries(&keyspace, &key).collect(),
                     false => view.entry(&keyspace, &key).into_iter().collect(),
