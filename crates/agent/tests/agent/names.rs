@@ -102,7 +102,8 @@ fn an_agent_on_a_restored_directory_corrects_its_services_when_it_meets_the_othe
     assert_eq!(a.wait(), Some(0));
     let a = Agent::start("a", &["--data-dir", backup.to_str().unwrap()]);
     a.wait_until_ready();
-    assert_eq!(a.put(&format!("/v1/agent/join/{}", b.gossip), b"").status, 200);
+    let join = format!("/v1/agent/join/{}", b.gossip);
+    eventually("a joins", || (a.put(&join, b"").status == 200).then_some(()));
     eventually("a is back", || b.sees("a", "alive").then_some(()));
     let entries = || b.get("/v1/health/service/later").json();
     eventually("the service is withdrawn", || (entries() == serde_json::json!([])).then_some(()));

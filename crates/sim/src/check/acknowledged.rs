@@ -147,7 +147,12 @@ impl Holders {
                 // eventually, and a concurrent write may outlive a delete.
                 let stands =
                     |e: EntryView| e.merged.is_some() || (e.timestamp, e.dot.origin) >= clock;
+                // It also wins if it was deleted meanwhile. The loser is then listed as a conflict.
+                let lost_to_deleted = entry.is_none()
+                    && world.seen().discarded.contains(dot)
+                    && world.seen().cleared.contains(&(place.0.to_owned(), place.1.to_vec()));
                 let holds = entry.is_some_and(stands)
+                    || lost_to_deleted
                     || written.value.is_none()
                     || world.seen().deleted_after(place, clock);
                 if !holds {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use tidings_proto::base::clocks::Dot;
 use tidings_proto::{NodeId, Time};
 
 use crate::check::VIOLATIONS_MAX;
@@ -97,11 +98,20 @@ impl World {
         let has: BTreeMap<NodeId, u64> = self.view(host).vector().into_iter().collect();
         // A writer may have been dropped since.
         let known: BTreeMap<NodeId, u64> = self.view(first.host).vector().into_iter().collect();
+        // The state may also be that of a member that has only just started alone.
+        let is_new = |&other: &usize| {
+            let was_ready = joiner.ready.iter().any(|it| it.host == other);
+            other != host && !was_ready && self.cluster(other) == self.cluster(host)
+        };
+        let new: Vec<usize> =
+            self.members().filter(|&it| self.view(it).synced()).filter(is_new).collect();
         first.had.keys().filter(|origin| known.contains_key(origin)).find_map(|origin| {
             let of = |ready: &&Ready| ready.had.get(origin).copied().unwrap_or(0);
             let all = ready.iter().map(of).min().unwrap_or(0);
             let here = has.get(origin).copied().unwrap_or(0);
-            (here < all).then(|| format!("writes {} to {all} of {origin:?}", here + 1))
+            let missing = Dot { origin: *origin, seq: here + 1 };
+            (here < all && new.iter().all(|&other| self.view(other).covers(missing)))
+                .then(|| format!("writes {} to {all} of {origin:?}", here + 1))
         })
     }
 
