@@ -299,7 +299,7 @@ const BUDGET: [(&str, usize); 16] = [
     ("node/gossip/", 750),
     ("node/lifecycle/", 940),
     ("node/replica/", 5050),
-    ("node/swim/", 2980),
+    ("node/swim/", 2990),
     ("state/", 3460),
 ];
 

@@ -113,8 +113,9 @@ impl Source {
         let node = tidings::kv::read_directory(dir, self.cluster.as_deref());
         let node = node.map_err(|error| Failure::Failed(error.to_string()))?;
         let view = node.view();
-        if view.vector().is_empty() {
-            return Err(Failure::Failed(format!("{dir:?} has never received a write")));
+        // A node that remembers members begins by joining them.
+        if view.vector().is_empty() && !view.joining() {
+            return Err(Failure::Failed(format!("{dir:?} has never received a write or a member")));
         }
         let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
         let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;

@@ -487,9 +487,13 @@ impl SwimCx<'_> {
             return Err(CommandError::MemberAlive { name: name.to_owned() });
         }
         let standing = if prune { Standing::Retired } else { Standing::Left };
-        if self.swim.table.standing(slot) < standing {
-            self.change_standing(slot, standing);
-        }
+        // Earlier identities with this name may have failed too, and nothing else names them.
+        let (table, mut named) = (&self.swim.table, Vec::new());
+        table.each_named(name, |slot| named.push(slot));
+        named.retain(|&slot| !table.standing(slot).is_live() && table.standing(slot) < standing);
+        named.retain(|&other| other != slot);
+        named.extend(Some(slot).filter(|&slot| table.standing(slot) < standing));
+        named.into_iter().for_each(|slot| self.change_standing(slot, standing));
         Ok(Reply::Done)
     }
 

@@ -68,7 +68,9 @@ impl SwimCx<'_> {
         let fraction = expected - expected.floor();
         let calls = expected as usize + usize::from(self.swim.rng_probe.chance(fraction));
         for _ in 0..calls.min(RECONTACTS_MAX).min(lost) {
-            if let Some(slot) = self.swim.table.next_to_recontact() {
+            let Some(slot) = self.swim.table.next_to_recontact() else { continue };
+            // The search for the cluster contacts the members that only the disk knows.
+            if self.swim.table.incarnation(slot) > 0 || !self.swim.joins.is_joining() {
                 self.env.stats.recontacts += 1;
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
             }
