@@ -59,9 +59,7 @@ impl Zone {
                 match self.directory.owner(network) {
                     Some((owner, kind)) if is_address => {
                         let pointer = domain.name_of(&owner, kind).map(|to| RData::PTR(PTR(to)));
-                        let ttl =
-                            if kind == "node" { self.settings.node_ttl } else { Duration::ZERO };
-                        Some(question.found(pointer, ttl))
+                        Some(question.found(pointer, Duration::ZERO))
                     }
                     _ if recursion => return None,
                     owner => owner.map(|_| Found::default()),

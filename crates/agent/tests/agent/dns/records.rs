@@ -171,7 +171,7 @@ fn settings_choose_the_domains_the_ttls_and_whether_warnings_count() {
     let names = ["web.service", "db.service", "db2.service", "data.service", "n1.node"];
     let ttls = names.map(|name| server.ask(&format!("{name}.corp."), A).answers[0].ttl);
     assert_eq!(ttls, [5, 9, 7, 8, 3]);
-    assert_eq!(server.ask("1.0.0.127.in-addr.arpa.", PTR).answers[0].ttl, 3);
+    assert_eq!(server.ask("1.0.0.127.in-addr.arpa.", PTR).answers[0].ttl, 0, "as in Consul");
     let soa = server.ask("none.service.corp.", A).authorities.remove(0);
     assert_eq!((soa.name.to_ascii().as_str(), soa.ttl), ("corp.", 2));
 
