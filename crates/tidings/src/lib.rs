@@ -96,11 +96,16 @@ mod secure;
 mod seeds;
 mod timer;
 
-#[doc(hidden)]
-pub use deprecated::*;
 #[cfg(feature = "encryption")]
 #[doc(hidden)]
-pub use secure::trials;
+pub mod trials {
+    pub use crate::secure::cost::exchange;
+    #[cfg(feature = "_trials")]
+    pub use crate::secure::trials::{TARGETS, Target, Thief, run};
+}
+
+#[doc(hidden)]
+pub use deprecated::*;
 #[doc(inline)]
 pub use {
     builder::Builder,

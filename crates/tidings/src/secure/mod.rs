@@ -15,13 +15,14 @@
 //! restarts; a node without one learns it from its seed.
 
 mod cipher;
+#[cfg(feature = "encryption")]
+pub(crate) mod cost;
 mod encoding;
 pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;
-#[cfg(feature = "encryption")]
-#[doc(hidden)]
-pub mod trials;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Checks properties of keyrings, packets and handshakes that must hold for any bytes. Only fuzzing,
-//! its corpus and the measurement of the cost use this module.
+//! Checks properties of keyrings, packets and handshakes that must hold for any bytes. Only fuzzing
+//! and tests use this module, through the feature `_trials`.
 
 use std::path::Path;
 
@@ -7,13 +7,12 @@ use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet as plain_packet;
 
+use super::cost::{CLUSTER, keyring_text, plain, ring};
 use super::handshake::{
     self, CHALLENGE_BYTES, Challenge, Message, PROOF_BYTES, Proven, StreamHead,
 };
 use super::keyring::{KEYS_MAX, Keyring, KeyringFault};
 use super::packet;
-
-const CLUSTER: &str = "trials";
 
 /// A fuzz target. `run` panics if the input violates an invariant.
 pub struct Target {
@@ -79,14 +78,6 @@ fn handshake(data: &[u8]) {
     assert_eq!(again, data);
 }
 
-fn ring() -> Keyring {
-    Keyring::parse(&keyring_text(), CLUSTER).expect("valid")
-}
-
-fn keyring_text() -> String {
-    format!("# trials\n{}  old\n{}\n", "1a".repeat(32), "2b".repeat(32))
-}
-
 fn challenge() -> Challenge {
     let mut bytes = vec![7; CHALLENGE_BYTES];
     bytes[CHALLENGE_BYTES - 1] = 2;
@@ -122,14 +113,6 @@ fn handshakes() -> Vec<Vec<u8>> {
     vec![challenge.bytes.clone(), message(0), message(40), message(1000)]
 }
 
-fn plain(frame_bytes: usize) -> Vec<u8> {
-    let (mut out, cluster) = (Vec::new(), HashKey::for_cluster(CLUSTER));
-    let start = plain_packet::begin(&mut out, &cluster, NodeId::from_u128(5));
-    out.extend((0..frame_bytes).map(|n| n as u8));
-    plain_packet::seal(&mut out, start, &cluster);
-    out
-}
-
 /// An attacker that encrypts packets with a stolen key.
 pub struct Thief {
     ring: Keyring,
@@ -147,16 +130,5 @@ impl Thief {
         self.number += 1;
         packet::encrypt(key, self.number, packet, &mut out);
         out
-    }
-}
-
-/// Encrypts and decrypts a packet of this size again and again, as two nodes would.
-pub fn exchange(packet_bytes: usize, times: u64) {
-    let (ring, cluster) = (ring(), HashKey::for_cluster(CLUSTER));
-    let packet = plain(packet_bytes.saturating_sub(plain_packet::HEADER_BYTES));
-    let mut datagram = Vec::new();
-    for number in 0..times {
-        packet::encrypt(&ring.keys[0], number, &packet, &mut datagram);
-        assert!(packet::decrypt(&ring, &cluster, &mut datagram).is_ok());
     }
 }
