@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::{AccumulatingRuntime, Timer};
+use tidings_bench_report::cpu;
 use tidings_proto::io::{Command, CommandId, Input, Outbox, Output, RequestId};
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::{Config, Node, Now, Snapshot, Time};
 
-use crate::measure::cpu;
 use crate::{ours, peer};
 
 /// Latency of one message.

@@ -10,6 +10,7 @@ use crate::measure::{Measured, What};
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::config::Broadcast;
 use tidings_proto::detection::message::{Fingerprints, Ping};
 use tidings_proto::io::{Input, Outbox, Output};
 use tidings_proto::membership::facts::{FactStore, Facts};
@@ -31,6 +32,8 @@ const STILL: Now = Now { mono: Time(1_000_000_001), wall_ms: 1 };
 
 pub fn config() -> Config {
     Config {
+        // The rows compare epidemic gossip, which is what foca does.
+        broadcast: Broadcast::Gossip,
         datagram_bytes: 1300,
         changes_bytes: 1200,
         burst_packets: 1,
@@ -158,7 +161,9 @@ impl Measured for Work {
         let waiting = self.ours.node.view().queued_updates();
         match self.what {
             What::Known => assert!(stats.updates_duplicate >= RUN_LEAST as u64 && waiting == 0),
-            What::Fresh => assert!(stats.updates_duplicate == 0 && waiting >= FRESH.min(self.members)),
+            What::Fresh => {
+                assert!(stats.updates_duplicate == 0 && waiting >= FRESH.min(self.members))
+            }
             What::Fill => assert_eq!(waiting, self.members, "the backlog has shrunk"),
             What::Ping => assert!(stats.datagrams_sent as usize >= self.packets.len()),
         }

@@ -2,24 +2,27 @@
 
 use std::process::Command;
 
-use crate::measure::{Row, Sample, What, time};
+use tidings_bench_report::{Bar, Row, Sample};
+
+use crate::measure::{What, time};
 use crate::ours::Ours;
 use crate::{heap, ours, peer};
 
-pub struct Scale {
+struct Scale {
     repeats: usize,
     members: &'static [usize],
     joining: usize,
 }
 
-pub const FULL: Scale = Scale { repeats: 9, members: &[100, 1000, 10_000], joining: 1000 };
+const FULL: Scale = Scale { repeats: 9, members: &[100, 1000, 10_000], joining: 1000 };
 /// Checks that everything runs. The figures mean little.
-pub const QUICK: Scale = Scale { repeats: 3, members: &[100], joining: 50 };
+const QUICK: Scale = Scale { repeats: 3, members: &[100], joining: 50 };
 
 /// Parts that can be measured separately.
 pub const PARTS: [&str; 6] = ["known", "fresh", "fill", "ping", "join", "instructions"];
 
-pub fn measure(part: &str, scale: &Scale, give: &mut dyn FnMut(Row)) {
+pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
+    let scale = if quick { &QUICK } else { &FULL };
     if part == "join" {
         return join(scale.joining, give);
     }
@@ -36,19 +39,19 @@ pub fn measure(part: &str, scale: &Scale, give: &mut dyn FnMut(Row)) {
 fn compared(what: What, n: usize, repeats: usize) -> Row {
     let ours = time(repeats, &mut ours::Work::new(what, n));
     let peer = time(repeats, &mut peer::Work::new(what, n));
-    let most = match what {
+    let bar = match what {
         What::Known => at_most(n, 20.0),
         What::Fresh => at_most(n, 60.0),
-        What::Fill => Some(700.0),
-        What::Ping => Some(150.0),
+        What::Fill => Bar::Limit(700.0),
+        What::Ping => Bar::Limit(150.0),
     };
     let name = format!("{}, {n} members", what.about());
-    Row { name, unit: "ns", ours, peer: Some(peer), most }
+    Row { name, unit: "ns", ours, peer: Some(peer), bar }
 }
 
 /// Limits for ten thousand members.
-fn at_most(n: usize, most: f64) -> Option<f64> {
-    (n == 10_000).then_some(most)
+fn at_most(n: usize, most: f64) -> Bar {
+    if n == 10_000 { Bar::Limit(most) } else { Bar::Shown }
 }
 
 /// All nodes join one seed at the same time.
@@ -58,30 +61,30 @@ fn join(n: usize, give: &mut dyn FnMut(Row)) {
     let peer = crate::join::peers(n, heap::live);
     let pairs = (n * (n - 1)) as f64;
     let never = f64::INFINITY;
-    let mut row = |what: &str, unit, ours: f64, peer: f64, most| {
+    let mut row = |what: &str, unit, ours: f64, peer: f64, bar| {
         let name = format!("{n} join one seed at once: {what}");
-        let (ours, peer) = (Sample::count(ours), Some(Sample::count(peer)));
-        give(Row { name, unit, ours, peer, most });
+        let (ours, peer) = (Sample::one(ours), Some(Sample::one(peer)));
+        give(Row { name, unit, ours, peer, bar });
     };
     let complete = |joined: &crate::join::Joined| joined.complete.unwrap_or(never);
-    row("virtual time until all know all", "s", complete(&ours), complete(&peer), Some(3.0));
-    row("pairs unknown after 3 s", "pairs", ours.holes as f64, peer.holes as f64, Some(0.0));
+    row("virtual time until all know all", "s", complete(&ours), complete(&peer), Bar::Limit(3.0));
+    row("pairs unknown after 3 s", "pairs", ours.holes as f64, peer.holes as f64, Bar::Limit(0.0));
     let sent = |joined: &crate::join::Joined, record: f64| joined.bytes as f64 / pairs / record;
     row(
         "encoded records on the wire for each pair",
         "records",
         sent(&ours, record),
         sent(&peer, 9.0),
-        Some(3.0),
+        Bar::Limit(3.0),
     );
-    row("bytes on the wire for each pair", "B", sent(&ours, 1.0), sent(&peer, 1.0), None);
-    row("CPU for each pair", "ns", ours.cpu as f64 / pairs, peer.cpu as f64 / pairs, None);
+    row("bytes on the wire for each pair", "B", sent(&ours, 1.0), sent(&peer, 1.0), Bar::Shown);
+    row("CPU for each pair", "ns", ours.cpu as f64 / pairs, peer.cpu as f64 / pairs, Bar::Shown);
     row(
         "heap for each pair, afterwards",
         "B",
         ours.heap as f64 / pairs,
         peer.heap as f64 / pairs,
-        Some(64.0),
+        Bar::Limit(64.0),
     );
 }
 
@@ -119,5 +122,5 @@ fn instructions(what: What) -> Option<Row> {
     };
     let each = (many - few) / (many_units - few_units);
     let name = format!("{}: instructions, {MEMBERS} members", what.about());
-    Some(Row { name, unit: "", ours: Sample::count(each), peer: None, most: None })
+    Some(Row { name, unit: "", ours: Sample::one(each), peer: None, bar: Bar::Shown })
 }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tidings_bench_report::{Sample, cpu};
 use tidings_proto::base::clocks::Hlc;
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::config::Broadcast;
 use tidings_proto::detection::message::{Ack, Ping};
 use tidings_proto::io::{Command, CommandId, Input, Outbox, Output, Reply, RequestId};
 use tidings_proto::membership::facts::{FactStore, Facts};
@@ -15,8 +17,6 @@ use tidings_proto::state::disk::{self, Reserved};
 use tidings_proto::wire::frame::{Frames, kind};
 use tidings_proto::wire::packet;
 use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
-
-use crate::measure::{Sample, cpu};
 
 const KEYSPACE: &str = "bench";
 const START: Now = Now { mono: Time::from_secs(1), wall_ms: 1_700_000_000_000 };
@@ -38,7 +38,8 @@ fn index(addr: SocketAddr) -> usize {
 }
 
 fn config(durable: bool) -> Config {
-    Config { durable, ..Config::lan() }
+    // The rows compare probes and syncs, so they must not depend on the default broadcast.
+    Config { durable, broadcast: Broadcast::Gossip, ..Config::lan() }
 }
 
 fn node(i: usize, durable: bool, recovered: Snapshot, facts: &FactStore) -> Node {

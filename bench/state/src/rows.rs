@@ -1,16 +1,17 @@
 //! The rows of the comparison, with their sizes and limits.
 
 use chitchat::ProtocolVersion::{self, V0, V1};
+use tidings_bench_report::{Bar, Row, Sample};
 use tidings_proto::anti_entropy::merkle::{self, HashRange, Page, TreeWalk};
 use tidings_proto::anti_entropy::sketch::{self, Decoder, Prefix};
 use tidings_proto::base::hash::{Fingerprint, HashKey};
 use tidings_proto::base::rng::Rng;
 
-use crate::measure::{Bar, Row, Sample, repeat};
+use crate::measure::repeat;
 use crate::ours::{Link, Pairs, idle};
 use crate::{scuttlebutt, search_tree};
 
-pub struct Scale {
+struct Scale {
     curve: &'static [usize],
     nodes: &'static [usize],
     taken: &'static [usize],
@@ -19,7 +20,7 @@ pub struct Scale {
     repeats: usize,
 }
 
-pub const FULL: Scale = Scale {
+const FULL: Scale = Scale {
     curve: &[1, 10, 100, 1000, 10_000, 100_000],
     nodes: &[50, 500, 1000],
     taken: &[10_000, 100_000],
@@ -28,7 +29,7 @@ pub const FULL: Scale = Scale {
     repeats: 5,
 };
 /// Checks that everything runs. The figures mean little.
-pub const QUICK: Scale = Scale {
+const QUICK: Scale = Scale {
     curve: &[1, 10, 100],
     nodes: &[50],
     taken: &[1000],
@@ -45,7 +46,8 @@ const SYMBOLS: u64 = 1000;
 /// Parts that can be measured separately.
 pub const PARTS: [&str; 6] = ["idle", "taken", "curve", "differences", "symbols", "writes"];
 
-pub fn measure(part: &str, scale: &Scale, give: &mut dyn FnMut(Row)) {
+pub fn measure(part: &str, quick: bool, give: &mut dyn FnMut(Row)) {
+    let scale = if quick { &QUICK } else { &FULL };
     match part {
         "idle" => scale.nodes.iter().for_each(|&nodes| at_rest(nodes, scale.repeats, give)),
         "taken" => scale.taken.iter().for_each(|&keys| taken_in(keys, scale.repeats, give)),

@@ -1,0 +1,80 @@
+//! Runs a comparison with another library: reads the command line, prints each row as a line of
+//! JSON, and writes the results page.
+
+mod row;
+mod sample;
+
+use std::process::ExitCode;
+
+pub use row::{Bar, Row};
+pub use sample::{Sample, Statistic, cpu};
+
+/// Measures one part and gives each row to the callback. The flag asks for a quick run.
+pub type Measure = fn(&str, bool, &mut dyn FnMut(Row));
+
+pub struct Comparison {
+    /// The script that users run.
+    pub command: &'static str,
+    /// Parts that can be measured separately.
+    pub parts: &'static [&'static str],
+    pub measure: Measure,
+    pub statistic: Statistic,
+    /// The results page, up to the first row of its table.
+    pub head: &'static str,
+}
+
+impl Comparison {
+    /// Fails if a bar is missed.
+    pub fn run(&self) -> ExitCode {
+        let (mut quick, mut page, mut parts) = (false, None, self.parts.to_vec());
+        let mut args = std::env::args().skip(1);
+        while let Some(arg) = args.next() {
+            match arg.as_str() {
+                "quick" => quick = true,
+                "full" => quick = false,
+                "--page" => match args.next() {
+                    Some(file) => page = Some(file),
+                    None => return self.misuse("--page: expected a file"),
+                },
+                "--only" => match args.next().and_then(|a| self.parts.iter().find(|p| **p == a)) {
+                    Some(&part) => parts = vec![part],
+                    None => return self.misuse(&format!("--only: expected one of {parts:?}")),
+                },
+                "-h" | "--help" => {
+                    println!("{}", self.usage());
+                    return ExitCode::SUCCESS;
+                }
+                _ => return self.misuse(&format!("{arg:?}: expected quick, full or an option")),
+            }
+        }
+        let mut rows = Vec::new();
+        for part in parts {
+            (self.measure)(part, quick, &mut |row| {
+                println!("{}", row.json(self.statistic));
+                rows.push(row);
+            });
+        }
+        if let Some(file) = page
+            && let Err(error) = std::fs::write(&file, self.page(&rows))
+        {
+            eprintln!("{file}: {error}");
+            return ExitCode::FAILURE;
+        }
+        let missed = rows.iter().filter(|row| row.passes(self.statistic) == Some(false)).count();
+        eprintln!("{} rows, {missed} bars missed", rows.len());
+        if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    pub fn misuse(&self, what: &str) -> ExitCode {
+        eprintln!("{what}\n{}", self.usage());
+        ExitCode::from(2)
+    }
+
+    fn usage(&self) -> String {
+        format!("usage: {} [quick|full] [--only PART] [--page FILE]", self.command)
+    }
+
+    fn page(&self, rows: &[Row]) -> String {
+        rows.iter().fold(self.head.to_owned(), |page, row| page + &row.markdown(self.statistic))
+    }
+}
