@@ -1,15 +1,13 @@
-"""Starts an agent of Serf or of Tidings, gives it orders, and reads what it reports."""
+"""Starts an agent, gives it orders, and reads what it reports."""
 
 import asyncio
 import contextlib
 import json
-import re
+import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
-import msgpack
 from network import CONTROL_PORT, GOSSIP_PORT, Side
 
 # What happened (join, failed, leave, reap, update or event), and the name of the member or event.
@@ -42,6 +40,10 @@ class Agent(ABC):
                     return await self.list_members()
                 await asyncio.sleep(0.001)
         raise RuntimeError(f"{self.name} has ended with status {self.process.returncode}")
+
+    def cpu_seconds(self) -> float:
+        """The scheduler's count in nanoseconds, over all threads, including those that ended."""
+        return time.clock_gettime(~self.process.pid << 3 | 2)  # what clock_getcpuclockid returns
 
     @contextlib.asynccontextmanager
     async def send(self, request: bytes) -> AsyncIterator[asyncio.StreamReader]:
@@ -77,63 +79,6 @@ class Agent(ABC):
 
     @abstractmethod
     async def leave(self) -> None: ...
-
-
-class Serf(Agent):
-    """Its RPC stream delays member events by a second or more, so changes come from its log."""
-
-    log = asyncio.subprocess.PIPE
-
-    def arguments(self) -> list[str]:
-        addresses = [f"-bind={self.gossip}", f"-rpc-addr={self.control}"]
-        return ["agent", f"-node={self.name}", "-profile=lan", "-log-level=info", *addresses]
-
-    async def answers(self, command: str, *body: dict[str, Any]) -> AsyncGenerator[Any, None]:
-        handshake = [{"Command": "handshake", "Seq": 0}, {"Version": 1}]
-        messages = [*handshake, {"Command": command, "Seq": 1}, *body]
-        request = b"".join(msgpack.packb(it, use_bin_type=False) for it in messages)
-        unpacker = msgpack.Unpacker(unicode_errors="replace")
-        async with self.send(request) as reader:
-            while data := await reader.read(1 << 16):
-                unpacker.feed(data)
-                for answer in unpacker:
-                    if answer.get("Error"):
-                        raise Refused(f"{self.name}: {command}: {answer['Error']}")
-                    if answer.get("Seq") != 0:
-                        yield answer
-        raise ConnectionResetError(f"{self.name} has closed the connection")
-
-    async def call(self, command: str, *body: dict[str, Any]) -> None:
-        async with contextlib.aclosing(self.answers(command, *body)) as answers:
-            await anext(answers)
-
-    async def changes(self) -> AsyncIterator[Report]:
-        assert self.process.stdout
-        async for line in self.process.stdout:
-            if found := re.search(rb"serf: EventMember(\w+)(?: \(forced\))?: (\S+)", line):
-                yield found[1].decode().lower(), found[2].decode()
-
-    async def deliveries(self) -> AsyncIterator[Report]:
-        async for answer in self.answers("stream", {"Type": "*"}):
-            if answer.get("Event") == "user":
-                yield "event", answer["Name"]
-            for member in answer.get("Members", []):
-                yield answer["Event"].removeprefix("member-"), member["Name"]
-
-    async def list_members(self) -> None:
-        await self.call("members")
-
-    async def join(self, seed: Agent) -> None:
-        await self.call("join", {"Existing": [seed.gossip], "Replay": False})
-
-    async def set_tag(self, key: str, value: str) -> None:
-        await self.call("tags", {"Tags": {key: value}, "DeleteTags": []})
-
-    async def emit(self, name: str, payload: str) -> None:
-        await self.call("event", {"Name": name, "Payload": payload, "Coalesce": False})
-
-    async def leave(self) -> None:
-        await self.call("leave")
 
 
 class Tidings(Agent):
@@ -187,6 +132,3 @@ class Tidings(Agent):
 
     async def leave(self) -> None:
         await self.call("PUT /v1/agent/leave")
-
-
-SYSTEMS: dict[str, type[Agent]] = {"serf": Serf, "tidings": Tidings}

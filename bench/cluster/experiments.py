@@ -1,7 +1,6 @@
 """The experiments of bench/README.md. Each yields the values of its metrics."""
 
 import asyncio
-import os
 import random
 import signal
 from argparse import Namespace
@@ -36,8 +35,8 @@ async def idle(cluster: Cluster, options: Namespace) -> Values:
         await asyncio.sleep(options.secs)
         agent_seconds = (monotonic() - began) * len(agents)
         yield "cpu_ms_per_s_per_agent_mean", (sum(map(cpu_ms, agents)) - cpu) / agent_seconds
-        for name, count in network.traffic().items():
-            yield f"{name}_per_s_per_node", (count - traffic[name]) / agent_seconds
+        for rate in rates(cluster, traffic, began):
+            yield rate
     for agent in agents:
         words = Path(f"/proc/{agent.process.pid}/smaps_rollup").read_text().split()
         yield "rss_mib", int(words[words.index("Rss:") + 1]) / 1024
@@ -45,9 +44,7 @@ async def idle(cluster: Cluster, options: Namespace) -> Values:
 
 
 def cpu_ms(agent: Agent) -> float:
-    fields = Path(f"/proc/{agent.process.pid}/stat").read_text().rpartition(")")[2].split()
-    user, system = map(int, fields[11:13])
-    return (user + system) * 1000 / os.sysconf("SC_CLK_TCK")
+    return 1000 * agent.cpu_seconds()
 
 
 async def events(cluster: Cluster, options: Namespace) -> Values:
@@ -92,7 +89,8 @@ async def freezes(cluster: Cluster, options: Namespace) -> Values:
             for victim in victims:
                 victim.process.send_signal(order)
             await asyncio.sleep(seconds)
-    yield udp_rate(cluster, traffic, began)
+    for rate in rates(cluster, traffic, began):
+        yield rate
     await asyncio.sleep(AFTERMATH)
     yield FALSE_FAILURES, cluster.false_failures(victims)
 
@@ -104,15 +102,18 @@ async def loss(cluster: Cluster, options: Namespace) -> Values:
     for n in range(round(options.secs / 3)):
         await random.choice(cluster.agents).emit(f"lo{n:04}", PAYLOAD)
         await asyncio.sleep(3)
-    yield udp_rate(cluster, traffic, began)
+    for rate in rates(cluster, traffic, began):
+        yield rate
     network.heal()
     await asyncio.sleep(AFTERMATH)
     yield FALSE_FAILURES, cluster.false_failures()
 
 
-def udp_rate(cluster: Cluster, before: dict[str, int], began: float) -> tuple[str, float]:
-    sent = network.traffic()["udp_bytes"] - before["udp_bytes"]
-    return "udp_bytes_per_s_per_node", sent / (monotonic() - began) / len(cluster.agents)
+def rates(cluster: Cluster, before: dict[str, int], began: float) -> list[tuple[str, float]]:
+    """The bytes per second and agent since then, for UDP and for TCP."""
+    agent_seconds = (monotonic() - began) * len(cluster.agents)
+    sent = {name: count - before[name] for name, count in network.traffic().items()}
+    return [(f"{name}_per_s_per_node", count / agent_seconds) for name, count in sent.items()]
 
 
 async def partitions(cluster: Cluster, options: Namespace) -> Values:

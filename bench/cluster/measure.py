@@ -14,16 +14,18 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 import traceback
 from pathlib import Path
 from typing import Any
 
 import network
-from agents import SYSTEMS
+from agents import Agent, Tidings
 from cluster import Cluster
 from experiments import EXPERIMENTS
+from serf import Serf
 
-ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+SYSTEMS: dict[str, type[Agent]] = {"serf": Serf, "tidings": Tidings}
 
 
 def parse() -> argparse.Namespace:
@@ -34,6 +36,7 @@ def parse() -> argparse.Namespace:
     add("--nodes", type=int, required=True)
     add("--out", required=True)
     add("--runs", type=int, default=1, help="fresh clusters")
+    add("--delay", type=float, default=0, help="seconds to wait before the first run")
     add("--trials", type=int, default=1, help="repetitions in one cluster")
     add("--seed", type=int, default=random.randrange(1 << 30))
     add("--wall-limit", type=float, default=420, help="seconds after which a run has failed")
@@ -65,7 +68,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         finally:
             await cluster.kill(list(cluster.running))
     for name, values in metrics.items():
-        print(f"   {name}: median {statistics.median(values):.4g} of {len(values)}")
+        median = statistics.median(values)
+        print(f"   {options.system} {name}: median {median:.4g} of {len(values)}")
     return {"metrics": metrics, "notes": cluster.notes, "error": None}
 
 
@@ -94,12 +98,13 @@ def run_isolated(options: argparse.Namespace) -> bool:
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o755)
         command = [sys.executable, "-B", *sys.argv, "--binary", shutil.copy(binary, folder)]
-        # Other work on the machine should delay neither the agents nor their observer.
-        return subprocess.call(["nice", "-n", "-10", *ISOLATED, *command]) == 0
+        return network.call_isolated(command) == 0
 
 
 def main() -> int:
     options = parse()
+    if not options.binary:
+        time.sleep(options.delay)
     runs = [run_inside] if options.binary else [run_isolated] * options.runs
     failed = sum(not run(options) for run in runs)
     return min(failed, 1)

@@ -43,6 +43,13 @@ def run(command: str, text: str | None = None) -> str:
     return subprocess.check_output(command.split(), input=text, text=True)
 
 
+def call_isolated(command: list[str]) -> int:
+    """Runs a command in new network and process namespaces, so that it leaves nothing behind."""
+    unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # Other work on the machine should delay neither the agents nor their observer.
+    return subprocess.call(["nice", "-n", "-10", *unshare, *command])
+
+
 def create() -> None:
     if run("ip link show up"):
         raise RuntimeError("this network is in use: expected a new network namespace")

@@ -135,8 +135,9 @@ fn verdict((passed, of): (usize, usize)) -> String {
 }
 
 /// The pages that other targets of the Makefile write: name, subject and target.
-const MEASURED: [(&str, &str, &str); 7] = [
+const MEASURED: [(&str, &str, &str); 8] = [
     ("serf", "agents compared with Serf, on real sockets", "bench-readme"),
+    ("writes", "the cost of a write, compared with release 0.2", "bench-broadcast"),
     ("discovery", "service discovery with real agents", "bench-discovery"),
     ("core", "the core compared with foca", "bench-core"),
     ("state", "replicated state compared with chitchat and merkle-search-tree", "bench-state"),
