@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -95,12 +95,19 @@ fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-bench: build                ## compares real clusters of Serf and Tidings (needs root, serf, nft)
-	./bench/run
+# Rewrites the results page and the README, also after a missed target. bench/run builds the agent
+# unless TIDINGS_BIN names one.
+BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page docs/results/serf.md; status=$$?; \
+	REWRITE=1 $(CARGO) test --workspace --locked --test proto readme:: && exit $$status
 
-bench-readme: build         ## measures most rows of the README's comparison again, in about eight minutes
-	./bench/run readme --only "$(ONLY)" --page docs/results/serf.md; status=$$?; \
-		REWRITE=1 $(CARGO) test --workspace --locked --test proto readme:: && exit $$status
+bench:                      ## compares real clusters of Serf and Tidings, in three to four hours (needs root, serf, nft)
+	$(call BESIDE_SERF,full)
+
+bench-readme:               ## measures the rows of the README's comparison again, in about twelve minutes
+	$(call BESIDE_SERF,readme)
+
+bench-broadcast: build      ## the cost of a write, compared with release 0.2 (needs root, nft, perf, wrk); ONLY=disk for a part
+	./bench/broadcast/run $(if $(ONLY),--only $(ONLY))
 
 bench-state:                ## compares the replicated state with chitchat and merkle-search-tree
 	./bench/state/run --page docs/results/state.md

@@ -1,46 +1,45 @@
 #!/usr/bin/env python3
-"""Updates the section "The latest run" of docs/results/serf.md with the records in these files.
+"""Writes the records in these files into the table of docs/results/serf.md.
 
   bench/page.py docs/results/serf.md bench/results/FILE.jsonl
+
+Rows that were not measured again stay as they are, with their dates.
 """
 import datetime
 import json
 import pathlib
 import sys
 
-from compare import cell, judge, lines
+from compare import ROWS, cell, judge, lines
 
-LATEST, EARLIER = "## The latest run\n", "## The run of "
-
-# The names that the page gives to the rows of compare.py. The README's table looks them up.
-NAMES = {
-    "idle CPU, ms/s per agent": "idle CPU per agent, ms/s",
-    "idle RSS, MiB": "RSS, MiB",
-    "idle PSS, MiB": "PSS, MiB",
-    "idle UDP, B/s per agent": "idle UDP with headers, B/s per node",
-    "join at once, all know all, s": "all join one seed at once, all list all, s",
-    "event at all, ms": "event at all, ms",
-    "kill -9 known to all, s": "`kill -9`: all report, s",
-}
+RULE = "|---:|---|---|---|---:|---|\n"
 
 
-def section(records, day, old):
-    """Rows that were not measured again stay as they are in the old section."""
-    rows = {tuple(line.split(" | ")[:2]): line for line in old.splitlines() if line.startswith("|")}
+def place(cells):
+    """The size of the README comes first. Within a size, rows have the order of compare.py."""
+    nodes, name = int(cells[0]), cells[1]
+    # A name may begin with a variant, so the longest matching end identifies the row.
+    row = max((row for row in ROWS if name.endswith(row.text)), key=lambda row: len(row.text))
+    return nodes != 100, nodes, ROWS.index(row), len(name), name
+
+
+def table(records, day, old):
+    rows = {tuple(cells[:2]): cells for cells in (line[2:-2].split(" | ") for line in old.splitlines())}
     for name, nodes, theirs, ours, row in lines(records):
-        if name in NAMES and theirs and ours:
+        key = (str(nodes), name)
+        # A run of Tidings alone does not replace a comparison.
+        if ours and (theirs or key not in rows or rows[key][2] == cell([])):
             ratio, _, _ = judge(row._replace(ratio=None), theirs, ours)
-            key = ("| %d" % nodes, NAMES[name])
-            rows[key] = " | ".join([*key, cell(theirs), cell(ours), ratio, day]) + " |"
-    return LATEST + "\n`make bench-readme` measures these rows.\n\n" + "\n".join(rows.values()) + "\n\n"
+            rows[key] = [*key, cell(theirs), cell(ours), ratio, day]
+    return "\n".join("| %s |" % " | ".join(cells) for cells in sorted(rows.values(), key=place))
 
 
 def main(page, *files):
     records = [json.loads(line) for file in files for line in file.read_text().splitlines()]
     day = datetime.date.fromtimestamp(files[-1].stat().st_mtime).isoformat()
-    old = page.read_text()
-    start, end = old.index(LATEST), old.index(EARLIER)
-    page.write_text(old[:start] + section(records, day, old[start:end]) + old[end:])
+    before, rest = page.read_text().split(RULE)
+    old, after = rest.split("\n\n", 1)
+    page.write_text(before + RULE + table(records, day, old) + "\n\n" + after)
 
 
 if __name__ == "__main__":
