@@ -22,6 +22,7 @@ pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
+#[doc(hidden)]
 pub(crate) mod trials;
 
 use std::ops::Range;
