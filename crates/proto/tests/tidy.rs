@@ -226,26 +226,68 @@ fn every_module_begins_with_a_description() {
     report("a module starts with `//!`", findings.map(|s| s.at(1, "no `//!`")).collect());
 }
 
-/// The components of a node, with the contexts that each must not use, because it would call
-/// upwards.
-const COMPONENTS: [(&str, &[&str]); 3] = [
-    ("gossip", &["Node", "SwimCx", "ReplicaCx"]),
-    ("swim", &["Node", "ReplicaCx"]),
-    ("replica", &["Node"]),
+/// The parts of a node, lowest first, each with its state. All other files are the router.
+const COMPONENTS: [(&str, &str); 7] = [
+    ("env", "Env"),
+    ("gossip", "Gossip"),
+    ("swim", "Swim"),
+    ("replica", "Replica"),
+    ("receipts", "Receipts"),
+    ("aggregates", "Aggregates"),
+    ("lifecycle", "Lifecycle"),
 ];
 
+/// The files of the components, each with its place in [`COMPONENTS`].
+fn component_sources() -> impl Iterator<Item = (usize, Source)> {
+    sources("crates/proto/src/node").into_iter().filter_map(|source| {
+        let name = first_word(source.path.trim_start_matches("crates/proto/src/node/"));
+        Some((COMPONENTS.iter().position(|&(component, _)| component == name)?, source))
+    })
+}
+
 #[test]
-fn components_call_downwards_only() {
+fn components_name_only_those_below_them() {
     let mut findings = Vec::new();
-    for (component, above) in COMPONENTS {
-        let files = sources(&format!("crates/proto/src/node/{component}"));
-        assert!(!files.is_empty(), "{component} is a folder");
-        for (source, (n, line)) in files.iter().flat_map(|s| s.code().map(move |line| (s, line))) {
-            let mut words = line.split(|c: char| c != '_' && !c.is_ascii_alphanumeric());
-            findings.extend(words.find(|word| above.contains(word)).map(|word| source.at(n, word)));
+    for (rank, source) in component_sources() {
+        let is_top = source.path.ends_with("/mod.rs") || source.path.matches('/').count() == 4;
+        for (n, line) in source.code() {
+            let parents = line.split("super::").skip(1).filter(|_| is_top);
+            for named in line.split("crate::node::").skip(1).chain(parents).map(first_word) {
+                if !COMPONENTS[..=rank].iter().any(|&(below, _)| below == named) {
+                    findings.push(source.at(n, line));
+                }
+            }
         }
     }
-    report("a component never names the node or a component above it", findings);
+    report("a component never names the router or a component above it", findings);
+}
+
+#[test]
+fn components_keep_their_fields_private() {
+    let mut findings = Vec::new();
+    for (rank, source) in component_sources().filter(|&(rank, _)| rank > 0) {
+        let start = format!("struct {} {{", COMPONENTS[rank].1);
+        let fields = source.code().skip_while(|(_, line)| !line.ends_with(&start)).skip(1);
+        let public = fields.take_while(|(_, line)| *line != "}").filter(|it| it.1.contains("pub"));
+        findings.extend(public.map(|(n, line)| source.at(n, line)));
+    }
+    report("other parts use methods", findings);
+}
+
+#[test]
+fn the_protocol_only_writes_metrics() {
+    let mut findings = Vec::new();
+    for source in sources("crates/proto/src/node") {
+        for (n, line) in source.code() {
+            for (at, _) in line.match_indices("stats.").chain(line.match_indices("stats()")) {
+                let adds = line[at..].split(' ').nth(1) == Some("+=");
+                if !adds && !line[..at].ends_with("&mut self.env.") {
+                    findings.push(source.at(n, line));
+                }
+            }
+        }
+    }
+    report("a change of a counter must not change the protocol", findings);
 }
 
 #[test]

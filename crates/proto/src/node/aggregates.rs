@@ -5,17 +5,22 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::packets::BytesFor;
-use super::{Node, reply};
 use crate::aggregation::message::{AverageExchange, Component};
 use crate::aggregation::tally::{Outcome, Tally, rounds_of_epoch};
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
+use crate::config::Config;
 use crate::flow::budget::Traffic;
 use crate::io::{CommandError, CommandId, Contribution, Reply};
 use crate::limits::{AGGREGATE_NAME_BYTES_MAX, AGGREGATES_MAX};
 use crate::membership::table::{ME, Slot};
+use crate::node::env::BytesFor;
+use crate::node::env::Env;
+use crate::node::env::Usage;
+use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::replica::Replica;
+use crate::node::swim::Swim;
 use crate::peers;
 use crate::wire::frame::kind;
 
@@ -26,33 +31,62 @@ const RETRIES_PER_ROUND: usize = 2;
 const EPOCHS_KEPT: u32 = 10;
 
 #[derive(Debug)]
-pub(super) struct Aggregates {
+pub(crate) struct Aggregates {
     tallies: BTreeMap<Box<str>, Tally>,
     rng: Rng,
-    pub(super) next: Time,
+    next: Time,
 }
 
 impl Aggregates {
-    pub(super) fn new(seed: &[u8; 32]) -> Aggregates {
+    pub(crate) fn new(seed: &[u8; 32]) -> Aggregates {
         let rng = Rng::fork(seed, "aggregates");
         Aggregates { tallies: BTreeMap::new(), rng, next: Time::NEVER }
     }
 
-    pub(super) fn next_deadline(&self) -> Time {
+    pub(crate) fn next_deadline(&self) -> Time {
         self.next
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.tallies.len()
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::of("aggregates", self.tallies.len(), AGGREGATES_MAX)
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    /// Removes the contribution of a member that has failed or left.
+    pub(crate) fn on_member_down(&mut self, peer: NodeId) {
+        self.tallies.values_mut().for_each(|tally| tally.remove_peer(peer));
+    }
+
+    pub(crate) fn on_new_settings(&mut self, older: &Config, env: &mut Env) {
+        if env.config.aggregate_interval < older.aggregate_interval {
+            env.shorten(&mut self.next, env.config.aggregate_interval);
+        }
+    }
+
+    /// The current estimate of an aggregate.
+    pub(crate) fn outcome(&self, name: &str, population: usize, now: Time) -> Option<Outcome> {
+        Some(self.tallies.get(name)?.outcome(population, now))
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.tallies.keys().map(|name| &**name)
     }
 }
 
-impl Node {
-    pub(super) fn contribute(
+/// The aggregates component, and what it uses of the others.
+pub(crate) struct AggregatesCx<'a> {
+    pub env: &'a mut Env,
+    pub gossip: &'a mut Gossip,
+    pub swim: &'a Swim,
+    pub replica: &'a Replica,
+    pub aggregates: &'a mut Aggregates,
+}
+
+impl AggregatesCx<'_> {
+    fn gossip(&mut self) -> GossipCx<'_> {
+        self.swim.gossip(self.env, self.gossip, self.replica)
+    }
+
+    pub(crate) fn contribute(
         &mut self,
         command: CommandId,
         name: String,
@@ -67,7 +101,7 @@ impl Node {
                     if first {
                         // Other members may have started newer epochs that this node did not hear
                         // of.
-                        let (epoch, size) = (tally.epoch() + 1, self.swim.table.live().len() + 1);
+                        let (epoch, size) = (tally.epoch() + 1, self.swim.table().live().len() + 1);
                         tally.next(epoch, self.env.id, size, now);
                     }
                 }
@@ -80,7 +114,7 @@ impl Node {
             self.aggregates.next = self.aggregates.next.min(now);
             Reply::Done
         });
-        reply(&mut self.env.out, command, result);
+        self.env.reply(command, result);
     }
 
     fn may_contribute(&self, name: &str, own: Option<Contribution>) -> Result<(), CommandError> {
@@ -104,13 +138,13 @@ impl Node {
         }
     }
 
-    pub(super) fn run_aggregates(&mut self) {
+    pub(crate) fn run_timers(&mut self) {
         let now = self.env.now.mono;
         if self.aggregates.next > now {
             return;
         }
         let mut tallies = std::mem::take(&mut self.aggregates.tallies);
-        let population = self.swim.table.live().len() + 1;
+        let population = self.swim.table().live().len() + 1;
         tallies.retain(|_, tally| self.keep(tally, population));
         if !tallies.is_empty() && self.gossip.budget_allows(Traffic::State) {
             self.exchange_round(&mut tallies);
@@ -141,10 +175,10 @@ impl Node {
 
     fn exchange_round(&mut self, tallies: &mut BTreeMap<Box<str>, Tally>) {
         let mut chosen: Vec<Slot> = Vec::new();
-        let table = &self.swim.table;
+        let table = self.swim.table();
         let is_me = |slot| table.addr(slot) == table.addr(ME);
         peers::uniform(table, 1, &mut self.aggregates.rng, is_me, &mut chosen);
-        let chosen = chosen.first().map(|&slot| self.swim.table.id(slot));
+        let chosen = chosen.first().map(|&slot| self.swim.table().id(slot));
         let mut asks: BTreeMap<NodeId, Vec<AverageExchange>> = BTreeMap::new();
         for (name, tally) in tallies.iter_mut().filter(|(_, tally)| tally.is_in_progress()) {
             for part in tally.parts().collect::<Vec<Component>>() {
@@ -160,9 +194,9 @@ impl Node {
         }
         for (peer, asks) in asks {
             if let Some(slot) =
-                self.swim.table.find(peer).filter(|&slot| self.swim.table.is_live(slot))
+                self.swim.table().find(peer).filter(|&slot| self.swim.table().is_live(slot))
             {
-                self.send_exchanges(kind::AGGREGATE, &asks, self.swim.table.addr(slot));
+                self.send_exchanges(kind::AGGREGATE, &asks, self.swim.table().addr(slot));
             }
         }
     }
@@ -187,18 +221,19 @@ impl Node {
     }
 
     /// Answers a peer's request for an exchange.
-    pub(super) fn on_exchange_request(
+    pub(crate) fn on_exchange_request(
         &mut self,
         asked: AverageExchange,
         sender: NodeId,
         from: SocketAddr,
     ) {
         let now = self.env.now.mono;
-        let live = self.swim.table.find(sender).is_some_and(|slot| self.swim.table.is_live(slot));
+        let live =
+            self.swim.table().find(sender).is_some_and(|slot| self.swim.table().is_live(slot));
         if !live || asked.values.is_empty() {
             return;
         }
-        let population = self.swim.table.live().len() + 1;
+        let population = self.swim.table().live().len() + 1;
         let full = self.aggregates.tallies.len() >= AGGREGATES_MAX;
         let tally = match self.aggregates.tallies.get_mut(&asked.name) {
             Some(tally) => tally,
@@ -233,8 +268,8 @@ impl Node {
         }
     }
 
-    pub(super) fn on_exchange_answer(&mut self, answer: &AverageExchange, sender: NodeId) {
-        let population = self.swim.table.live().len() + 1;
+    pub(crate) fn on_exchange_answer(&mut self, answer: &AverageExchange, sender: NodeId) {
+        let population = self.swim.table().live().len() + 1;
         let Some(tally) = self.aggregates.tallies.get_mut(&answer.name) else { return };
         if answer.epoch > tally.epoch() {
             tally.next(answer.epoch, self.env.id, population, self.env.now.mono);
@@ -243,19 +278,8 @@ impl Node {
         }
     }
 
-    /// Removes the contribution of a member that has failed or left.
-    pub(super) fn remove_from_aggregates(&mut self, peer: NodeId) {
-        self.aggregates.tallies.values_mut().for_each(|tally| tally.remove_peer(peer));
-    }
-
-    /// The current estimate of an aggregate.
-    pub(super) fn aggregate(&self, name: &str) -> Option<Outcome> {
-        let tally = self.aggregates.tallies.get(name)?;
-        Some(tally.outcome(self.swim.table.live().len() + 1, self.env.now.mono))
-    }
-
     /// The approximate duration of an epoch.
-    pub(super) fn aggregate_epoch(&self) -> Duration {
-        self.env.config.aggregate_interval * rounds_of_epoch(self.swim.table.live().len() + 1)
+    fn aggregate_epoch(&self) -> Duration {
+        self.env.config.aggregate_interval * rounds_of_epoch(self.swim.table().live().len() + 1)
     }
 }

@@ -59,7 +59,7 @@ impl Alone {
             gossip: Gossip::new(&config, &seed, now.mono),
             swim: Swim::new(&config, me.id, &seed, own, now.mono),
             replica: Replica::new(&config, me.id, &seed, store, &Recovered::default(), now),
-            env: Env::new(config, key, me, &Recovered::default(), now),
+            env: Env::new(config, key, me, &seed, &Recovered::default(), now),
         }
     }
 
@@ -79,8 +79,7 @@ impl Alone {
         );
         let (mut facts, precedence) = record.expect("a short name");
         change(&mut facts);
-        let facts = self.swim.facts.intern(facts);
-        self.swim.table.insert(facts, precedence, self.env.now.mono, &mut self.swim.rng_probe)
+        self.swim.insert(facts, precedence, self.env.now.mono)
     }
 
     /// Advances the clock. Timers do not run until the test calls them.
@@ -90,12 +89,7 @@ impl Alone {
     }
 
     pub(crate) fn gossip(&mut self) -> GossipCx<'_> {
-        GossipCx {
-            env: &mut self.env,
-            gossip: &mut self.gossip,
-            swim: &self.swim,
-            replica: &self.replica,
-        }
+        self.swim.gossip(&mut self.env, &mut self.gossip, &self.replica)
     }
 
     /// Writes a key of the keyspace `kv`.
@@ -109,7 +103,7 @@ impl Alone {
             env: &mut self.env,
             gossip: &mut self.gossip,
             swim: &mut self.swim,
-            replica: &self.replica,
+            state: &self.replica,
         }
     }
 

@@ -1,18 +1,19 @@
 //! Dispatches user commands to the component that executes them.
 
-use super::packets::BytesFor;
-use super::{Node, Phase, reply};
+use super::Node;
+use super::env::BytesFor;
+use super::env::Phase;
 use crate::io::{Command, CommandError, CommandId, Input, Reply};
 use crate::state::flag;
 
 impl Node {
     pub(super) fn on_command(&mut self, id: CommandId, command: Command) {
-        if matches!(self.env.phase, Phase::Left | Phase::Leaving(_)) {
-            return reply(&mut self.env.out, id, Err(CommandError::Left));
+        if matches!(self.env.phase, Phase::Left | Phase::Leaving) {
+            return self.env.reply(id, Err(CommandError::Left));
         }
         let result = match command {
-            Command::Join { addrs, retry } => return self.join(Some(id), addrs, retry),
-            Command::Leave => return self.leave(id),
+            Command::Join { addrs, retry } => return self.lifecycle().join(Some(id), addrs, retry),
+            Command::Leave => return self.lifecycle().leave(id),
             Command::Write { keyspace, .. }
             | Command::WriteWith { keyspace, .. }
             | Command::Update { keyspace, .. }
@@ -21,7 +22,7 @@ impl Node {
                 Err(CommandError::Reserved { keyspace: flag::KEYSPACE.to_owned() })
             }
             Command::Contribute { name, own } => {
-                return self.contribute(id, name, own);
+                return self.aggregates().contribute(id, name, own);
             }
             Command::Flag { name, change } => {
                 return self.replica().change_flag(id, name, change);
@@ -36,10 +37,10 @@ impl Node {
                 return self.replica().update(id, keyspace, key, kind, operation);
             }
             Command::Await { what, need, durable, timeout } => {
-                return self.await_members(id, what, need, durable, timeout);
+                return self.receipts().await_members(id, what, need, durable, timeout);
             }
             Command::Trace { keyspace, key, timeout } => {
-                return self.trace(id, &keyspace, &key, timeout);
+                return self.receipts().trace(id, &keyspace, &key, timeout);
             }
             Command::CatchUp { keyspace, session, wait } => {
                 return self.replica().catch_up(id, &keyspace, session, wait);
@@ -61,11 +62,11 @@ impl Node {
             }
             Command::SetTags { set, unset } => self.set_tags(set, unset),
             Command::Emit { name, payload } => self.replica().emit(name, payload),
-            Command::SetSeeds { addrs } => self.set_seeds(addrs),
-            Command::AwaitSeeds => self.await_seeds(),
+            Command::SetSeeds { addrs } => self.lifecycle().set_seeds(addrs),
+            Command::AwaitSeeds => self.lifecycle().await_seeds(),
             Command::Configure { config } => self.configure(*config),
         };
-        reply(&mut self.env.out, id, result);
+        self.env.reply(id, result);
     }
 
     /// Handles input that arrives before the reserved numbers are on disk. The node cannot answer
@@ -79,23 +80,21 @@ impl Node {
         }
         if let Input::Command { id, command } = input {
             if let Command::Join { addrs, retry: true } = command {
-                self.remember_seeds(&addrs);
-                self.search(&addrs, false);
-                return reply(&mut self.env.out, id, Ok(Reply::Joined { contacted: 0 }));
+                return self.lifecycle().join(Some(id), addrs, true);
             }
             if let Command::SetSeeds { addrs } = command {
-                let set = self.set_seeds(addrs);
-                return reply(&mut self.env.out, id, set);
+                let set = self.lifecycle().set_seeds(addrs);
+                return self.env.reply(id, set);
             }
             if command == Command::AwaitSeeds {
-                let awaited = self.await_seeds();
-                return reply(&mut self.env.out, id, awaited);
+                let awaited = self.lifecycle().await_seeds();
+                return self.env.reply(id, awaited);
             }
             if let Command::Expect { keyspace, policy } = command {
                 let expected = self.replica().expect_policy(keyspace, policy);
-                return reply(&mut self.env.out, id, expected);
+                return self.env.reply(id, expected);
             }
-            reply(&mut self.env.out, id, Err(CommandError::NotSynced));
+            self.env.reply(id, Err(CommandError::NotSynced));
         }
     }
 

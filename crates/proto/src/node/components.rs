@@ -1,81 +1,127 @@
-//! Creates the contexts of the components and delivers their notices.
+//! Creates the contexts of the components, runs their timers and delivers their notices.
 
-use std::net::SocketAddr;
-
-use super::Node;
+use super::aggregates::AggregatesCx;
+use super::env::Phase;
 use super::gossip::GossipCx;
+use super::lifecycle::LifecycleCx;
+use super::receipts::ReceiptsCx;
 use super::replica::ReplicaCx;
-use super::replica::sync::PeerReport;
 use super::swim::{MemberNotice, SwimCx};
-use crate::base::id::NodeId;
-use crate::detection::message::StateSummary;
+use super::{Node, housekeeping_interval};
+use crate::base::time::Time;
 
 impl Node {
     pub(super) fn gossip(&mut self) -> GossipCx<'_> {
-        GossipCx {
-            env: &mut self.env,
-            gossip: &mut self.gossip,
-            swim: &self.swim,
-            replica: &self.replica,
-        }
+        self.swim.gossip(&mut self.env, &mut self.gossip, &self.replica)
     }
 
     pub(super) fn swim(&mut self) -> SwimCx<'_> {
-        SwimCx {
-            env: &mut self.env,
-            gossip: &mut self.gossip,
-            swim: &mut self.swim,
-            replica: &self.replica,
+        let Node { env, gossip, swim, replica, .. } = self;
+        SwimCx { env, gossip, swim, state: replica }
+    }
+
+    pub(super) fn replica(&mut self) -> ReplicaCx<'_> {
+        let Node { env, gossip, swim, replica, .. } = self;
+        ReplicaCx { env, gossip, swim, replica }
+    }
+
+    pub(super) fn receipts(&mut self) -> ReceiptsCx<'_> {
+        let Node { env, gossip, swim, replica, receipts, .. } = self;
+        ReceiptsCx { env, gossip, swim, replica, receipts }
+    }
+
+    pub(super) fn aggregates(&mut self) -> AggregatesCx<'_> {
+        let Node { env, gossip, swim, replica, aggregates, .. } = self;
+        AggregatesCx { env, gossip, swim, replica, aggregates }
+    }
+
+    pub(super) fn lifecycle(&mut self) -> LifecycleCx<'_> {
+        let Node { env, gossip, swim, replica, receipts, lifecycle, .. } = self;
+        LifecycleCx { env, gossip, swim, replica, receipts, lifecycle }
+    }
+
+    /// Whether a timer is due or a component may have to react to a change of the state. Updates
+    /// the deadline on the way. Most packets leave nothing to do.
+    pub(super) fn has_work(&mut self) -> bool {
+        let now = self.env.now.mono;
+        if self.deadline <= now || self.env.phase != Phase::Running {
+            return true;
+        }
+        self.deadline = self.compute_deadline();
+        self.deadline <= now
+            || self.lifecycle.follows_state()
+            || !self.receipts.is_idle()
+            || self.replica.follows_state(&self.env.config, now)
+    }
+
+    pub(super) fn compute_deadline(&self) -> Time {
+        match self.env.phase {
+            Phase::Starting => self.replica.next_disk_retry(),
+            Phase::Left => Time::NEVER,
+            Phase::Running | Phase::Leaving => (self.swim.next_deadline())
+                .min(self.lifecycle.next_deadline())
+                .min(self.replica.next_deadline())
+                .min(self.receipts.next_deadline())
+                .min(self.aggregates.next_deadline())
+                .min(self.housekeeping)
+                .min(self.gossip.next_deadline()),
         }
     }
 
-    /// Delivers the notices of `swim` and `replica` to the components that they concern.
+    /// Gossip comes last, so that it sends what the others have just produced.
+    pub(super) fn run_timers(&mut self) {
+        let now = self.env.now.mono;
+        match self.env.phase {
+            Phase::Starting => return self.replica().retry_disk(),
+            Phase::Left => return self.replica().cancel_readers(),
+            Phase::Running | Phase::Leaving => {}
+        }
+        self.lifecycle().run_leaving();
+        if self.swim.next_deadline() <= now {
+            self.swim().run_timers();
+            self.deliver_notices();
+        }
+        self.lifecycle().run_joins();
+        self.replica().run_sync_timers();
+        self.swim().run_comparison();
+        self.receipts().run_timers();
+        self.replica().run_timers();
+        self.aggregates().run_timers();
+        if self.housekeeping <= now {
+            self.housekeeping = now + housekeeping_interval(&self.env.config);
+            self.swim().remove_departed();
+            self.replica().keep_house();
+            self.swim().keep_house();
+            self.lifecycle().remove_unmet();
+            self.deliver_notices();
+        }
+        if self.gossip.next_deadline() <= now {
+            self.replica().run_gossip_round();
+        }
+    }
+
+    /// Delivers the notices of `swim` and `replica` to the components above them.
     #[inline]
     pub(super) fn deliver_notices(&mut self) {
-        if !self.replica.taken.is_empty() || !self.swim.notices.is_empty() {
+        if self.replica.has_notices() || self.swim.has_notices() {
             self.deliver_pending_notices();
         }
     }
 
     #[inline(never)] // keeps the check above small: it runs after every frame
     fn deliver_pending_notices(&mut self) {
-        for (peer, in_sync) in std::mem::take(&mut self.replica.taken) {
-            self.on_state_received(peer, in_sync);
+        for (peer, in_sync) in self.replica.take_notices() {
+            self.lifecycle().on_state_received(peer, in_sync);
         }
-        for notice in std::mem::take(&mut self.swim.notices) {
+        for notice in self.swim.take_notices() {
             match notice {
-                MemberNotice::Added(slot) => self.receipts.peer_fingerprints.clear(slot as usize),
+                MemberNotice::Added(slot) => self.receipts.on_member_added(slot),
                 MemberNotice::MayWrite(id) => self.replica().restore_writer(id),
                 MemberNotice::Failed(facts) => self.replica().on_member_failed(&facts),
-                MemberNotice::Down(id) => self.remove_from_aggregates(id),
-                MemberNotice::Removed(id) => {
-                    self.replica.events.abandon(id);
-                    self.replica.sync.cursors.remove(&id);
-                }
-                MemberNotice::NameLost(holder) => self.leave_after_conflict(holder),
+                MemberNotice::Down(id) => self.aggregates.on_member_down(id),
+                MemberNotice::Removed(id) => self.replica.on_member_removed(id),
+                MemberNotice::NameLost(holder) => self.lifecycle().leave_after_conflict(holder),
             }
         }
-    }
-
-    pub(super) fn replica(&mut self) -> ReplicaCx<'_> {
-        ReplicaCx {
-            env: &mut self.env,
-            gossip: &mut self.gossip,
-            swim: &mut self.swim,
-            replica: &mut self.replica,
-        }
-    }
-
-    /// Compares the fingerprints that came with a ping or an ack with ours, and starts a sync if
-    /// they differ for too long.
-    pub(super) fn compare_fingerprints(
-        &mut self,
-        peer: NodeId,
-        addr: SocketAddr,
-        report: PeerReport,
-    ) -> Option<StateSummary> {
-        let (PeerReport::Ping(fingerprints) | PeerReport::Ack(fingerprints, _)) = report;
-        self.note_peer_fingerprint(peer, fingerprints);
-        self.replica().compare(peer, addr, report)
     }
 }

@@ -1,9 +1,10 @@
-//! Receives datagrams, dispatches their frames, and runs the gossip rounds.
+//! Receives datagrams and dispatches their frames.
 
 use std::net::SocketAddr;
 
+use super::Node;
+use super::env::{Handled, Phase, Source};
 use super::gossip::admission::{RateLimitKey, Usefulness, is_update};
-use super::{Node, Phase};
 use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
 use crate::config::Damping;
@@ -14,7 +15,6 @@ use crate::dissemination::interest::Interest;
 use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{MemberRange, TreeAck};
-use crate::flow::budget::Traffic;
 use crate::io::Alarm;
 use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
@@ -25,36 +25,12 @@ use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::{self, Unreadable};
 
-/// How a record or an entry arrived. That decides how far it is trusted and whether it is
-/// forwarded.
+/// Why a packet was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// In a gossip packet from this sender.
-    Gossip(NodeId),
-    /// During a sync. It may be old, so only nodes that have been members for a while forward it.
-    Sync,
-    /// While this node joins. All others know it already, so it is not forwarded.
-    Joining,
-}
-
-/// A flag in the queue key of a member update: only the incarnation changed, so a short refutation
-/// is sent instead of the record.
-pub(super) const REFUTATION_FLAG: u64 = 1 << 32;
-
-/// What bytes are used for. Each purpose has its own counter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BytesFor {
-    Probe,
-    Repeat,
-    Heartbeats,
-    Gossip,
-    Join,
-    Receipts,
-    Aggregates,
-    Digest,
-    Sketch,
-    Delta,
-    Pull,
+pub(super) enum Dropped {
+    /// It belongs to another cluster.
+    Foreign,
+    Invalid,
 }
 
 impl Node {
@@ -90,7 +66,7 @@ impl Node {
         sealed_by: Option<NodeId>,
         bytes: &[u8],
     ) -> Usefulness {
-        let Some((sender, body)) = self.open_packet(bytes, sealed_by, from) else {
+        let Ok((sender, body)) = self.open_packet(bytes, sealed_by, from) else {
             return Usefulness::Nothing;
         };
         if sender == self.env.id {
@@ -122,8 +98,7 @@ impl Node {
     ) -> Result<Usefulness, DecodeError> {
         let mut trail = None;
         let (mut known, mut known_bytes) = (0, 0);
-        let (mut fresh, before) = (0, self.duplicates_received() + self.updates_rejected());
-        let mut probing = false;
+        let (mut has_updates, mut new, mut probing) = (false, false, false);
         let mut requests = 0;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
@@ -142,36 +117,34 @@ impl Node {
                 known_bytes += body.len() as u64;
                 continue;
             }
-            fresh += u64::from(is_update(kind));
+            has_updates |= is_update(kind);
             probing |= matches!(kind, kind::PING | kind::SHORT_PING | kind::PING_REQ | kind::ACK);
             if let Some(trail) = trail.take() {
                 self.gossip.provenance =
                     Provenance::decode(trail, self.env.now.mono, self.swim.one_way_delay(sender))?;
             }
             let via = Source::Gossip(sender);
-            if about.is_some_and(|(slot, claim)| self.swim().apply_incarnation(slot, claim, via)) {
-                self.gossip.provenance = Provenance::NONE;
-                continue;
+            let raise = |(slot, claim)| self.swim().apply_incarnation(slot, claim, via);
+            let handled = match about.and_then(raise) {
+                Some(handled) => {
+                    self.gossip.provenance = Provenance::NONE;
+                    handled
+                }
+                None => self.on_frame(kind, body, sender, from)?,
+            };
+            new |= is_update(kind) && handled == Handled::Fresh;
+            if handled == Handled::Duplicate {
+                self.env.stats.bytes_duplicate += body.len() as u64;
             }
-            let before = self.duplicates_received();
-            self.on_frame(kind, body, sender, from)?;
-            let again = self.duplicates_received() > before;
-            self.env.stats.bytes_duplicate += if again { body.len() as u64 } else { 0 };
         }
-        let new = fresh > self.duplicates_received() + self.updates_rejected() - before;
         self.env.stats.updates_duplicate += known;
         self.env.stats.bytes_duplicate += known_bytes;
-        let has_updates = known + fresh > 0;
+        has_updates |= known > 0;
         Ok(if has_updates && !new || probing && !has_updates {
             Usefulness::Nothing
         } else {
             Usefulness::Useful
         })
-    }
-
-    /// The number of updates rejected so far because of rate limits or timestamps in the future.
-    fn updates_rejected(&self) -> u64 {
-        self.env.stats.limited_writes + self.env.stats.limited_rises + self.env.stats.entry_future
     }
 
     /// The member that an update is about, and what it says. `None` if the update carries new facts
@@ -183,7 +156,7 @@ impl Node {
             kind::REFUTATION => Refutation::decode(body).ok()?.claim(),
             _ => return None,
         };
-        let slot = self.swim.table.find_same_facts(short, claim).filter(|&slot| slot != ME)?;
+        let slot = self.swim.table().find_same_facts(short, claim).filter(|&slot| slot != ME)?;
         Some((slot, claim))
     }
 
@@ -192,14 +165,7 @@ impl Node {
     #[inline]
     fn is_duplicate(&self, slot: Slot, claim: Precedence) -> bool {
         let uncounted = matches!(self.env.config.damping, Damping::Sends | Damping::Age);
-        uncounted && self.swim.table.is_known(slot, claim)
-    }
-
-    /// The number of duplicate updates received so far.
-    fn duplicates_received(&self) -> u64 {
-        self.env.stats.updates_duplicate
-            + self.env.stats.entries_stale
-            + self.env.stats.events_duplicate
+        uncounted && self.swim.table().is_known(slot, claim)
     }
 
     /// Checks the header and the checksum, and counts why a packet is dropped.
@@ -208,13 +174,13 @@ impl Node {
         bytes: &'a [u8],
         sealed_by: Option<NodeId>,
         from: SocketAddr,
-    ) -> Option<(NodeId, &'a [u8])> {
+    ) -> Result<(NodeId, &'a [u8]), Dropped> {
         match packet::open(bytes, &self.env.key) {
             Ok((sender, _)) if sealed_by.is_some_and(|id| id != sender) => {
                 self.env.stats.drop_impersonated += 1;
-                None
+                Err(Dropped::Invalid)
             }
-            Ok(opened) => Some(opened),
+            Ok(opened) => Ok(opened),
             Err(reason) => {
                 match reason {
                     Unreadable::Truncated => self.env.stats.drop_truncated += 1,
@@ -223,9 +189,10 @@ impl Node {
                     Unreadable::ForeignCluster => {
                         self.env.stats.drop_foreign_cluster += 1;
                         self.env.alarm(Alarm::ForeignCluster { from });
+                        return Err(Dropped::Foreign);
                     }
                 }
-                None
+                Err(Dropped::Invalid)
             }
         }
     }
@@ -237,19 +204,20 @@ impl Node {
         body: &[u8],
         sender: NodeId,
         from: SocketAddr,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Handled, DecodeError> {
         let from = match self.swim.address_of(sender) {
             None if adds_state(kind) && !self.swim.knows(sender) => {
                 self.env.stats.drop_unproven += 1;
-                return Ok(());
+                return Ok(Handled::Fresh);
             }
             _ if !needs_member(kind) => from,
             Some(address) => address,
             None => {
                 self.env.stats.drop_unproven += 1;
-                return Ok(());
+                return Ok(Handled::Fresh);
             }
         };
+        let mut handled = Handled::Fresh;
         match kind {
             kind::PING => self.on_ping(Ping::decode(body)?, sender, from),
             kind::SHORT_PING => self.on_ping(Ping::decode_short(body, self.env.id)?, sender, from),
@@ -260,18 +228,20 @@ impl Node {
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
             kind::BRANCH => {
                 self.replica.branches.handed = Some((MemberRange::decode(body)?, from));
-                return Ok(());
+                return Ok(Handled::Fresh);
             }
             kind::BRANCH_TAKEN => {
                 self.replica().on_tree_ack(TreeAck::decode(body)?, sender);
             }
-            kind::ASK => self.on_receipt_request(ReceiptRequest::decode(body)?, sender, from),
-            kind::ANSWER => self.on_receipt_answer(Answer::decode(body)?, sender),
+            kind::ASK => {
+                self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from)
+            }
+            kind::ANSWER => self.receipts().on_receipt_answer(Answer::decode(body)?, sender),
             kind::AGGREGATE => {
-                self.on_exchange_request(AverageExchange::decode(body)?, sender, from);
+                self.aggregates().on_exchange_request(AverageExchange::decode(body)?, sender, from);
             }
             kind::AGGREGATE_ANSWER => {
-                self.on_exchange_answer(&AverageExchange::decode(body)?, sender);
+                self.aggregates().on_exchange_answer(&AverageExchange::decode(body)?, sender);
             }
             kind::COORDINATE => self.swim().on_coordinate(body, sender)?,
             kind::HEARTBEATS => self.swim().on_heartbeats(body, sender)?,
@@ -284,11 +254,11 @@ impl Node {
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
-            _ => self.on_update_frame(kind, body, Source::Gossip(sender), from)?,
+            _ => handled = self.on_update_frame(kind, body, Source::Gossip(sender), from)?,
         }
         self.deliver_notices();
         self.gossip.provenance = Provenance::NONE;
-        Ok(())
+        Ok(handled)
     }
 
     /// Handles a frame that carries an update. Unknown kinds are skipped.
@@ -298,45 +268,31 @@ impl Node {
         body: &[u8],
         via: Source,
         from: SocketAddr,
-    ) -> Result<(), DecodeError> {
-        let now = self.env.now;
-        match kind {
-            kind::MEMBER => {
-                self.swim().apply_head(RecordHead::decode(body)?, via)?;
+    ) -> Result<Handled, DecodeError> {
+        let (key, now) = (self.env.key, self.env.now);
+        let handled = match kind {
+            kind::MEMBER => Some(self.swim().apply_head(RecordHead::decode(body)?, via)?),
+            kind::ACCUSATION => Some(self.swim().on_accusation(&Accusation::decode(body)?, from)),
+            kind::VERDICT => Some(self.swim().on_verdict(&Accusation::decode(body)?, via, from)),
+            kind::REFUTATION => Some(self.swim().on_refutation(Refutation::decode(body)?, via)),
+            kind::ENTRY => Entry::decode(body, &key, now)?
+                .map(|entry| self.replica().apply_entry(entry, via, false).into()),
+            kind::ENTRY_DELTA => EntryDelta::decode(body, &key)?
+                .map(|delta| self.replica().apply_delta(delta, via, from).into()),
+            kind::EVENT => StoredEvent::decode(body, &key, now.mono)?
+                .map(|event| self.replica().apply_event(event, via).into()),
+            kind::ADVERT => {
+                self.replica().advertised(&Advert::decode(body)?, from);
+                Some(Handled::Fresh)
             }
-            kind::ACCUSATION => self.swim().on_accusation(&Accusation::decode(body)?, from),
-            kind::VERDICT => self.swim().on_verdict(&Accusation::decode(body)?, via, from),
-            kind::REFUTATION => self.swim().on_refutation(Refutation::decode(body)?, via),
-            kind::ENTRY => match Entry::decode(body, &self.env.key, now)? {
-                Some(entry) => {
-                    self.replica().apply_entry(entry, via, false);
-                }
-                None => self.env.stats.entry_checksum += 1,
-            },
-            kind::ENTRY_DELTA => match EntryDelta::decode(body, &self.env.key)? {
-                Some(delta) => self.replica().apply_delta(delta, via, from),
-                None => self.env.stats.entry_checksum += 1,
-            },
-            kind::ADVERT => self.replica().advertised(&Advert::decode(body)?, from),
-            kind::EVENT => match StoredEvent::decode(body, &self.env.key, now.mono)? {
-                Some(event) => self.replica().apply_event(event, via),
-                None => self.env.stats.entry_checksum += 1,
-            },
-            _ => self.env.stats.frame_unknown += 1,
-        }
+            _ => {
+                self.env.stats.frame_unknown += 1;
+                Some(Handled::Fresh)
+            }
+        };
+        self.env.stats.entry_checksum += u64::from(handled.is_none());
         self.deliver_notices();
-        Ok(())
-    }
-
-    /// Runs one gossip round. Readers of hot keys get their updates first.
-    pub(super) fn run_gossip_round(&mut self) {
-        if let Some(until) = self.gossip().blocked_until() {
-            return self.gossip.rounds.wait_until(until);
-        }
-        if self.gossip.budget_allows(Traffic::State) {
-            self.replica().push_to_readers();
-        }
-        self.gossip().run_round();
+        Ok(handled.unwrap_or(Handled::Fresh))
     }
 }
 

@@ -1,12 +1,13 @@
-//! Handles pings and acks. `swim` decides what they mean for a member; `replica` compares the
-//! fingerprints in them.
+//! Handles pings and acks. `swim` decides what they mean for a member, and both `swim` and
+//! `replica` compare the fingerprints in them.
 
 use std::net::SocketAddr;
 
 use super::Node;
+use super::env::Phase;
 use super::replica::sync::PeerReport;
 use crate::base::id::NodeId;
-use crate::detection::message::{Ack, Ping};
+use crate::detection::message::{Ack, Ping, StateSummary};
 use crate::detection::probe::Purpose;
 use crate::io::{RequestError, RequestId};
 
@@ -25,7 +26,7 @@ impl Node {
         // address is proven.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
         if probe.purpose == Purpose::Recontact {
-            self.replica().on_peer_rediscovered(sender, probe.addr, fingerprints);
+            self.swim().on_peer_rediscovered(sender, probe.addr, fingerprints);
         }
         self.compare_fingerprints(sender, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
     }
@@ -44,6 +45,23 @@ impl Node {
             probe.addr,
             PeerReport::Ack(fingerprints, ack.summary),
         );
+    }
+
+    /// Compares the fingerprints that came with a ping or an ack with ours. A difference that lasts
+    /// starts a sync.
+    fn compare_fingerprints(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        report: PeerReport,
+    ) -> Option<StateSummary> {
+        let (PeerReport::Ping(theirs) | PeerReport::Ack(theirs, _)) = report;
+        self.receipts().note_peer_fingerprint(peer, theirs);
+        if !self.env.config.anti_entropy || self.env.phase != Phase::Running {
+            return None;
+        }
+        self.swim().compare(peer, addr, theirs.members);
+        self.replica().compare(peer, addr, report)
     }
 
     pub(super) fn on_unreachable(&mut self, to: SocketAddr) {

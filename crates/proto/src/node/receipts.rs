@@ -5,15 +5,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::packets::BytesFor;
-use super::swim::fingerprints;
-use super::{Node, Phase, reply};
 use crate::base::clocks::{Dot, Run};
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::convergence::certificate::certify;
-use crate::convergence::held::PeerFingerprints;
+use crate::convergence::held::{Groups, PeerFingerprints};
 use crate::convergence::message::{
     Answer, Delivery, RUNS_PER_REQUEST, ReceiptAnswer, ReceiptRequest, WAIT_MAX,
 };
@@ -28,17 +25,22 @@ use crate::io::{
 };
 use crate::limits::{PENDING_ANSWERS_MAX, RECEIPT_ANSWERS_MAX, RECEIPTS_MAX};
 use crate::membership::table::{ME, Slot};
+use crate::node::env::BytesFor;
+use crate::node::env::Env;
+use crate::node::env::Phase;
+use crate::node::env::Usage;
+use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::replica::Replica;
+use crate::node::swim::Swim;
 
 /// Pending receipts of this node's users, and answers that this node owes to other members.
 #[derive(Debug)]
-pub(super) struct Receipts {
+pub(crate) struct Receipts {
     /// The state fingerprints that peers last reported.
-    pub peer_fingerprints: PeerFingerprints,
+    peer_fingerprints: PeerFingerprints,
     waiting: BTreeMap<u64, PendingReceipt>,
     last_number: u64,
     pending_answers: PendingAnswers,
-    /// All transactions up to this one are on disk.
-    pub persisted: u64,
     /// Counters of the store and of the member table when they were last examined.
     covered: u64,
     member_index: u64,
@@ -69,13 +71,12 @@ struct PendingReceipt {
 }
 
 impl Receipts {
-    pub(super) fn new(seed: &[u8; 32]) -> Receipts {
+    pub(crate) fn new(seed: &[u8; 32]) -> Receipts {
         Receipts {
             peer_fingerprints: PeerFingerprints::default(),
             waiting: BTreeMap::new(),
             last_number: 0,
             pending_answers: PendingAnswers::default(),
-            persisted: 0,
             covered: 0,
             member_index: 0,
             own: Own::default(),
@@ -85,26 +86,61 @@ impl Receipts {
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Time {
+    pub(crate) fn next_deadline(&self) -> Time {
         self.next
     }
 
     /// Whether nothing waits for a receipt. Without deadline, nothing is left to clean up either.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.pending_answers.is_empty() && self.next == Time::NEVER
     }
 
-    pub(super) fn waiting(&self) -> usize {
-        self.waiting.len()
+    /// The disk has made progress, which may allow more answers.
+    pub(crate) fn on_persisted(&mut self, now: Time) {
+        self.pending_answers.look_at = now;
     }
 
-    pub(super) fn pending_answers(&self) -> usize {
-        self.pending_answers.len()
+    /// A new member uses this slot.
+    pub(crate) fn on_member_added(&mut self, slot: Slot) {
+        self.peer_fingerprints.clear(slot as usize);
+    }
+
+    /// Fails all pending receipts when this node leaves.
+    pub(crate) fn abandon(&mut self, env: &mut Env) {
+        for waiting in std::mem::take(&mut self.waiting).into_values() {
+            env.reply(waiting.command, Err(CommandError::Left));
+        }
+    }
+
+    /// How many of these members hold each state.
+    pub(crate) fn groups(&self, own: u64, members: impl Iterator<Item = usize>) -> Groups {
+        self.peer_fingerprints.groups(own, members)
+    }
+
+    pub(crate) fn usage(&self) -> [Usage; 2] {
+        let (answers, most) = (self.pending_answers.len(), PENDING_ANSWERS_MAX + RECEIPTS_MAX);
+        [
+            Usage::of("receipts", self.waiting.len(), RECEIPTS_MAX),
+            Usage::of("pending receipt answers", answers, most),
+        ]
     }
 }
 
-impl Node {
-    pub(super) fn await_members(
+/// The receipts component, and what it uses of the others.
+pub(crate) struct ReceiptsCx<'a> {
+    pub env: &'a mut Env,
+    pub gossip: &'a mut Gossip,
+    pub swim: &'a Swim,
+    pub replica: &'a Replica,
+    pub receipts: &'a mut Receipts,
+}
+
+impl ReceiptsCx<'_> {
+    fn gossip(&mut self) -> GossipCx<'_> {
+        self.swim.gossip(self.env, self.gossip, self.replica)
+    }
+
+    pub(crate) fn await_members(
         &mut self,
         command: CommandId,
         what: Awaited,
@@ -114,7 +150,7 @@ impl Node {
     ) {
         let now = self.env.now.mono;
         if let Err(error) = self.may_wait(need) {
-            return reply(&mut self.env.out, command, Err(error));
+            return self.env.reply(command, Err(error));
         }
         let agreement = what == Awaited::Agreement;
         let survey = match &what {
@@ -123,7 +159,7 @@ impl Node {
             Awaited::Version { .. } => None,
         };
         let wait =
-            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table.size()));
+            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table().size()));
         self.wait(PendingReceipt {
             command,
             what,
@@ -139,7 +175,7 @@ impl Node {
     }
 
     /// Asks all members at once how the latest write of a key reached them.
-    pub(super) fn trace(
+    pub(crate) fn trace(
         &mut self,
         command: CommandId,
         keyspace: &str,
@@ -147,14 +183,14 @@ impl Node {
         timeout: Option<Duration>,
     ) {
         let now = self.env.now.mono;
-        let dot = self.replica.store.find(keyspace, key).map(|kept| kept.entry.dot);
+        let dot = self.replica.store().find(keyspace, key).map(|kept| kept.entry.dot);
         let dot = dot.ok_or_else(|| CommandError::UnknownKey { keyspace: keyspace.to_owned() });
         let run = match self.may_wait(Receipt::All).and(dot) {
             Ok(dot) => Run::from(dot),
-            Err(error) => return reply(&mut self.env.out, command, Err(error)),
+            Err(error) => return self.env.reply(command, Err(error)),
         };
         let wait =
-            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table.size()));
+            timeout.unwrap_or_else(|| default_wait(&self.env.config, self.swim.table().size()));
         self.wait(PendingReceipt {
             command,
             what: Awaited::Writes(run),
@@ -180,7 +216,7 @@ impl Node {
         }
         let kept: usize = self.receipts.waiting.values().map(PendingReceipt::kept).sum();
         if self.receipts.waiting.len() >= RECEIPTS_MAX
-            || kept + self.swim.table.size() > RECEIPT_ANSWERS_MAX
+            || kept + self.swim.table().size() > RECEIPT_ANSWERS_MAX
         {
             return Err(CommandError::Full { what: "receipts", max: RECEIPTS_MAX });
         }
@@ -213,25 +249,18 @@ impl Node {
         self.receipts.pending_answers.look_at = now;
     }
 
-    /// Fails all pending receipts when this node leaves.
-    pub(super) fn abandon_receipts(&mut self) {
-        for (_, waiting) in std::mem::take(&mut self.receipts.waiting) {
-            reply(&mut self.env.out, waiting.command, Err(CommandError::Left));
-        }
-    }
-
-    pub(super) fn run_receipts(&mut self) {
+    pub(crate) fn run_timers(&mut self) {
         let now = self.env.now.mono;
         if self.receipts.waiting.is_empty() && self.receipts.pending_answers.is_empty() {
             self.receipts.next = Time::NEVER;
             return;
         }
-        if self.receipts.covered != self.replica.store.coverings() {
-            self.receipts.covered = self.replica.store.coverings();
+        if self.receipts.covered != self.replica.store().coverings() {
+            self.receipts.covered = self.replica.store().coverings();
             self.resolve_versions();
             let share = self.receipts.rng.unit();
-            let wait =
-                self.env.config.batch.mul_f64(share) + spread_delay(self.swim.table.size(), share);
+            let wait = self.env.config.batch.mul_f64(share)
+                + spread_delay(self.swim.table().size(), share);
             let look_at = &mut self.receipts.pending_answers.look_at;
             *look_at = (*look_at).min(now + wait);
         }
@@ -244,8 +273,8 @@ impl Node {
             self.receipts.own = own;
             self.receipts.recheck = true;
         }
-        if self.receipts.member_index != self.swim.table.index() {
-            self.receipts.member_index = self.swim.table.index();
+        if self.receipts.member_index != self.swim.table().index() {
+            self.receipts.member_index = self.swim.table().index();
             self.receipts.recheck = true;
             for waiting in self.receipts.waiting.values_mut() {
                 waiting.ask_at = waiting.ask_at.min(now + REQUEST_INTERVAL);
@@ -263,19 +292,13 @@ impl Node {
         waiting.map(PendingReceipt::next).fold(send_at, Time::min)
     }
 
-    /// Notes that the disk has made progress, which may allow more answers.
-    pub(super) fn receipts_persisted(&mut self, upto: u64) {
-        self.receipts.persisted = self.receipts.persisted.max(upto);
-        self.receipts.pending_answers.look_at = self.env.now.mono;
-    }
-
     /// Checks whether the versions that users wait for have arrived.
     fn resolve_versions(&mut self) {
         let mut resolved = Vec::new();
         let open = self.receipts.waiting.iter_mut().filter(|(_, w)| w.survey.is_none());
         for (&number, waiting) in open {
             let Awaited::Version { keyspace, key, timestamp } = &waiting.what else { continue };
-            let kept = self.replica.store.find(keyspace, key);
+            let kept = self.replica.store().find(keyspace, key);
             if let Some(kept) = kept.filter(|kept| kept.entry.timestamp >= *timestamp) {
                 let run = Run::from(kept.entry.dot);
                 waiting.survey = Some(survey(Some(run), waiting.durable, waiting.need));
@@ -295,7 +318,7 @@ impl Node {
         if self.receipts.waiting.values().all(|w| w.survey.is_none() || w.ask_at > now) {
             return;
         }
-        let (own, size) = (self.own(), self.swim.table.size());
+        let (own, size) = (self.own(), self.swim.table().size());
         let again = ask_again_after(&self.env.config, size);
         let mut turns: BTreeMap<Slot, Vec<u64>> = BTreeMap::new();
         for (&number, waiting) in &mut self.receipts.waiting {
@@ -310,8 +333,8 @@ impl Node {
                 }
             };
             waiting.ask_at = now + again;
-            for &slot in self.swim.table.live() {
-                let id = self.swim.table.id(slot);
+            for &slot in self.swim.table().live() {
+                let id = self.swim.table().id(slot);
                 let fresh = !survey.was_asked(id);
                 if fresh && survey.len() >= members_to_ask || !survey.is_due(id, now, again, own) {
                     continue;
@@ -331,7 +354,7 @@ impl Node {
 
     fn ask_member(&mut self, slot: Slot, numbers: &[u64]) {
         let now = self.env.now.mono;
-        let to = self.swim.table.addr(slot);
+        let to = self.swim.table().addr(slot);
         let mut runs: Vec<Run> = Vec::new();
         let mut until = now;
         for number in numbers {
@@ -362,7 +385,7 @@ impl Node {
         self.gossip().send(BytesFor::Receipts, start, to);
     }
 
-    pub(super) fn on_receipt_request(
+    pub(crate) fn on_receipt_request(
         &mut self,
         ask: ReceiptRequest,
         sender: NodeId,
@@ -375,7 +398,7 @@ impl Node {
         let mut answers = Vec::new();
         for run in ask.runs {
             if ask.now {
-                let applied = self.replica.store.vector().covers_run(run);
+                let applied = self.replica.store().vector().covers_run(run);
                 answers.push(ReceiptAnswer { run, applied, way: self.delivery_of(run) });
                 continue;
             }
@@ -400,15 +423,15 @@ impl Node {
     /// Whether all writes of the run are applied and durable, so that no crash of this node can
     /// undo them. `persist` stores the transaction that makes them durable.
     fn holds(&self, run: Run, persist: &mut Option<u64>) -> bool {
-        if !self.replica.store.vector().covers_run(run) {
+        if !self.replica.store().vector().covers_run(run) {
             return false;
         }
         if !self.env.config.durable {
             return true;
         }
-        let last = self.env.journal.persist_seq + u64::from(self.replica.store.is_dirty());
+        let last = self.env.journal.persist_seq + u64::from(self.replica.store().is_dirty());
         let wanted = *persist.get_or_insert(last);
-        !self.replica.writes.refused() && self.receipts.persisted >= wanted
+        !self.replica.has_disk_failed() && self.env.journal.durable_upto >= wanted
     }
 
     /// Sends all answers that other members wait for and that this node can give now.
@@ -450,7 +473,7 @@ impl Node {
         self.gossip().send(BytesFor::Receipts, start, to);
     }
 
-    pub(super) fn on_receipt_answer(&mut self, answer: Answer, sender: NodeId) {
+    pub(crate) fn on_receipt_answer(&mut self, answer: Answer, sender: NodeId) {
         let own = self.own();
         let receipts = &mut self.receipts;
         for (&number, waiting) in &mut receipts.waiting {
@@ -495,7 +518,7 @@ impl Node {
     /// A cheap check before the exact one. It counts members that have gone since, so it can return
     /// true too early, but it never misses a complete receipt.
     fn may_be_settled(&mut self, number: u64) -> bool {
-        let (own, size) = (self.own(), self.swim.table.size());
+        let (own, size) = (self.own(), self.swim.table().size());
         let Some(waiting) = self.receipts.waiting.get_mut(&number) else { return false };
         let Some(survey) = &mut waiting.survey else { return false };
         let have = survey.satisfied(own) + usize::from(waiting.own);
@@ -508,10 +531,10 @@ impl Node {
         if settled || waiting.trace {
             self.env.stats.receipts += 1;
             self.env.stats.certificates += u64::from(receipt.certificate.is_some());
-            reply(&mut self.env.out, waiting.command, Ok(Reply::Receipted(receipt)));
+            self.env.reply(waiting.command, Ok(Reply::Receipted(receipt)));
         } else {
             self.env.stats.receipts_late += 1;
-            reply(&mut self.env.out, waiting.command, Err(CommandError::NotEnough(receipt)));
+            self.env.reply(waiting.command, Err(CommandError::NotEnough(receipt)));
         }
     }
 
@@ -520,7 +543,7 @@ impl Node {
         let waiting = &self.receipts.waiting[&number];
         let own = self.own();
         let mut receipt = Receipted {
-            needed: needed(waiting.need, self.swim.table.size()),
+            needed: needed(waiting.need, self.swim.table().size()),
             elapsed: now.mono.since(waiting.began),
             ..Receipted::default()
         };
@@ -535,20 +558,21 @@ impl Node {
             false => Err(MissingReason::NotApplied),
         };
         self.add_member_to(&mut receipt, ME, me, self.own_progress(survey));
-        for &slot in self.swim.table.live() {
-            let id = self.swim.table.id(slot);
+        for &slot in self.swim.table().live() {
+            let id = self.swim.table().id(slot);
             let lack = survey.missing(id, own).map_or(Ok(()), Err);
             let progress = survey.answer(id).map(|answer| (answer.durable, answer.way));
             self.add_member_to(&mut receipt, slot, lack, progress.unwrap_or_default());
         }
-        let gone =
-            |id: &NodeId| !self.swim.table.find(*id).is_some_and(|s| self.swim.table.is_live(s));
-        receipt.unreachable = survey.asked().filter(gone).map(|id| self.name_of(id)).collect();
+        let gone = |id: &NodeId| {
+            !self.swim.table().find(*id).is_some_and(|s| self.swim.table().is_live(s))
+        };
+        receipt.unreachable = survey.asked().filter(gone).map(|id| self.swim.name_of(id)).collect();
         receipt.have.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         receipt.missing.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         receipt.unreachable.sort();
         if waiting.own && receipt.missing.is_empty() && !waiting.trace && !self.suspects_alone() {
-            let members = self.swim.table.live().iter().map(|&slot| self.swim.table.id(slot));
+            let members = self.swim.table().live().iter().map(|&slot| self.swim.table().id(slot));
             receipt.certificate = certify(survey, self.env.id, members, own, now.wall_ms);
         }
         receipt
@@ -561,7 +585,8 @@ impl Node {
         lack: Result<(), MissingReason>,
         (durable, way): (bool, Option<Delivery>),
     ) {
-        let (id, name) = (self.swim.table.id(slot), self.swim.table.facts(slot).name.to_string());
+        let (id, name) =
+            (self.swim.table().id(slot), self.swim.table().facts(slot).name.to_string());
         match lack {
             Err(why) => receipt.missing.push(Missing { id, name, why }),
             Ok(()) => receipt.have.push(Holder {
@@ -580,35 +605,28 @@ impl Node {
         (self.env.config.durable, way)
     }
 
-    fn name_of(&self, id: NodeId) -> String {
-        match self.swim.table.find(id) {
-            Some(slot) => self.swim.table.facts(slot).name.to_string(),
-            None => id.to_string(),
-        }
-    }
-
     /// Whether this node alone considers some member failed. Such a member is still part of the
     /// fingerprints of all nodes, including ours.
     fn suspects_alone(&self) -> bool {
-        self.swim.table.lost().iter().any(|&slot| self.swim.table.is_unconfirmed(slot))
+        self.swim.table().lost().iter().any(|&slot| self.swim.table().is_unconfirmed(slot))
     }
 
     fn own(&self) -> Own {
-        let fingerprints = fingerprints(&self.swim, &self.replica);
+        let fingerprints = self.swim.fingerprints(self.replica);
         Own { members: fingerprints.members, state: fingerprints.state }
     }
 
     /// How the last write of the run arrived here, if that is still known.
     fn delivery_of(&self, run: Run) -> Option<Delivery> {
-        self.gossip.delays.way(Dot { origin: run.origin, seq: run.to })
+        self.gossip.delays().way(Dot { origin: run.origin, seq: run.to })
     }
 
     /// Stores the state fingerprint that a peer reported.
-    pub(super) fn note_peer_fingerprint(&mut self, peer: NodeId, fingerprints: Fingerprints) {
+    pub(crate) fn note_peer_fingerprint(&mut self, peer: NodeId, fingerprints: Fingerprints) {
         if let Some(slot) = self.swim.slot_of(peer) {
             self.receipts.peer_fingerprints.note(
                 slot as usize,
-                self.swim.table.slots_end() as usize,
+                self.swim.table().slots_end() as usize,
                 fingerprints.state,
             );
         }

@@ -3,11 +3,13 @@
 
 use std::net::SocketAddr;
 
+use super::Node;
+use super::env::Phase;
+use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
-use super::packets::{BytesFor, Source};
+use super::packets::Dropped;
 use super::replica::resync::{asks_for_state, is_about_state};
 use super::swim::joiners::Refusal;
-use super::{Node, Phase};
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::detection::message::Ping;
@@ -38,13 +40,12 @@ impl Node {
             self.env.alarm(Alarm::Flood { from });
             return;
         }
-        let foreign = self.env.stats.drop_foreign_cluster;
         let opened = self.open_packet(bytes, sealed_by, from);
         let start = self.env.begin();
-        let Some((sender, body)) = opened else {
+        let Ok((sender, body)) = opened else {
             // An empty answer, sealed with our cluster's key, shows the joiner that it contacted
             // the wrong cluster.
-            if self.env.stats.drop_foreign_cluster > foreign {
+            if opened == Err(Dropped::Foreign) {
                 self.gossip().send_response(BytesFor::Join, id, start);
             }
             return;
@@ -63,22 +64,22 @@ impl Node {
         if !joins {
             self.swim().on_sign_of_life(sender);
         }
-        if !self.gossip.pace.budget.allows_answers() && asks_for_state(body) {
+        if !self.gossip.budget_allows_answers() && asks_for_state(body) {
             // An empty response means "ask again later". Silence would look like a firewall.
             self.env.stats.budget_unanswered += 1;
             return self.gossip().send_response(BytesFor::Digest, id, start);
         }
-        let looked_at = self.env.stats.entries_looked_at;
+        let mut examined = 0;
         // Build the response in a buffer of its own, because serving a request can append other
         // packets to the outbox.
         let mut response = self.env.out.bytes.split_off(start);
         let served = match self.replica().may_send_state(sender, from, body, &mut response) {
-            Ok(true) => self.serve(sender, from, body, &mut response),
+            Ok(true) => self.serve(sender, from, body, &mut response, &mut examined),
             Ok(false) => Ok(BytesFor::Digest),
             Err(error) => Err(error),
         };
-        let examined = self.env.stats.entries_looked_at - looked_at;
-        self.gossip().charge_request(payer, examined);
+        self.env.stats.entries_looked_at += examined as u64;
+        self.gossip().charge_request(payer, examined as u64);
         match served {
             Ok(spent) => {
                 let start = self.env.out.bytes.len();
@@ -96,11 +97,12 @@ impl Node {
         from: SocketAddr,
         body: &[u8],
         response: &mut Vec<u8>,
+        examined: &mut usize,
     ) -> Result<BytesFor, DecodeError> {
         let question = question_of(body)?;
         if question.is_some_and(is_for_replica) {
-            let in_sync = self.in_sync();
-            self.replica().serve(sender, body, in_sync, response)?;
+            let in_sync = self.lifecycle().in_sync();
+            self.replica().serve(sender, body, in_sync, response, examined)?;
         } else {
             self.serve_membership(sender, from, body, response)?;
         }

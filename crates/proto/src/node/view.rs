@@ -4,23 +4,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Node;
+use super::env::requests::FETCHES_MAX;
+use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
-use super::lifecycle::joining;
-use super::replica::collecting;
-use super::replica::events::user_event;
-use super::{Node, Phase, requests};
+use super::swim::Replicated;
+use super::swim::report::{Evidence, SuspicionLevel};
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
 use crate::base::policy::Policy;
 use crate::base::session::Session;
 use crate::base::time::{Now, Time};
-use crate::config::{Config, Detector};
-use crate::convergence::delay::{self, Delays};
+use crate::config::Config;
+use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
-use crate::dissemination::events::RECENT_MAX;
 use crate::flow::forecast::RoundForecast;
 use crate::flow::pace::Counted;
 use crate::io::{CommandError, Conflict, Member, Ownership, Status, UserEvent};
@@ -29,7 +29,6 @@ use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot};
 use crate::state::crdt::Merged;
 use crate::state::flag::{self, Flag};
-use crate::state::groups::STAGED_MAX;
 use crate::state::store::Kept;
 use crate::{flow, limits};
 
@@ -85,44 +84,10 @@ impl FlagView {
     }
 }
 
-/// Why a member is suspected or was declared failed.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Evidence {
-    pub subject: NodeId,
-    pub incarnation: u64,
-    /// Names (or ids) of the accusers, each with its reason.
-    pub accusers: Vec<(String, &'static str)>,
-    pub first_accused: Time,
-    pub decided: Option<Time>,
-    /// How the case ended: "verdict", "reported", "refuted", "answered", "unconfirmed", "vouched
-    /// for", "not confirmed"; or "open".
-    pub outcome: &'static str,
-}
-
-/// The current size and the limit of a data structure that can grow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Usage {
-    pub what: &'static str,
-    pub count: usize,
-    pub max: usize,
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct Contact {
     pub last_heard: Option<Time>,
     pub rtt: Option<Duration>,
-}
-
-/// The suspicion level that the configured failure detector assigns to a member, as of the last
-/// input.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SuspicionLevel {
-    pub detector: Detector,
-    /// phi, or the number of probe periods without a higher heartbeat counter.
-    pub level: f64,
-    /// The level at which this node accuses the member.
-    pub threshold: f64,
-    pub silence: Duration,
 }
 
 impl<'a> View<'a> {
@@ -141,50 +106,54 @@ impl<'a> View<'a> {
     /// `index`, each with the member that it holds now. For the index 0, these are all slots.
     pub fn members_since(&self, index: u64) -> impl Iterator<Item = (Slot, Option<Member>)> + 'a {
         let (swim, env) = (&self.node.swim, &self.node.env);
-        let member = move |slot| swim.table.is_listed(slot).then(|| swim.member(slot, env));
-        swim.table.changed_since(index).map(move |slot| (slot, member(slot)))
+        let member = move |slot| swim.table().is_listed(slot).then(|| swim.member(slot, env));
+        swim.table().changed_since(index).map(move |slot| (slot, member(slot)))
     }
 
     /// Name, status and one tag of each listed member, without copying them.
     pub fn tag(&self, tag: &'a str) -> impl Iterator<Item = (&'a str, Status, Option<&'a str>)> {
         let swim = &self.node.swim;
         self.listed().map(move |slot| {
-            let facts = swim.table.facts(slot);
+            let facts = swim.table().facts(slot);
             (&*facts.name, swim.status_of(slot), facts.tags.get(tag).map(|value| &**value))
         })
     }
 
     /// The member that users refer to by this name.
     pub fn member(&self, name: &str) -> Option<Member> {
-        self.node.swim.table.find_name(name).map(|slot| self.node.swim.member(slot, &self.node.env))
+        self.node
+            .swim
+            .table()
+            .find_name(name)
+            .map(|slot| self.node.swim.member(slot, &self.node.env))
     }
 
     pub fn member_by_id(&self, id: NodeId) -> Option<Member> {
-        self.node.swim.table.find(id).map(|slot| self.node.swim.member(slot, &self.node.env))
+        self.node.swim.table().find(id).map(|slot| self.node.swim.member(slot, &self.node.env))
     }
 
     /// The number of live members, including suspects and this node. O(1).
     pub fn alive(&self) -> usize {
-        self.node.swim.table.live().len() + usize::from(self.node.env.phase != Phase::Left)
+        self.node.swim.table().live().len() + usize::from(self.node.env.phase != Phase::Left)
     }
 
     /// Whether this node considers the member alive. Suspects count as alive.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.node
             .swim
-            .table
+            .table()
             .find(id)
-            .is_some_and(|slot| slot == ME || self.node.swim.table.is_live(slot))
+            .is_some_and(|slot| slot == ME || self.node.swim.table().is_live(slot))
     }
 
     /// The number of failed members. O(1).
     pub fn failed(&self) -> usize {
-        self.node.swim.table.lost().len()
+        self.node.swim.table().lost().len()
     }
 
     /// The numbers of members that are alive (including suspects and this node), failed, and left.
     pub fn counts(&self) -> (usize, usize, usize) {
-        let table = &self.node.swim.table;
+        let table = self.node.swim.table();
         let me = usize::from(self.node.env.phase != Phase::Left);
         let left =
             table.slots().filter(|&s| s != ME && table.standing(s) == Standing::Left).count();
@@ -193,61 +162,38 @@ impl<'a> View<'a> {
 
     /// The facts that a member published about itself, in their wire encoding.
     pub fn facts(&self, id: NodeId) -> Option<Arc<Facts>> {
-        self.node.swim.table.find(id).map(|slot| Arc::clone(self.node.swim.table.facts(slot)))
+        self.node.swim.table().find(id).map(|slot| Arc::clone(self.node.swim.table().facts(slot)))
     }
 
     pub fn evidence(&self, id: NodeId) -> Option<Evidence> {
-        let case = self.node.swim.cases.get(&id)?;
-        let name = |id: NodeId| match self.node.swim.table.find(id) {
-            Some(slot) => self.node.swim.table.facts(slot).name.to_string(),
-            None => id.to_string(),
-        };
-        Some(Evidence {
-            subject: id,
-            incarnation: case.incarnation,
-            accusers: case.accusers.iter().map(|(id, cause)| (name(id), cause.as_str())).collect(),
-            first_accused: case.first_accused,
-            decided: case.decided,
-            outcome: case.outcome,
-        })
+        self.node.swim.evidence(id)
     }
 
     /// The ids of the accusers.
     pub fn accusers(&self, id: NodeId) -> Vec<NodeId> {
-        self.node
-            .swim
-            .cases
-            .get(&id)
-            .map_or(Vec::new(), |c| c.accusers.iter().map(|(id, _)| id).collect())
+        self.node.swim.accusers(id)
     }
 
     pub fn contact(&self, id: NodeId) -> Option<Contact> {
-        let slot = self.node.swim.table.find(id)?;
+        let slot = self.node.swim.table().find(id)?;
         Some(Contact {
-            last_heard: self.node.swim.table.last_heard(slot),
-            rtt: self.node.swim.table.rtt(slot).map(|(mean, _)| mean),
+            last_heard: self.node.swim.table().last_heard(slot),
+            rtt: self.node.swim.table().rtt(slot).map(|(mean, _)| mean),
         })
     }
 
     /// The suspicion level of a live member. `None` if probes judge it instead: always with the
     /// SWIM detector, otherwise until its first heartbeat.
     pub fn level(&self, id: NodeId) -> Option<SuspicionLevel> {
-        let (node, now) = (self.node, self.node.env.now.mono);
-        let slot = node.swim.table.find(id)?;
-        Some(SuspicionLevel {
-            detector: node.env.config.detector,
-            level: node.swim.level(slot, now)?,
-            threshold: node.swim.heartbeats.counters.threshold(),
-            silence: node.swim.silence(slot, now),
-        })
+        self.node.swim.suspicion_level(id, &self.node.env)
     }
 
     /// The network coordinate of a member. `None` until the member has sent it. A node knows its
     /// own coordinate from its first round trip on.
     pub fn coordinate(&self, id: NodeId) -> Option<Coordinate> {
-        match self.node.swim.table.find(id)? {
-            ME => self.node.swim.coordinates.own(),
-            slot => self.node.swim.coordinates.of(slot),
+        match self.node.swim.table().find(id)? {
+            ME => self.node.swim.coordinates().own(),
+            slot => self.node.swim.coordinates().of(slot),
         }
     }
 
@@ -262,7 +208,7 @@ impl<'a> View<'a> {
     /// The smoothed round trips to live members, in no particular order. Members without a
     /// measurement are skipped.
     pub fn round_trips(&self) -> impl Iterator<Item = Duration> + 'a {
-        let table = &self.node.swim.table;
+        let table = self.node.swim.table();
         table.live().iter().filter_map(|&slot| table.rtt(slot).map(|(mean, _)| mean))
     }
 
@@ -273,16 +219,15 @@ impl<'a> View<'a> {
 
     /// A live entry or a tombstone.
     pub fn entry(&self, keyspace: &str, key: &[u8]) -> Option<EntryView> {
-        self.node.replica.store.find(keyspace, key).map(entry_view)
+        self.node.replica.store().find(keyspace, key).map(entry_view)
     }
 
     /// The write whose value a key has once this node's pending writes are on disk. `None` if the
     /// key has no value then.
     pub fn last_write(&self, keyspace: &str, key: &[u8]) -> Option<Dot> {
         let replica = &self.node.replica;
-        let stored = replica.store.find(keyspace, key).map(|kept| &kept.entry);
-        let pending =
-            replica.writes.waiting().filter(|e| *e.keyspace == *keyspace && *e.key == *key);
+        let stored = replica.store().find(keyspace, key).map(|kept| &kept.entry);
+        let pending = replica.unpublished().filter(|e| *e.keyspace == *keyspace && *e.key == *key);
         let last = stored.into_iter().chain(pending).max_by_key(|entry| entry.timestamp);
         last.filter(|entry| entry.is_live()).map(|entry| entry.dot)
     }
@@ -290,7 +235,7 @@ impl<'a> View<'a> {
     /// The live entries whose key starts with `prefix`, in key order.
     pub fn entries(&self, keyspace: &str, prefix: &[u8]) -> impl Iterator<Item = EntryView> + 'a {
         let live = |kept: &&Kept| kept.entry.is_live();
-        self.node.replica.store.with_prefix(keyspace, prefix).filter(live).map(entry_view)
+        self.node.replica.store().with_prefix(keyspace, prefix).filter(live).map(entry_view)
     }
 
     pub fn flag(&self, name: &str) -> Option<FlagView> {
@@ -298,14 +243,14 @@ impl<'a> View<'a> {
             let node = self.node;
             node.replica.flag(name.as_bytes(), node.swim.me(), &node.env.key)?
         };
-        let entry = &self.node.replica.store.find(flag::KEYSPACE, name.as_bytes())?.entry;
+        let entry = &self.node.replica.store().find(flag::KEYSPACE, name.as_bytes())?.entry;
         let (dot, timestamp) = (entry.dot, entry.timestamp);
         Some(FlagView { name: name.to_owned(), flag, staged_here, dot, timestamp })
     }
 
     /// All flags, sorted by name.
     pub fn flags(&self) -> Vec<FlagView> {
-        let keys = self.node.replica.store.with_prefix(flag::KEYSPACE, b"");
+        let keys = self.node.replica.store().with_prefix(flag::KEYSPACE, b"");
         keys.filter_map(|kept| self.flag(std::str::from_utf8(&kept.entry.key).ok()?)).collect()
     }
 
@@ -317,7 +262,7 @@ impl<'a> View<'a> {
         session: &mut Session,
     ) -> Result<(), CommandError> {
         let merged = entry.merged.iter().flat_map(|merged| merged.context().dots());
-        let vector = self.node.replica.store.vector();
+        let vector = self.node.replica.store().vector();
         // A writer that the vector lacks was removed from it, after all members had its writes.
         let known =
             merged.filter_map(|it| Some(Dot { origin: vector.origin_of(it.writer)?, seq: it.seq }));
@@ -349,18 +294,18 @@ impl<'a> View<'a> {
 
     /// The writes that a client session has seen and this node lacks.
     pub fn missing(&self, session: &Session) -> Vec<Dot> {
-        session.missing(self.node.replica.store.vector())
+        session.missing(self.node.replica.store().vector())
     }
 
     /// How often the key had changed its kind at this write, if that is its last one.
     pub fn generation(&self, keyspace: &str, key: &[u8], write: Dot) -> Option<u64> {
-        let entry = &self.node.replica.store.find(keyspace, key)?.entry;
+        let entry = &self.node.replica.store().find(keyspace, key)?.entry;
         (entry.dot == write).then(|| entry.fields.generation())
     }
 
     /// The encoded size of an entry's causal dependencies, and how many writers they name.
     pub fn causal_bytes(&self, keyspace: &str, key: &[u8]) -> Option<(usize, usize)> {
-        let causes = self.node.replica.store.find(keyspace, key)?.entry.fields.causes()?;
+        let causes = self.node.replica.store().find(keyspace, key)?.entry.fields.causes()?;
         let mut bytes = Vec::new();
         causes.put(&mut bytes);
         Some((bytes.len(), causes.dots().len()))
@@ -368,12 +313,12 @@ impl<'a> View<'a> {
 
     /// Whether the keyspace is declared hot, so that reads are counted (`Command::Read`).
     pub fn counts_reads(&self, keyspace: &str) -> bool {
-        self.node.replica.pulling.is_hot(keyspace)
+        self.node.replica.is_hot(keyspace)
     }
 
     /// Checks whether this node can serve reads of a keyspace now.
     pub fn may_read(&self, keyspace: &str) -> Result<(), CommandError> {
-        self.node.replica.may_read(keyspace, self.node.swim.synced)
+        self.node.replica.may_read(keyspace, self.node.swim.is_synced())
     }
 
     /// The keyspaces that this node knows, sorted by name, with their declared policies.
@@ -394,22 +339,22 @@ impl<'a> View<'a> {
     /// The result of the last epoch of an aggregate or, during the first epoch, the estimate so
     /// far.
     pub fn aggregate(&self, name: &str) -> Option<Outcome> {
-        self.node.aggregate(name)
+        self.node.aggregates.outcome(name, self.node.swim.table().size(), self.node.env.now.mono)
     }
 
     pub fn keyspaces(&self) -> Vec<Arc<str>> {
-        self.node.replica.store.keyspaces().cloned().collect()
+        self.node.replica.store().keyspaces().cloned().collect()
     }
 
     /// The number of tombstones that were not garbage-collected yet.
     pub fn tombstones(&self) -> usize {
-        self.node.replica.store.tombstones()
+        self.node.replica.store().tombstones()
     }
 
     /// The number of tombstones with a timestamp ahead of this node's clock. They cannot be
     /// collected before the clock has passed it.
     pub fn tombstones_ahead(&self) -> usize {
-        self.node.replica.store.deletes_after(self.node.replica.clock.last())
+        self.node.replica.tombstones_ahead()
     }
 
     /// The names of failed members that block garbage collection until they come back or are
@@ -421,113 +366,102 @@ impl<'a> View<'a> {
     /// Writes that lost against concurrent ones, oldest first. Only the last
     /// [`CONFLICTS_MAX`](limits::CONFLICTS_MAX) are kept.
     pub fn conflicts(&self) -> impl Iterator<Item = Arc<Conflict>> + 'a {
-        self.node.replica.conflicts.iter().cloned()
+        self.node.replica.conflicts()
     }
 
     /// The numbers of live entries and of tombstones.
     pub fn entry_counts(&self) -> (usize, usize) {
-        let (live, all) = self.node.replica.store.counts();
+        let (live, all) = self.node.replica.store().counts();
         (live, all - live)
     }
 
     /// Bytes of all live keys and values.
     pub fn state_bytes(&self) -> usize {
-        self.node.replica.store.bytes()
+        self.node.replica.store().bytes()
     }
 
     /// An index that rises with every change of the replicated state. Never 0.
     pub fn apply_index(&self) -> u64 {
-        self.node.replica.store.head() + 1
+        self.node.replica.store().head() + 1
     }
 
     /// An index that rises with every change of the member table. Never 0.
     pub fn member_index(&self) -> u64 {
-        self.node.swim.table.index()
+        self.node.swim.table().index()
     }
 
     pub fn vector(&self) -> Vec<(NodeId, u64)> {
-        self.node.replica.store.vector().prefixes().collect()
+        self.node.replica.store().vector().prefixes().collect()
     }
 
     /// Whether this node has applied the write, or one that superseded it.
     pub fn covers(&self, dot: Dot) -> bool {
-        self.node.replica.store.vector().covers(dot)
+        self.node.replica.store().vector().covers(dot)
     }
 
     /// The events of the event window, oldest first for each sender.
     pub fn events(&self) -> Vec<Arc<UserEvent>> {
-        self.node.replica.events.after(|_| 0).map(|e| Arc::new(user_event(e))).collect()
+        self.node.replica.user_events()
     }
 
     /// The fingerprints of the member table and of the replicated state, 128 bits each.
     pub fn fingerprints(&self) -> (u128, u128) {
-        let state = self
-            .node
-            .replica
-            .store
-            .fingerprint()
-            .0
-            .wrapping_add(self.node.replica.events.fingerprint().0);
-        (self.node.swim.table.fingerprint().0, state)
+        (self.node.swim.table().fingerprint().0, self.node.replica.wide_fingerprint())
     }
 
     /// Whether this side of a network partition may own resources that need a single owner.
     pub fn owning(&self) -> Ownership {
-        self.node.swim.partitions.owning()
+        self.node.swim.owning()
     }
 
     /// The settings as the user gave them. The values in use can differ where gossip adapts to a
     /// target.
     pub fn settings(&self) -> &'a Config {
-        &self.node.gossip.pace.requested
+        &self.node.env.requested
     }
 
     /// The current pace of gossip, if a [`Tuner`](crate::Tuner) has set it.
     pub fn pace_status(&self) -> Option<PaceStatus> {
-        self.node.gossip.pace.tuned
+        self.node.gossip.pace_status()
     }
 
     /// The traffic since the node started.
     pub(crate) fn traffic(&self) -> Counted {
-        let stats = self.node.stats();
-        Counted {
-            other_bytes: stats.bytes_sent() - stats.bytes_gossip,
-            ..self.node.gossip.pace.counted
-        }
+        self.node.gossip.traffic()
     }
 
     /// The number of live members, including this one, and the mean round trip to them.
     pub(crate) fn size_and_round_trip(&self) -> (usize, Duration) {
-        (self.node.swim.table.live().len() + 1, self.node.swim.mean_rtt)
+        (self.node.swim.table().live().len() + 1, self.node.swim.mean_rtt())
     }
 
     pub fn local_health(&self) -> u32 {
-        self.node.swim.health.score()
+        self.node.swim.local_health()
     }
 
     /// Whether this node has synced with its cluster, or started it. Only then does it acknowledge
     /// writes.
     pub fn synced(&self) -> bool {
-        self.node.swim.synced && self.node.env.phase != Phase::Starting
+        self.node.swim.is_synced() && self.node.env.phase != Phase::Starting
     }
 
     /// Why this node is not synced, if it is not.
     pub fn why_not_synced(&self) -> Option<CommandError> {
-        (!self.synced()).then(|| self.node.swim.joins.not_synced_error())
+        (!self.synced()).then(|| self.node.swim.not_synced_error())
     }
 
     /// Whether this node is still looking for its cluster.
     pub fn joining(&self) -> bool {
-        self.node.swim.joins.is_joining()
+        self.node.lifecycle.is_joining()
     }
 
     pub fn writes_refused(&self) -> bool {
-        self.node.replica.writes.refused()
+        self.node.replica.has_disk_failed()
     }
 
     /// How often this node can still change its own record without waiting for the disk.
     pub fn incarnations_left(&self) -> u64 {
-        self.node.env.incarnations_after(self.node.swim.incarnation)
+        self.node.env.incarnations_after(self.node.swim.incarnation())
     }
 
     /// The expected time for an update to reach all members.
@@ -539,8 +473,8 @@ impl<'a> View<'a> {
     /// in their last probes.
     pub fn state_groups(&self) -> Groups {
         let node = self.node;
-        let places = node.swim.table.live().iter().map(|&slot| slot as usize);
-        node.receipts.peer_fingerprints.groups(node.replica.fingerprint(), places)
+        let places = node.swim.table().live().iter().map(|&slot| slot as usize);
+        node.receipts.groups(node.replica.fingerprint(), places)
     }
 
     /// How long nothing has changed here, and how likely it is that all members have every update,
@@ -548,15 +482,14 @@ impl<'a> View<'a> {
     pub fn quiet(&self) -> Quiet {
         let (node, config) = (self.node, &self.node.env.config);
         let rounds = RoundForecast {
-            nodes: node.swim.table.size().max(2) as u64,
+            nodes: node.swim.table().size().max(2) as u64,
             fanout: config.fanout as u32,
             loss: LOSS_ASSUMED,
             pushes: true,
             pulls: false,
         };
-        let changed =
-            node.swim.members_mismatch.changed().max(node.replica.state_mismatch.changed());
-        let sends = flow::transmit_limit(config.transmit_factor, node.swim.table.size());
+        let changed = node.swim.changed().max(node.replica.changed());
+        let sends = flow::transmit_limit(config.transmit_factor, node.swim.table().size());
         let every = config.probe_period.as_nanos().div_ceil(config.tick.as_nanos().max(1)) as u32;
         let comparing = config.anti_entropy.then_some(Comparing { every });
         quiet(rounds, sends, comparing, node.env.now.mono.since(changed), config.tick)
@@ -564,67 +497,29 @@ impl<'a> View<'a> {
 
     /// How long updates took to arrive, by topic.
     pub fn delays(&self) -> &'a Delays {
-        &self.node.gossip.delays
+        self.node.gossip.delays()
     }
 
     pub fn queued_updates(&self) -> usize {
-        self.node.gossip.queue.len()
+        self.node.gossip.queue().len()
     }
 
     /// The size and limit of every data structure that remote input or users can make grow.
     pub fn usage(&self) -> Vec<Usage> {
-        let (node, sessions) = (self.node, &self.node.replica.sync);
-        let (waiting, kept, recent) = node.replica.events.counts();
-        let most = node.env.config.limits;
-        let counted = [
-            ("members", node.swim.table.len(), limits::MEMBERS_MAX + 1),
-            ("removed members", node.swim.removed.incarnations.len(), limits::REMOVED_MEMBERS_MAX),
-            ("probes", node.swim.probes.len(), limits::PROBES_MAX),
-            ("suspicions", node.swim.suspicions.len(), limits::SUSPICIONS_MAX),
-            ("evidence", node.swim.cases.len(), limits::EVIDENCE_MAX),
-            (
-                "queued updates",
-                node.gossip.queue.len(),
-                node.env.config.queue_max * 4 + limits::MEMBERS_MAX,
-            ),
-            ("seeds", node.swim.seeds.len(), limits::SEEDS_MAX),
-            ("joins under way", node.swim.joins.len(), joining::ATTEMPTS_MAX),
-            ("hot keys", node.gossip.choice.hot.counts().0, limits::HOT_KEYS_MAX),
-            ("waiting readers", node.replica.readers.waiting(), limits::READERS_WAITING_MAX),
-            ("entries held back", node.replica.store.held_back(), limits::HELD_MAX),
-            ("requests under way", node.env.asked.len(), limits::REQUESTS_MAX),
-            ("receipts", node.receipts.waiting(), limits::RECEIPTS_MAX),
-            (
-                "pending receipt answers",
-                node.receipts.pending_answers(),
-                limits::PENDING_ANSWERS_MAX + limits::RECEIPTS_MAX,
-            ),
-            ("delay topics", node.gossip.delays.counts().0, delay::TOPICS_MAX + 1),
-            ("write deliveries", node.gossip.delays.counts().1, delay::WAYS_MAX),
-            ("fetches", node.env.fetches().count(), requests::FETCHES_MAX),
-            ("cursors", sessions.cursors.len(), limits::CURSORS_MAX),
-            ("members without answers", node.env.unanswered.len(), limits::CURSORS_MAX),
-            ("entries", node.replica.store.counts().1, 2 * most.entries),
-            ("keyspaces", node.replica.store.live_keyspaces(), most.keyspaces),
-            ("writers", node.replica.store.vector().len(), most.writers),
-            ("prepared collections", node.replica.gc.confirmed(), collecting::CONFIRMED_MAX),
-            ("dropped writers", node.replica.store.dropped_writers(), limits::PRUNED_MAX),
-            ("conflicts", node.replica.conflicts.len(), limits::CONFLICTS_MAX),
-            ("staged entries", node.replica.store.staged(), STAGED_MAX),
-            ("writes under way", node.replica.writes.in_flight(), limits::PENDING_WRITES_MAX),
-            ("aggregates", node.aggregates.len(), limits::AGGREGATES_MAX),
-            ("flags reported", node.replica.flags.counts().0, limits::FLAGS_MAX),
-            ("stages watched", node.replica.flags.counts().1, limits::STAGES_WATCHED_MAX),
-            ("event senders", node.replica.events.origins(), limits::EVENT_ORIGINS_MAX),
-            ("events waiting", waiting, 9 * limits::EVENTS_WAITING_MAX),
-            ("events kept", kept, limits::EVENTS_KEPT_MAX),
-            ("recent events", recent, RECENT_MAX),
+        let Node { env, gossip, swim, replica, lifecycle, receipts, aggregates, .. } = self.node;
+        let requests = [
+            Usage::of("requests under way", env.asked.len(), limits::REQUESTS_MAX),
+            Usage::of("fetches", env.fetches().count(), FETCHES_MAX),
         ];
-        counted.into_iter().map(|(what, count, max)| Usage { what, count, max }).collect()
+        let mut usage = swim.usage();
+        usage.extend(gossip.usage(&env.config).into_iter().chain(requests));
+        usage.extend(replica.usage(&env.config));
+        usage.extend(receipts.usage().into_iter().chain([lifecycle.usage(), aggregates.usage()]));
+        usage
     }
 
     pub fn seeds(&self) -> Vec<SocketAddr> {
-        self.node.swim.seeds.iter().map(|s| s.addr).collect()
+        self.node.swim.seeds().collect()
     }
 
     pub fn config(&self) -> &'a Config {
@@ -632,7 +527,7 @@ impl<'a> View<'a> {
     }
 
     pub fn is_leaving(&self) -> bool {
-        matches!(self.node.env.phase, Phase::Leaving(_))
+        self.node.env.phase == Phase::Leaving
     }
 
     pub fn left(&self) -> bool {
@@ -640,7 +535,7 @@ impl<'a> View<'a> {
     }
 
     fn listed(&self) -> impl Iterator<Item = Slot> + 'a {
-        let table = &self.node.swim.table;
+        let table = self.node.swim.table();
         table.slots().filter(|&slot| table.is_listed(slot))
     }
 }

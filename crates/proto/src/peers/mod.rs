@@ -18,7 +18,6 @@ use crate::membership::table::{ME, Slot, Table};
 
 pub use uniform::uniform;
 
-use hot::{HotKeys, Reads};
 use preferred::Preferred;
 use refused::RefusedPeers;
 use shuffled::ShuffledOrder;
@@ -39,8 +38,6 @@ pub struct Choice {
     pass: ShuffledOrder,
     sides: Sides,
     pub preferred: Preferred,
-    pub reads: Reads,
-    pub hot: HotKeys,
 }
 
 /// The parameters of a round of gossip.
@@ -72,8 +69,6 @@ impl Choice {
             pass: ShuffledOrder::default(),
             sides: Sides::default(),
             preferred: Preferred::default(),
-            reads: Reads::default(),
-            hot: HotKeys::default(),
         }
     }
 

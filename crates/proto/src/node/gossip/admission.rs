@@ -52,8 +52,15 @@ pub(crate) struct Admission {
 #[derive(Debug, Default)]
 struct OwnRate {
     per_second: f32,
-    upto: u64,
+    /// The cost of what was sent since `at`.
+    sent: u64,
     at: Time,
+}
+
+impl Admission {
+    pub(super) fn on_gossip_sent(&mut self, bytes: usize, packets: u64) {
+        self.own_rate.sent += bytes as u64 + packets * PACKET_COST as u64;
+    }
 }
 
 /// The bucket that pays for a packet.
@@ -99,7 +106,7 @@ impl GossipCx<'_> {
         let now = self.env.now.mono;
         if now >= self.gossip.admission.limits_until {
             self.measure_own_rate();
-            let peers = self.swim.table.live().len().max(1);
+            let peers = self.table.live().len().max(1);
             let unknown = peers.min(UNKNOWN_SENDERS_MAX as usize);
             self.gossip.admission.limits = [peers, unknown].map(|sharing| self.limit_for(sharing));
             self.gossip.admission.limits_until = now + Duration::from_secs(1);
@@ -124,12 +131,10 @@ impl GossipCx<'_> {
         if passed < 1.0 {
             return;
         }
-        let packets = self.env.stats.gossip_packets_sent as f32 * PACKET_COST;
-        let upto = self.env.stats.bytes_gossip + packets as u64;
-        let rate = upto.saturating_sub(own_rate.upto) as f32 / passed;
+        let rate = std::mem::take(&mut own_rate.sent) as f32 / passed;
         let weight = (passed / 8.0).min(1.0);
         own_rate.per_second += (rate - own_rate.per_second) * weight;
-        (own_rate.upto, own_rate.at) = (upto, now);
+        own_rate.at = now;
     }
 
     /// Whether to serve a request.

@@ -9,52 +9,72 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::clocks::Hlc;
-use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
 use crate::base::policy::Mode;
 use crate::base::rng::Rng;
 use crate::base::time::{Now, Time};
-use crate::config::{Config, Damping};
-use crate::convergence::delay::Delays;
+use crate::config::{Config, Damping, PeerChoice};
+use crate::convergence::delay::{self, Delays};
 use crate::convergence::message::Delivery;
-use crate::detection::message::{Refutation, put_accusation, put_verdict};
+use crate::detection::message::Refutation;
 use crate::dissemination::queue::{Encoded, Ready, RetransmitPolicy, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
 use crate::dissemination::trail::Provenance;
 use crate::flow;
 use crate::flow::budget::Traffic;
 use crate::io::{Output, Path, RequestId};
-use crate::limits::{GOSSIP_BYTES_MAX, REQUESTS_MAX};
-use crate::membership::record::{Accusers, Precedence, Standing, put_record};
-use crate::membership::table::Slot;
+use crate::limits::{MEMBERS_MAX, REQUESTS_MAX};
+use crate::membership::record::Precedence;
+use crate::membership::table::{ME, Slot, Table};
+use crate::node::env::BytesFor;
 use crate::node::env::Env;
+use crate::node::env::Source;
+use crate::node::env::Usage;
+use crate::node::env::requests::PendingRequest;
 use crate::node::gossip::admission::Admission;
 use crate::node::gossip::pace::PaceControl;
-use crate::node::gossip::rates::RateLimits;
-use crate::node::packets::{BytesFor, REFUTATION_FLAG, Source};
-use crate::node::replica::Replica;
-use crate::node::requests::PendingRequest;
-use crate::node::swim::Swim;
-use crate::peers::{Choice, Round};
-use crate::state::entry::{Advert, Entry};
-use crate::wire::frame::kind;
+use crate::node::gossip::rates::{Limit, RateLimits};
+use crate::peers::{self, Choice, Round};
 use crate::wire::packet;
+
+/// A flag in the queue key of a member update: only the incarnation changed, so a short refutation
+/// is sent instead of the record.
+pub(crate) const REFUTATION_FLAG: u64 = 1 << 32;
 
 /// The state of the gossip component.
 pub(crate) struct Gossip {
-    pub queue: UpdateQueue,
-    pub rounds: Rounds,
-    pub choice: Choice,
-    pub admission: Admission,
-    pub limits: RateLimits,
-    pub pace: PaceControl,
+    queue: UpdateQueue,
+    rounds: Rounds,
+    choice: Choice,
+    admission: Admission,
+    limits: RateLimits,
+    pace: PaceControl,
     /// How the update that is being handled travelled: its hops and age.
     pub provenance: Provenance,
     /// Chooses the peer to pull from, and decides randomly whether to drop an update
     /// ([`Damping::Coin`]).
-    pub rng: Rng,
+    rng: Rng,
     /// How long updates took to arrive.
-    pub delays: Delays,
+    delays: Delays,
+}
+
+/// A component whose updates gossip sends. The queue holds only their keys.
+pub(crate) trait Updates {
+    /// Appends the newest version of an update, after its path.
+    fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded;
+
+    /// The mode of the keyspace, if the update is an entry.
+    fn mode(&self, _update: Update) -> Option<Mode> {
+        None
+    }
+}
+
+/// An update that is being sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Update {
+    pub topic: Topic,
+    pub key: u64,
+    pub trail: Provenance,
 }
 
 impl Gossip {
@@ -65,7 +85,7 @@ impl Gossip {
             choice: Choice::new(seed),
             admission: Admission::default(),
             limits: RateLimits::default(),
-            pace: PaceControl::new(config, seed, now),
+            pace: PaceControl::new(config, now),
             provenance: Provenance::NONE,
             rng: Rng::fork(seed, "pulling"),
             delays: Delays::default(),
@@ -77,14 +97,20 @@ impl Gossip {
 pub(crate) struct GossipCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
-    pub swim: &'a Swim,
-    pub replica: &'a Replica,
+    pub table: &'a Table,
+    /// The owners of accusations and member records, and of entries and events.
+    pub members: &'a dyn Updates,
+    pub state: &'a dyn Updates,
 }
 
 impl GossipCx<'_> {
     pub(crate) fn count_bytes(&mut self, spent: BytesFor, bytes: usize) {
         *self.bytes_counter(spent) += bytes as u64;
         self.spend(bytes);
+        match spent {
+            BytesFor::Gossip => self.gossip.admission.on_gossip_sent(bytes, 0),
+            _ => self.gossip.pace.counted.other_bytes += bytes as u64,
+        }
     }
 
     /// Counts what was written to the outbox since `start`.
@@ -120,7 +146,7 @@ impl GossipCx<'_> {
     }
 
     pub(crate) fn transmit_limit(&self) -> u32 {
-        flow::transmit_limit(self.env.config.transmit_factor, self.swim.table.size())
+        flow::transmit_limit(self.env.config.transmit_factor, self.table.size())
     }
 
     /// Appends updates to the packet that starts at `start` and goes to `peers` receivers. Returns
@@ -130,13 +156,6 @@ impl GossipCx<'_> {
         if self.gossip.queue.is_empty() {
             return false;
         }
-        let parts = UpdateSources {
-            config: &self.env.config,
-            key: &self.env.key,
-            swim: self.swim,
-            replica: self.replica,
-            now,
-        };
         let end = (self.env.out.bytes.len() + self.env.config.changes_bytes)
             .min(start + self.env.config.datagram_bytes);
         let tick = self.env.config.tick;
@@ -144,32 +163,34 @@ impl GossipCx<'_> {
             Damping::Age => tick * self.env.config.damping_threshold,
             _ => Duration::MAX,
         };
-        let (store, pulling, mut by_mode) = (&self.replica.store, &self.replica.pulling, [0; 3]);
-        let before = self.env.out.bytes.len();
+        let (mut bytes, mut by_mode) = (std::mem::take(&mut self.env.out.bytes), [0; 3]);
+        let before = bytes.len();
         let policy = RetransmitPolicy { now, max_age, last: self.lowest_topic() };
         let counts = self.gossip.queue.fill(
-            &mut self.env.out.bytes,
+            &mut bytes,
             end,
             policy,
             // Inlined, this would slow down the loop over the updates that are encoded already.
             #[inline(never)]
-            |topic, key, provenance, out| {
-                let kept = if topic == Topic::State { store.get(key as u32) } else { None };
-                let mode = kept.map(|kept| pulling.mode(&kept.entry.keyspace));
+            |topic, key, trail, out| {
+                let owner = if topic < Topic::State { self.members } else { self.state };
+                let update = Update { topic, key, trail };
+                let mode = owner.mode(update);
                 // Peers that did not get this update within a tick will pull it.
                 let max_age =
                     if mode == Some(Mode::PushPull) { max_age.min(tick) } else { max_age };
-                if provenance.hops_and_age(now).is_some_and(|(_, age)| age > max_age) {
+                if trail.hops_and_age(now).is_some_and(|(_, age)| age > max_age) {
                     return Encoded::Gone;
                 }
                 let before = out.len();
-                let encoded = parts.encode(topic, key, provenance, out);
+                let encoded = owner.encode(update, self.env, out);
                 if let (Some(mode), true) = (mode, out.len() <= end) {
                     by_mode[mode as usize] += out.len() - before;
                 }
                 encoded
             },
         );
+        self.env.out.bytes = bytes;
         for (mode, bytes) in Mode::ALL.into_iter().zip(by_mode) {
             self.count_mode(mode, bytes, peers as u64);
         }
@@ -196,14 +217,14 @@ impl GossipCx<'_> {
     /// Members in other zones are only used now and then, to save traffic between zones.
     pub(crate) fn crosses(&mut self, id: NodeId) -> bool {
         let round = Round::by(&self.env.config, 1, self.env.now.mono);
-        let Some(slot) = self.swim.table.find(id) else { return true };
-        self.gossip.choice.crosses(&self.swim.table, slot, round)
+        let Some(slot) = self.table.find(id) else { return true };
+        self.gossip.choice.crosses(self.table, slot, round)
     }
 
     /// Sends queued updates to a few peers, and schedules the next round.
     pub(crate) fn run_round(&mut self) {
         let now = self.env.now.mono;
-        if self.swim.table.live().is_empty() && self.env.config.anti_entropy {
+        if self.table.live().is_empty() && self.env.config.anti_entropy {
             // Any future peer gets these by a sync. The backlog would flood it with duplicates.
             self.gossip.queue.clear(Topic::State);
             self.gossip.queue.clear(Topic::Event);
@@ -220,23 +241,20 @@ impl GossipCx<'_> {
             Some(self.gossip.rounds.interval(now, self.env.config.tick))
         };
         self.gossip.rounds.sent(now, left, fresh_left);
-        if self.gossip.choice.hot.is_waiting() {
-            self.gossip.rounds.fresh(now, self.env.config.batch.max(Duration::from_millis(1)));
-        }
     }
 
     /// A gossip packet was refused because no process listens at its destination. Sends the round's
     /// updates to another peer instead.
     pub(crate) fn replace_refused(&mut self, to: SocketAddr) {
         let now = self.env.now.mono;
-        let at = |&slot: &Slot| self.swim.table.in_use(slot) && self.swim.table.addr(slot) == to;
+        let at = |&slot: &Slot| self.table.in_use(slot) && self.table.addr(slot) == to;
         let Some(place) = self.gossip.choice.last.iter().position(at) else { return };
         let slot = self.gossip.choice.last.swap_remove(place);
         // A peer that has refused before is only chosen if there is no better one.
         let last_resort = self.gossip.choice.refused.contains(slot, now);
         self.gossip.choice.refused.add(slot, now);
         let listens = |&slot: &Slot| !self.gossip.choice.refused.contains(slot, now);
-        if last_resort || !self.swim.table.live().iter().any(listens) {
+        if last_resort || !self.table.live().iter().any(listens) {
             return; // no other peer is left; the next round tries them all again
         }
         if let Some(first_update) = self.gossip.choice.last_update {
@@ -254,10 +272,10 @@ impl GossipCx<'_> {
         let first_update = self.gossip.queue.first().map(|(topic, key)| (topic as u8, key));
         let round = Round::by(&self.env.config, k, now);
         let mut peers = std::mem::take(&mut self.gossip.choice.picked);
-        self.gossip.choice.round(&self.swim.table, round, &mut peers);
+        self.gossip.choice.round(self.table, round, &mut peers);
         let by_chance = peers.len() as u32;
         if fresh {
-            self.gossip.choice.add_preferred(&self.swim.table, now, &mut peers);
+            self.gossip.choice.add_preferred(self.table, now, &mut peers);
         }
         if !peers.is_empty() {
             for _ in 0..self.env.config.burst_packets {
@@ -268,7 +286,7 @@ impl GossipCx<'_> {
                 }
                 packet::seal(&mut self.env.out.bytes, start, &self.env.key);
                 for &slot in &peers {
-                    let to = self.swim.table.addr(slot);
+                    let to = self.table.addr(slot);
                     self.send_to_peer(start, to);
                 }
             }
@@ -276,7 +294,7 @@ impl GossipCx<'_> {
             self.gossip.queue.sent(by_chance, limit);
         }
         let sent = peers.len();
-        self.gossip.choice.sent_to(&self.swim.table, first_update, &peers, now);
+        self.gossip.choice.sent_to(self.table, first_update, &peers, now);
         self.gossip.choice.picked = peers;
         sent
     }
@@ -308,6 +326,7 @@ impl GossipCx<'_> {
         self.count_datagram(bytes.len());
         self.count_bytes(BytesFor::Gossip, bytes.len());
         self.env.stats.gossip_packets_sent += 1;
+        self.gossip.admission.on_gossip_sent(0, 1);
         self.env.out.items.push(Output::Datagram { to, bytes });
     }
 
@@ -323,8 +342,8 @@ impl GossipCx<'_> {
     /// encoded once and stored in the queue.
     pub(crate) fn broadcast_refutation(&mut self, slot: Slot) {
         if self.env.config.gossip {
-            let Precedence { incarnation, sum, .. } = self.swim.table.precedence(slot);
-            let subject = self.swim.table.id(slot).short();
+            let Precedence { incarnation, sum, .. } = self.table.precedence(slot);
+            let subject = self.table.id(slot).short();
             let (frame, len) = Refutation { subject, incarnation, sum }.frame();
             let (key, provenance) =
                 (u64::from(slot) | REFUTATION_FLAG, self.gossip.provenance.without_duplicates());
@@ -389,20 +408,36 @@ impl GossipCx<'_> {
         self.env.out.items.push(Output::Datagram { to, bytes });
     }
 
-    /// If the byte budget does not allow sending the next update now, returns when it will.
-    pub(crate) fn blocked_until(&mut self) -> Option<Time> {
-        let class = match self.gossip.queue.first_topic()? {
-            Topic::Accusation => return None,
-            Topic::Member => Traffic::Members,
-            Topic::State => Traffic::State,
-            Topic::Event => Traffic::Events,
+    /// Whether the byte budget allows the next round now. If not, the round is postponed.
+    pub(crate) fn may_run_round(&mut self) -> bool {
+        let class = match self.gossip.queue.first_topic() {
+            None | Some(Topic::Accusation) => return true,
+            Some(Topic::Member) => Traffic::Members,
+            Some(Topic::State) => Traffic::State,
+            Some(Topic::Event) => Traffic::Events,
         };
         if self.gossip.budget_allows(class) {
-            return None;
+            return true;
         }
         self.env.stats.budget_waits += 1;
         self.gossip.pace.counted.waits += 1;
-        Some(self.gossip.pace.budget.wait(class))
+        self.gossip.rounds.wait_until(self.gossip.pace.budget.wait(class));
+        false
+    }
+
+    /// Chooses the peer to pull from.
+    pub(crate) fn peer_to_pull(&mut self) -> Option<SocketAddr> {
+        let Gossip { choice, rng, .. } = self.gossip;
+        let (table, mut peer) = (self.table, std::mem::take(&mut choice.picked));
+        let is_me = |slot| table.addr(slot) == table.addr(ME);
+        match self.env.config.peer_choice {
+            PeerChoice::Zoned => {
+                choice.round(table, Round::by(&self.env.config, 1, self.env.now.mono), &mut peer);
+            }
+            _ => peers::uniform(table, 1, rng, is_me, &mut peer),
+        }
+        choice.picked = peer;
+        choice.picked.first().map(|&slot| table.addr(slot))
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) {
@@ -428,9 +463,6 @@ impl GossipCx<'_> {
         if self.env.asked.len() >= REQUESTS_MAX {
             self.env.out.bytes.truncate(start);
             return None;
-        }
-        if asked.ask.expects_entries() {
-            self.replica.put_epoch(&mut self.env.out.bytes);
         }
         packet::seal(&mut self.env.out.bytes, start, &self.env.key);
         self.env.next_request += 1;
@@ -472,14 +504,82 @@ impl GossipCx<'_> {
 }
 
 impl Gossip {
-    /// How long the byte budget needs to send this many updates, at most ten seconds.
-    pub(crate) fn budget_time(&self, updates: usize) -> Duration {
-        let bytes = updates as f64 * self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
-        self.pace.budget.time_for(bytes).min(Duration::from_secs(10))
+    pub(crate) fn next_deadline(&self) -> Time {
+        self.rounds.next_deadline()
     }
 
-    pub(crate) fn budget_allows(&self, class: Traffic) -> bool {
-        self.pace.budget.allows(class)
+    /// Schedules a round for updates that their owner sends itself.
+    pub(crate) fn schedule_round(&mut self, now: Time, batch: Duration) {
+        self.rounds.fresh(now, batch);
+    }
+
+    /// The updates that wait to be sent.
+    pub(crate) fn queue(&self) -> &UpdateQueue {
+        &self.queue
+    }
+
+    pub(crate) fn is_queued(&self, topic: Topic, key: u64) -> bool {
+        self.queue.has(topic, key)
+    }
+
+    /// Stops sending an update.
+    pub(crate) fn withdraw(&mut self, topic: Topic, key: u64) {
+        self.queue.remove(topic, key);
+    }
+
+    pub(crate) fn withdraw_all(&mut self, topic: Topic) {
+        self.queue.clear(topic);
+    }
+
+    pub(crate) fn limits(&mut self) -> &mut RateLimits {
+        &mut self.limits
+    }
+
+    pub(crate) fn allows(&self, limit: Limit, member: u32, env: &Env) -> bool {
+        self.limits.allows(limit, member, &env.config, env.now.mono)
+    }
+
+    /// One of these peers, at random. There must be at least one.
+    pub(crate) fn choose<T: Copy>(&mut self, peers: &[T]) -> T {
+        peers[self.choice.rng.index(peers.len())]
+    }
+
+    /// The random numbers with which peers are chosen.
+    pub(crate) fn peer_rng(&mut self) -> &mut Rng {
+        &mut self.choice.rng
+    }
+
+    /// A random share of the interval between pulls.
+    pub(crate) fn pull_jitter(&mut self) -> f64 {
+        self.rng.unit()
+    }
+
+    pub(crate) fn prefer(&mut self, members: impl Iterator<Item = Slot>, until: Time) {
+        self.choice.preferred.set(members, until);
+    }
+
+    pub(crate) fn on_heard(&mut self, slot: Slot) {
+        self.choice.refused.remove(slot);
+    }
+
+    pub(crate) fn is_refusing(&self, slot: Slot, now: Time) -> bool {
+        self.choice.refused.contains(slot, now)
+    }
+
+    pub(crate) fn delays(&self) -> &Delays {
+        &self.delays
+    }
+
+    pub(crate) fn delays_mut(&mut self) -> &mut Delays {
+        &mut self.delays
+    }
+
+    pub(crate) fn usage(&self, config: &Config) -> [Usage; 3] {
+        [
+            Usage::of("queued updates", self.queue.len(), config.queue_max * 4 + MEMBERS_MAX),
+            Usage::of("delay topics", self.delays.counts().0, delay::TOPICS_MAX + 1),
+            Usage::of("write deliveries", self.delays.counts().1, delay::WAYS_MAX),
+        ]
     }
 
     /// How the update that is being handled arrived, for receipts and statistics.
@@ -503,91 +603,6 @@ impl Gossip {
                 Delivery { path: Path::Sync, hops: None, delay }
             }
         }
-    }
-}
-
-/// Encodes an entry or, if it is too large for gossip, an announcement that peers can fetch it
-/// here.
-pub(crate) fn put_entry(
-    out: &mut Vec<u8>,
-    entry: &Entry,
-    provenance: Provenance,
-    key: &HashKey,
-    now: Time,
-) {
-    let size = entry.value.as_ref().map_or(0, |v| v.len()) + entry.key.len();
-    provenance.put(out, now);
-    let start = out.len();
-    if size <= GOSSIP_BYTES_MAX {
-        entry.put(out, key, now);
-    }
-    if size > GOSSIP_BYTES_MAX || out.len() - start > GOSSIP_BYTES_MAX {
-        out.truncate(start);
-        let advert = Advert { keyspace: &entry.keyspace, key: &entry.key, dot: entry.dot };
-        advert.put(out, kind::ADVERT);
-    }
-}
-
-/// Encodes updates when a packet is filled. The queue itself holds only keys.
-struct UpdateSources<'a> {
-    config: &'a Config,
-    key: &'a HashKey,
-    swim: &'a Swim,
-    replica: &'a Replica,
-    now: Time,
-}
-
-impl UpdateSources<'_> {
-    fn encode(&self, topic: Topic, key: u64, provenance: Provenance, out: &mut Vec<u8>) -> Encoded {
-        match topic {
-            Topic::Accusation => {
-                let slot = key as Slot;
-                let Some(s) = self.swim.suspicions.get(slot) else { return Encoded::Gone };
-                put_accusation(out, self.swim.table.id(slot), s.incarnation, &s.accusers);
-            }
-            Topic::Member => {
-                let slot = key as Slot; // the cast drops the refutation flag
-                if !self.swim.table.in_use(slot) {
-                    return Encoded::Gone;
-                }
-                provenance.put(out, self.now);
-                let (id, precedence) = (self.swim.table.id(slot), self.swim.table.precedence(slot));
-                let none = Accusers::default();
-                let accusers = self.swim.cases.get(&id).map_or(&none, |case| &case.accusers);
-                if precedence.standing == Standing::Failed {
-                    put_verdict(
-                        out,
-                        id,
-                        precedence.incarnation,
-                        accusers,
-                        self.config.accusers_required,
-                    );
-                } else if key & REFUTATION_FLAG != 0 && precedence.standing == Standing::Alive {
-                    let Precedence { incarnation, sum, .. } = precedence;
-                    Refutation { subject: id.short(), incarnation, sum }.put(out);
-                } else {
-                    put_record(out, precedence, &self.swim.table.facts(slot).bytes, &none);
-                }
-            }
-            Topic::State => {
-                let Some(kept) = self.replica.store.get(key as u32) else { return Encoded::Gone };
-                let entry = &kept.entry;
-                if let Some(delta) =
-                    self.replica.writes.deltas.of(key as u32).filter(|it| it.can_replace(entry))
-                {
-                    provenance.put(out, self.now);
-                    delta.put(out, self.key);
-                    return Encoded::Yes;
-                }
-                put_entry(out, entry, provenance, self.key, self.now);
-            }
-            Topic::Event => {
-                let Some(event) = self.replica.events.by_number(key) else { return Encoded::Gone };
-                provenance.put(out, self.now);
-                event.put(out, self.key, self.now);
-            }
-        }
-        Encoded::Yes
     }
 }
 

@@ -1,20 +1,18 @@
 //! The byte budget of gossip, the counters that the tuner reads, and the pace that it has set.
 
-use crate::base::rng::Rng;
+use std::time::Duration;
+
 use crate::base::time::Time;
 use crate::config::Config;
-use crate::flow::budget::Budget;
+use crate::flow::budget::{Budget, Traffic};
 use crate::flow::pace::{Counted, GossipPace, Load, Outlook};
-use crate::node::gossip::GossipCx;
+use crate::node::gossip::{Gossip, GossipCx};
 
-pub(crate) struct PaceControl {
-    /// The settings as the user gave them. `Env::config` holds those in use.
-    pub(crate) requested: Box<Config>,
-    pub(crate) budget: Budget,
-    pub(crate) tuned: Option<PaceStatus>,
-    /// The traffic of gossip since the node started.
-    pub(crate) counted: Counted,
-    pub(crate) rng: Rng,
+pub(super) struct PaceControl {
+    pub budget: Budget,
+    tuned: Option<PaceStatus>,
+    /// The traffic since the node started.
+    pub counted: Counted,
 }
 
 /// The current pace of gossip, the load it was chosen for, and the forecast behind it.
@@ -26,13 +24,11 @@ pub struct PaceStatus {
 }
 
 impl PaceControl {
-    pub(crate) fn new(config: &Config, seed: &[u8; 32], now: Time) -> PaceControl {
+    pub(crate) fn new(config: &Config, now: Time) -> PaceControl {
         PaceControl {
-            requested: Box::new(config.clone()),
             budget: Budget::new(config.bytes_per_second, now),
             tuned: None,
             counted: Counted::default(),
-            rng: Rng::fork(seed, "pace"),
         }
     }
 
@@ -40,6 +36,41 @@ impl PaceControl {
     pub(crate) fn note_copies(&mut self, updates: usize, peers: usize, bytes: usize) {
         self.counted.copies += (updates * peers) as u64;
         self.counted.copy_bytes += (bytes * peers) as u64;
+    }
+}
+
+impl Gossip {
+    /// Adds what the byte budget has gained since the last input.
+    pub(crate) fn refill_budget(&mut self, now: Time) {
+        self.pace.budget.refill(now);
+    }
+
+    pub(crate) fn budget_allows(&self, class: Traffic) -> bool {
+        self.pace.budget.allows(class)
+    }
+
+    /// Whether the byte budget allows answers to requests for state.
+    pub(crate) fn budget_allows_answers(&self) -> bool {
+        self.pace.budget.allows_answers()
+    }
+
+    /// Charges the byte budget for a response to a sync of this node.
+    pub(crate) fn on_sync_received(&mut self, bytes: usize) {
+        self.pace.budget.received(bytes as f64);
+    }
+
+    /// How long the byte budget needs to send this many updates, at most ten seconds.
+    pub(crate) fn budget_time(&self, updates: usize) -> Duration {
+        let bytes = updates as f64 * self.pace.tuned.map_or(0.0, |tuned| tuned.load.change_bytes);
+        self.pace.budget.time_for(bytes).min(Duration::from_secs(10))
+    }
+
+    pub(crate) fn pace_status(&self) -> Option<PaceStatus> {
+        self.pace.tuned
+    }
+
+    pub(crate) fn traffic(&self) -> Counted {
+        self.pace.counted
     }
 }
 
@@ -53,18 +84,19 @@ impl GossipCx<'_> {
         (config.tick, config.batch) = (interval, interval);
         (config.fanout, config.eager_fanout) = (fanout as usize, fanout as usize);
         // The send limit is rounded up later, so subtract half a send here.
-        let log2 = libm::log2(self.swim.table.size() as f64 + 1.0);
+        let log2 = libm::log2(self.table.size() as f64 + 1.0);
         config.transmit_factor = (f64::from(sends) - 0.5) / log2;
     }
 
     /// Applies new settings. If they have a target too, the pace stays until the tuner's next step.
     pub(crate) fn on_new_settings(&mut self, older: &Config) {
-        let pace = &mut self.gossip.pace;
-        if pace.requested.bytes_per_second != older.bytes_per_second {
-            pace.budget.set(pace.requested.bytes_per_second, self.env.now.mono);
+        let (pace, now) = (&mut self.gossip.pace, self.env.now.mono);
+        self.gossip.rounds.settings_changed(now, self.env.config.tick);
+        if self.env.requested.bytes_per_second != older.bytes_per_second {
+            pace.budget.set(self.env.requested.bytes_per_second, now);
         }
         match pace.tuned {
-            Some(status) if pace.requested.adapts() => self.set_pace(status),
+            Some(status) if self.env.requested.adapts() => self.set_pace(status),
             _ => pace.tuned = None,
         }
     }

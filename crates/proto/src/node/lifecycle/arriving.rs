@@ -9,9 +9,10 @@ use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
-use crate::node::Node;
-use crate::node::packets::Source;
-use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::env::Source;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
+use crate::node::lifecycle::LifecycleCx;
 use crate::wire::codec::DecodeError;
 
 /// The delay before the first request. It doubles each time.
@@ -38,16 +39,21 @@ impl Arrival {
     }
 }
 
-impl Node {
+impl LifecycleCx<'_> {
     /// Starts the search after this node was admitted and has read the table up to `upto`.
     pub(crate) fn start_arrival(&mut self, through: NodeId, addr: SocketAddr, upto: u64) {
         let at = self.env.now.mono + FIRST_DELAY;
-        self.swim.joins.arrival = Some(Arrival { through, addr, upto, asked: 0, at });
+        self.lifecycle.arrival = Some(Arrival { through, addr, upto, asked: 0, at });
+    }
+
+    /// The member that has admitted this node does not answer. Gossip announces the others.
+    pub(crate) fn end_arrival(&mut self) {
+        self.lifecycle.arrival = None;
     }
 
     pub(crate) fn run_arrival(&mut self) {
         let Some(arrival) =
-            self.swim.joins.arrival.as_mut().filter(|arrival| arrival.at <= self.env.now.mono)
+            self.lifecycle.arrival.as_mut().filter(|arrival| arrival.at <= self.env.now.mono)
         else {
             return;
         };
@@ -62,7 +68,7 @@ impl Node {
         MemberDigest { cursor: from, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
         let asked = PendingRequest { ask: RequestKind::Newcomers { from }, peer: Some(peer), addr };
         if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_none() {
-            self.swim.joins.arrival = None;
+            self.lifecycle.arrival = None;
         }
     }
 
@@ -84,12 +90,12 @@ impl Node {
 
     /// Schedules another request if this one found new members.
     fn ask_again_later(&mut self, from: u64, upto: u64) {
-        let Some(arrival) = &mut self.swim.joins.arrival else { return };
+        let Some(arrival) = &mut self.lifecycle.arrival else { return };
         if upto > from && arrival.asked < ATTEMPTS {
             arrival.upto = upto;
             arrival.at = self.env.now.mono + FIRST_DELAY * (1 << arrival.asked);
         } else {
-            self.swim.joins.arrival = None;
+            self.lifecycle.arrival = None;
         }
     }
 }

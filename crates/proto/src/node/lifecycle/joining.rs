@@ -9,16 +9,16 @@ use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
-use crate::limits::SEEDS_MAX;
 use crate::membership::table::ME;
-use crate::node::lifecycle::arriving::Arrival;
+use crate::node::env::Phase;
+use crate::node::env::Source;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
+use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::searching::SeedSearch;
-use crate::node::packets::Source;
 use crate::node::replica::requests::SyncPurpose;
-use crate::node::requests::{PendingRequest, RequestKind};
 use crate::node::swim::joiners::Refusal;
 use crate::node::swim::strangers::Belongs;
-use crate::node::{Node, Phase, Seed, reply};
 use crate::state::disk;
 use crate::wire::codec::{DecodeError, Reader, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -43,17 +43,10 @@ pub(crate) struct Joins {
     pub search: Option<SeedSearch>,
     attempts: Vec<PendingJoin>,
     next_id: u64,
-    /// How many members that were removed from the table may still be asked to announce themselves
-    /// in this probe period.
-    pub announcement_requests: usize,
-    /// Set while this node looks for others that joined at the same time.
-    pub arrival: Option<Arrival>,
     /// The members found on disk at the start, and since when this process has tried to reach them.
     remembered: (Time, Vec<NodeId>),
     /// The number of seeds whose names have no address.
     pub unresolved_seeds: usize,
-    /// Since when another live member has held this node's name, and which one.
-    pub name_conflict: Option<(Time, NodeId)>,
 }
 
 /// A join command that waits for its result.
@@ -101,26 +94,11 @@ impl Joins {
     pub(crate) fn next_deadline(&self) -> Time {
         let attempts = self.attempts.iter().map(|attempt| attempt.deadline);
         let search = self.search.as_ref().map_or(Time::NEVER, |search| search.at);
-        let arrival = self.arrival.as_ref().map_or(Time::NEVER, Arrival::next_deadline);
-        attempts.fold(search.min(arrival), Time::min)
+        attempts.fold(search, Time::min)
     }
 
     pub(crate) fn len(&self) -> usize {
         self.attempts.len()
-    }
-
-    /// Why a member refuses to admit this node. Until it is admitted, the node is no member and
-    /// accepts no writes.
-    pub(crate) fn refused(&self) -> Option<JoinFailure> {
-        self.search.as_ref().and_then(SeedSearch::refused)
-    }
-
-    pub(crate) fn not_synced_error(&self) -> CommandError {
-        let search = self.search.as_ref();
-        let no_seed = |(addr, reason)| CommandError::NoSeed { addr, reason };
-        let refused = self.refused().map(CommandError::NotAdmitted);
-        let silent = || search.and_then(SeedSearch::no_answer).map(no_seed);
-        refused.or_else(silent).unwrap_or(CommandError::NotSynced)
     }
 
     /// Whether this node is still looking for its cluster.
@@ -129,10 +107,10 @@ impl Joins {
     }
 }
 
-impl Node {
+impl LifecycleCx<'_> {
     pub(crate) fn join(&mut self, command: Option<CommandId>, addrs: Vec<SocketAddr>, retry: bool) {
         if retry {
-            self.remember_seeds(&addrs);
+            self.swim.add_seeds(&addrs);
             self.search(&addrs, false);
             return self.reply_join(command, Ok(0));
         }
@@ -141,16 +119,16 @@ impl Node {
         if addrs.is_empty() {
             return self.reply_join(command, Err((None, JoinFailure::NoAddress)));
         }
-        if self.swim.joins.attempts.len() >= ATTEMPTS_MAX {
+        if self.lifecycle.joins.attempts.len() >= ATTEMPTS_MAX {
             if let Some(command) = command {
                 let full = CommandError::Full { what: "joins under way", max: ATTEMPTS_MAX };
-                reply(&mut self.env.out, command, Err(full));
+                self.env.reply(command, Err(full));
             }
             return;
         }
-        self.swim.joins.next_id += 1;
-        let id = self.swim.joins.next_id;
-        self.swim.joins.attempts.push(PendingJoin {
+        self.lifecycle.joins.next_id += 1;
+        let id = self.lifecycle.joins.next_id;
+        self.lifecycle.joins.attempts.push(PendingJoin {
             id,
             command,
             replaced_old: false,
@@ -163,44 +141,36 @@ impl Node {
         }
     }
 
-    pub(crate) fn remember_seeds(&mut self, addrs: &[SocketAddr]) {
-        for &addr in addrs {
-            if self.swim.seeds.len() < SEEDS_MAX && !self.swim.seeds.iter().any(|s| s.addr == addr)
-            {
-                self.swim.seeds.push(Seed { addr, id: None });
-            }
-        }
-    }
-
     pub(crate) fn run_joins(&mut self) {
         let now = self.env.now.mono;
-        if self.swim.synced && self.env.phase == Phase::Running {
+        if self.swim.is_synced() && self.env.phase == Phase::Running {
             // A member has admitted this node since, perhaps at another address.
-            self.swim.joins.name_conflict = None;
+            self.lifecycle.name_conflict = None;
         }
         let longest = self.env.config.probe_period * NAME_PERIODS;
-        if self.swim.joins.name_conflict.is_some_and(|(since, _)| now.since(since) >= longest) {
+        if self.lifecycle.name_conflict.is_some_and(|(since, _)| now.since(since) >= longest) {
             return self.end_after_conflict();
         }
         self.run_search();
         let late = |a: &&PendingJoin| a.deadline <= now;
-        while let Some(id) = self.swim.joins.attempts.iter().find(late).map(|a| a.id) {
+        while let Some(id) = self.lifecycle.joins.attempts.iter().find(late).map(|a| a.id) {
             self.give_up(id);
         }
+        self.run_arrival();
     }
 
     /// Deletes members from the disk that this process has not met within `member_retention`, so that
     /// the next start does not contact them.
     pub(crate) fn remove_unmet(&mut self) {
-        let (since, _) = self.swim.joins.remembered;
+        let (since, _) = self.lifecycle.joins.remembered;
         if self.env.now.mono.since(since) < self.env.config.member_retention
-            || self.swim.joins.is_joining()
+            || self.lifecycle.joins.is_joining()
         {
             return;
         }
-        for id in std::mem::take(&mut self.swim.joins.remembered.1) {
-            if self.swim.table.find(id).is_none() {
-                self.swim.unmet.remove(id);
+        for id in std::mem::take(&mut self.lifecycle.joins.remembered.1) {
+            if self.swim.table().find(id).is_none() {
+                self.swim.forget_unmet(id);
                 let (at, gone) = disk::member_removed(id);
                 self.env.journal.member_changes.insert(at, gone);
             }
@@ -209,12 +179,12 @@ impl Node {
 
     pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
         // A seed may lead to any cluster, but an address from the disk only to this node's own.
-        let search = self.swim.joins.search.as_ref().filter(|_| id == SEARCH);
+        let search = self.lifecycle.joins.search.as_ref().filter(|_| id == SEARCH);
         let remembered = search.is_some_and(|search| search.is_remembered(addr));
         let start = self.env.begin();
         put_frame(&mut self.env.out.bytes, kind::JOIN, |out| {
             if remembered {
-                put_id(out, self.swim.occupants.recognised_at(addr).unwrap_or_default());
+                put_id(out, self.swim.recognised_at(addr).unwrap_or_default());
             }
         });
         self.swim.put_member(ME, &mut self.env.out.bytes);
@@ -222,9 +192,9 @@ impl Node {
             PendingRequest { ask: RequestKind::Join { attempt: id, cursor: 0 }, peer: None, addr };
         let timeout = JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period);
         let sent = self.gossip().ask(start, asked, timeout).is_some();
-        if let Some(attempt) = self.swim.joins.get(id) {
+        if let Some(attempt) = self.lifecycle.joins.get(id) {
             attempt.pending += usize::from(sent);
-        } else if let (Some(search), false) = (&mut self.swim.joins.search, sent) {
+        } else if let (Some(search), false) = (&mut self.lifecycle.joins.search, sent) {
             search.failed(addr, JoinFailure::Timeout);
         }
     }
@@ -233,12 +203,12 @@ impl Node {
     /// its last failure.
     pub(crate) fn on_join_failed(&mut self, id: u64, addr: SocketAddr, reason: JoinFailure) {
         if id == SEARCH {
-            if let Some(search) = &mut self.swim.joins.search {
+            if let Some(search) = &mut self.lifecycle.joins.search {
                 search.failed(addr, reason);
             }
             return self.start_cluster_if_alone();
         }
-        let Some(attempt) = self.swim.joins.get(id) else { return };
+        let Some(attempt) = self.lifecycle.joins.get(id) else { return };
         attempt.pending = attempt.pending.saturating_sub(1);
         attempt.failure = (Some(addr), reason);
         if attempt.pending == 0 {
@@ -246,17 +216,18 @@ impl Node {
         }
     }
 
-    pub(crate) fn join_error(error: RequestError) -> JoinFailure {
-        match error {
+    pub(crate) fn on_join_error(&mut self, id: u64, addr: SocketAddr, error: RequestError) {
+        let reason = match error {
             RequestError::Refused => JoinFailure::Refused,
             RequestError::Timeout => JoinFailure::Timeout,
             RequestError::Broken => JoinFailure::Broken,
             RequestError::NoSharedKey => JoinFailure::NoSharedKey,
-        }
+        };
+        self.on_join_failed(id, addr, reason);
     }
 
     fn give_up(&mut self, id: u64) {
-        if let Some(attempt) = self.swim.joins.end(id) {
+        if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Err(attempt.failure));
         }
     }
@@ -277,21 +248,19 @@ impl Node {
     /// All members were received. Requests the state next, and schedules another comparison for
     /// when this join has spread, to catch updates that were on their way meanwhile.
     pub(crate) fn on_joined(&mut self, id: u64, peer: NodeId, addr: SocketAddr, upto: u64) {
-        self.swim.joins.name_conflict = None;
-        for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
-            seed.id = Some(peer);
-        }
+        self.lifecycle.name_conflict = None;
+        self.swim().on_seed_answered(addr, peer);
         self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
         if id == SEARCH {
-            let Some(search) = &mut self.swim.joins.search else { return };
+            let Some(search) = &mut self.lifecycle.joins.search else { return };
             let first = search.on_admitted(addr, peer);
             if first {
                 self.start_arrival(peer, addr, upto);
             }
-            if first || !self.swim.synced {
+            if first || !self.swim.is_synced() {
                 self.ask_for_state();
             }
-        } else if let Some(attempt) = self.swim.joins.end(id) {
+        } else if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));
             self.start_arrival(peer, addr, upto);
             self.replica().start_delta_sync(peer, addr, SyncPurpose::Joining);
@@ -336,14 +305,14 @@ impl Node {
         let (reason, holder) = (r.u8("refusal")?, r.id("holder")?);
         let me = self.swim.me().clone();
         if reason == Refusal::OwnRequest as u8 {
-            self.swim.joins.search.iter_mut().for_each(|search| search.remove(addr));
+            self.lifecycle.joins.search.iter_mut().for_each(|search| search.remove(addr));
             self.on_join_failed(attempt, addr, JoinFailure::NoAddress);
             return Ok(());
         }
         if reason == Refusal::Unknown as u8 {
             if attempt != SEARCH || self.swim().recognise(holder, addr) == Belongs::Elsewhere {
                 self.on_join_failed(attempt, addr, JoinFailure::Foreign);
-            } else if let Some(search) = &mut self.swim.joins.search {
+            } else if let Some(search) = &mut self.lifecycle.joins.search {
                 search.ask_again(addr);
             }
             return Ok(());
@@ -351,9 +320,9 @@ impl Node {
         if reason == Refusal::Replaces as u8 && !self.swim.is_live_elsewhere(holder, me.addr) {
             // Announce that this node replaces the old identity, then retry with the new
             // incarnation.
-            let first = self.swim.joins.may_replace_old(attempt);
+            let first = self.lifecycle.joins.may_replace_old(attempt);
             if first && self.swim().change_own_facts(&me.tags, Some(holder)).is_ok() {
-                if let Some(a) = self.swim.joins.get(attempt) {
+                if let Some(a) = self.lifecycle.joins.get(attempt) {
                     a.pending = a.pending.saturating_sub(1);
                 }
                 self.send_join(attempt, addr);
@@ -374,9 +343,9 @@ impl Node {
             let alarm =
                 Alarm::NameConflict { name: me.name.to_string(), holder, loser: self.env.id };
             self.env.alarm(alarm);
-            if attempt == SEARCH && self.swim.table.live().is_empty() {
-                self.swim.synced = false;
-                self.swim.joins.name_conflict.get_or_insert((self.env.now.mono, holder));
+            if attempt == SEARCH && self.swim.table().live().is_empty() {
+                self.swim.set_synced(false);
+                self.lifecycle.name_conflict.get_or_insert((self.env.now.mono, holder));
             }
             JoinFailure::NameTaken
         };

@@ -9,9 +9,12 @@ use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
+use crate::node::env::INTERNAL;
+use crate::node::env::Phase;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
+use crate::node::lifecycle::LifecycleCx;
 use crate::node::replica::answering::lacks;
-use crate::node::requests::{PendingRequest, RequestKind};
-use crate::node::{INTERNAL, Node, Phase, reply};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 
@@ -50,11 +53,12 @@ impl Leaving {
     }
 }
 
-impl Node {
+impl LifecycleCx<'_> {
     pub(crate) fn leave(&mut self, command: CommandId) {
         let now = self.env.now.mono;
         self.swim().announce(Standing::Leaving);
-        self.env.phase = Phase::Leaving(Leaving {
+        self.env.phase = Phase::Leaving;
+        self.lifecycle.leaving = Some(Leaving {
             command,
             announced_at: now + self.swim.spread_time(&self.env.config),
             deadline: now + HANDOVER_MAX.max(self.swim.spread_time(&self.env.config)),
@@ -64,11 +68,15 @@ impl Node {
         });
     }
 
-    pub(crate) fn run_leaving(&mut self, mut leaving: Leaving) {
+    pub(crate) fn run_leaving(&mut self) {
         let now = self.env.now.mono;
+        let Some(mut leaving) = self.lifecycle.leaving.filter(|it| it.next_deadline() <= now)
+        else {
+            return;
+        };
         let successors = self.successors();
         let (announced, done) = (leaving.announced_at <= now, leaving.lacking == Some(0));
-        if successors.is_empty() && self.swim.table.live().is_empty()
+        if successors.is_empty() && self.swim.table().live().is_empty()
             || announced && (done || successors.is_empty())
             || leaving.deadline <= now
         {
@@ -80,70 +88,71 @@ impl Node {
         leaving.ask_at = if successors.is_empty() { leaving.announced_at } else { Time::NEVER };
         leaving.successor = leaving.successor.filter(|id| successors.contains(id));
         if leaving.successor.is_none() && !successors.is_empty() {
-            leaving.successor = Some(successors[self.gossip.choice.rng.index(successors.len())]);
+            leaving.successor = Some(self.gossip.choose(&successors));
         }
-        if let Some(slot) = leaving.successor.and_then(|id| self.swim.table.find(id)) {
+        if let Some(slot) = leaving.successor.and_then(|id| self.swim.table().find(id)) {
             let start = self.env.begin();
             self.replica.vectors().put_as(kind::VECTOR_REQUEST, &mut self.env.out.bytes);
+            self.replica.put_epoch(&mut self.env.out.bytes);
             let asked = PendingRequest {
                 ask: RequestKind::Handover,
                 peer: leaving.successor,
-                addr: self.swim.table.addr(slot),
+                addr: self.swim.table().addr(slot),
             };
             if self.gossip().ask(start, asked, SILENT_AFTER).is_none() {
                 leaving.ask_at = now + AGAIN;
             }
         }
-        self.env.phase = Phase::Leaving(leaving);
+        self.lifecycle.leaving = Some(leaving);
     }
 
     /// Members that can take over the data. If none is live, failed ones are tried, as they may be
     /// reachable again.
     fn successors(&self) -> Vec<NodeId> {
-        let (live, lost) = (self.swim.table.live(), self.swim.table.lost());
-        let holds_nothing = self.replica.store.counts().1 == 0;
+        let (live, lost) = (self.swim.table().live(), self.swim.table().lost());
+        let holds_nothing = self.replica.store().counts().1 == 0;
         let slots = if live.is_empty() && !holds_nothing { lost } else { live };
-        let stays = |&&slot: &&Slot| self.swim.table.standing(slot) != Standing::Leaving;
-        slots.iter().filter(stays).map(|&slot| self.swim.table.id(slot)).collect()
+        let stays = |&&slot: &&Slot| self.swim.table().standing(slot) != Standing::Leaving;
+        slots.iter().filter(stays).map(|&slot| self.swim.table().id(slot)).collect()
     }
 
     /// Handles the successor's answer: its version vectors. If it did not answer, or is leaving as well,
     /// another successor is chosen.
     pub(crate) fn on_handover_response(&mut self, body: Option<&[u8]>) -> Result<(), DecodeError> {
-        let Phase::Leaving(mut leaving) = self.env.phase else { return Ok(()) };
+        let Some(mut leaving) = self.lifecycle.leaving else { return Ok(()) };
         leaving.ask_at = self.env.now.mono + AGAIN;
         match body.and_then(|body| Frames::new(body).next()).transpose()? {
             Some((kind::VECTOR, body)) => {
                 let theirs = Vectors::decode(body)?;
                 let lacking = |kept: &&_| lacks(&theirs.entries, kept);
-                let held = self.replica.store.since(0).map(|kept| &kept.entry);
+                let held = self.replica.store().since(0).map(|kept| &kept.entry);
                 // Writes that wait for the disk will be acknowledged, so they must be handed over too.
-                let waiting = self.replica.writes.waiting().count();
+                let waiting = self.replica.unpublished().count();
                 leaving.lacking = Some(held.filter(lacking).count() + waiting);
             }
             _ => leaving.successor = None,
         }
-        self.env.phase = Phase::Leaving(leaving);
+        self.lifecycle.leaving = Some(leaving);
         Ok(())
     }
 
     fn finish_leaving(&mut self, leaving: Leaving, successors: bool) {
         self.swim().announce(Standing::Left);
-        self.run_gossip_round();
+        self.replica().run_gossip_round();
         self.env.stats.leaves += 1;
-        self.env.phase = Phase::Left;
-        self.abandon_receipts();
-        let unacknowledged = self.replica.writes.waiting().count();
+        (self.env.phase, self.lifecycle.leaving) = (Phase::Left, None);
+        self.receipts.abandon(self.env);
+        let unacknowledged = self.replica.unpublished().count();
         let lacking = match leaving.lacking {
             Some(lacking) => lacking.saturating_sub(unacknowledged),
-            None => self.replica.store.counts().1,
+            None => self.replica.store().counts().1,
         };
         let result = match lacking {
             _ if !successors => Ok(Reply::Done),
             0 => Ok(Reply::Done),
             entries => Err(CommandError::NotHandedOver { entries }),
         };
-        reply(&mut self.env.out, leaving.command, result);
+        self.env.reply(leaving.command, result);
         if leaving.command == INTERNAL {
             self.end_after_conflict();
         }
@@ -152,7 +161,7 @@ impl Node {
     /// Leaves because another node won the conflict over our name.
     pub(crate) fn leave_after_conflict(&mut self, holder: NodeId) {
         if self.env.phase == Phase::Running {
-            self.swim.joins.name_conflict = Some((self.env.now.mono, holder));
+            self.lifecycle.name_conflict = Some((self.env.now.mono, holder));
             self.leave(INTERNAL);
         }
     }
@@ -160,8 +169,8 @@ impl Node {
     /// Ends the node with an alarm that names the conflict. After a restart it tries to get the
     /// name again.
     pub(crate) fn end_after_conflict(&mut self) {
-        let Some((_, holder)) = self.swim.joins.name_conflict else { return };
-        self.env.phase = Phase::Left;
+        let Some((_, holder)) = self.lifecycle.name_conflict else { return };
+        (self.env.phase, self.lifecycle.leaving) = (Phase::Left, None);
         let name = self.swim.me().name.to_string();
         let alarm = Alarm::NameConflict { name, holder, loser: self.env.id };
         self.env.out.event(Event::Alarm(alarm));

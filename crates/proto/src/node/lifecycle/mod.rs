@@ -1,16 +1,132 @@
-//! Joins and leaves a cluster. Both involve members and data, so the router coordinates `swim` and
-//! `replica` here.
+//! Starts the node, and joins and leaves a cluster.
 //!
 //! | file | what it does |
 //! |---|---|
 //! | `searching` | contacts seeds until one answers, or starts a new cluster |
 //! | `joining` | sends join requests, and handles the responses |
 //! | `arriving` | learns of nodes that have joined at the same time |
-//! | `moving` | announces a new address |
 //! | `leaving` | hands data over before the node leaves |
 
-pub(super) mod arriving;
-pub(super) mod joining;
-pub(super) mod leaving;
-mod moving;
-pub(super) mod searching;
+mod arriving;
+mod joining;
+mod leaving;
+mod searching;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::io::Alarm;
+use crate::membership::facts::Facts;
+use crate::node::env::{Env, Phase, Usage};
+use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::receipts::Receipts;
+use crate::node::replica::{Replica, ReplicaCx};
+use crate::node::swim::{Joining, Swim, SwimCx};
+use arriving::Arrival;
+use joining::{ATTEMPTS_MAX, Joins};
+use leaving::Leaving;
+use searching::SeedSearch;
+
+/// The state of joining and leaving.
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    joins: Joins,
+    /// Set while this node looks for others that joined at the same time.
+    arrival: Option<Arrival>,
+    /// Since when another live member has held this node's name, and which one.
+    name_conflict: Option<(Time, NodeId)>,
+    leaving: Option<Leaving>,
+}
+
+impl Lifecycle {
+    #[inline]
+    pub(crate) fn next_deadline(&self) -> Time {
+        let arrival = self.arrival.as_ref().map_or(Time::NEVER, Arrival::next_deadline);
+        let leaving = self.leaving.as_ref().map_or(Time::NEVER, Leaving::next_deadline);
+        self.joins.next_deadline().min(arrival).min(leaving)
+    }
+
+    /// Whether something waits for a change of the state, which no deadline announces.
+    pub(crate) fn follows_state(&self) -> bool {
+        self.name_conflict.is_some()
+    }
+
+    /// Whether this node is still looking for its cluster.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.joins.is_joining()
+    }
+
+    pub(crate) fn set_unresolved_seeds(&mut self, names: usize) {
+        self.joins.unresolved_seeds = names;
+    }
+
+    pub(crate) fn on_pause(&mut self, lasted: Duration) {
+        self.leaving.iter_mut().for_each(|leaving| leaving.paused(lasted));
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::of("joins under way", self.joins.len(), ATTEMPTS_MAX)
+    }
+}
+
+/// The lifecycle component, and what it uses of the others.
+pub(crate) struct LifecycleCx<'a> {
+    pub env: &'a mut Env,
+    pub gossip: &'a mut Gossip,
+    pub swim: &'a mut Swim,
+    pub replica: &'a mut Replica,
+    pub receipts: &'a mut Receipts,
+    pub lifecycle: &'a mut Lifecycle,
+}
+
+impl LifecycleCx<'_> {
+    /// Looks for the members found on disk. If the disk was rolled back, they may know writes of
+    /// ours that it lacks, so this node syncs with them before it writes again.
+    pub(crate) fn rejoin(&mut self, on_disk: &[Facts]) {
+        let others = || on_disk.iter().filter(|facts| facts.id != self.env.id);
+        let addrs: Vec<SocketAddr> = others().map(|facts| facts.addr).collect();
+        if !addrs.is_empty() {
+            self.lifecycle.joins.remember(others().map(|facts| facts.id), self.env.now.mono);
+            self.search(&addrs, true);
+        }
+    }
+
+    /// Starts to run once the first incarnations are reserved on disk.
+    pub(crate) fn on_persisted(&mut self) {
+        let is_reserved = self.env.journal.durable.incarnation > self.swim.incarnation();
+        if self.env.phase == Phase::Starting && is_reserved {
+            self.env.phase = Phase::Running;
+            self.swim().on_started();
+            if let records @ 1.. = self.env.journal.unreadable {
+                self.env.alarm(Alarm::Unreadable { records });
+            }
+        }
+    }
+
+    fn gossip(&mut self) -> GossipCx<'_> {
+        self.swim.gossip(self.env, self.gossip, self.replica)
+    }
+
+    fn swim(&mut self) -> SwimCx<'_> {
+        SwimCx { env: self.env, gossip: self.gossip, swim: self.swim, state: self.replica }
+    }
+
+    fn replica(&mut self) -> ReplicaCx<'_> {
+        ReplicaCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+    }
+}
+
+/// Almost every step can change how far the node has joined, so `swim` learns it after each one.
+impl Drop for LifecycleCx<'_> {
+    fn drop(&mut self) {
+        let search = self.lifecycle.joins.search.as_ref();
+        self.swim.set_joining(Joining {
+            is_searching: search.is_some(),
+            refused: search.and_then(SeedSearch::refused),
+            no_answer: search.and_then(SeedSearch::no_answer),
+            admitted_by: self.lifecycle.arrival.as_ref().map(|arrival| arrival.through),
+        });
+    }
+}

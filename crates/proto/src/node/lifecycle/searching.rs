@@ -15,9 +15,9 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::membership::table::Slot;
-use crate::node::Node;
+use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::{PARALLEL_MAX, SEARCH};
-use crate::node::replica::requests::{SyncPurpose, SyncRequest};
+use crate::node::replica::requests::SyncPurpose;
 
 /// The first rounds are fast so that nodes that start together find each other soon. Later rounds
 /// are slower to spare the network.
@@ -276,7 +276,7 @@ impl Candidate {
     }
 }
 
-impl Node {
+impl LifecycleCx<'_> {
     /// Looks for the cluster at these addresses. The node does not count as synced until it is
     /// found.
     pub(crate) fn search(&mut self, addrs: &[SocketAddr], remembered: bool) {
@@ -286,15 +286,15 @@ impl Node {
         let mut known = BTreeSet::from([own]);
         let addrs: Vec<SocketAddr> =
             addrs.iter().copied().filter(|&addr| known.insert(addr)).collect();
-        if addrs.is_empty() && self.swim.joins.search.is_none() {
+        if addrs.is_empty() && self.lifecycle.joins.search.is_none() {
             return;
         }
-        self.swim.synced &= !self.swim.table.live().is_empty();
-        let search = self.swim.joins.search.get_or_insert_with(|| {
+        self.swim.set_synced(self.swim.is_synced() && !self.swim.table().live().is_empty());
+        let search = self.lifecycle.joins.search.get_or_insert_with(|| {
             let mut search = SeedSearch::new(now);
-            if !self.swim.synced {
+            if !self.swim.is_synced() {
                 // Until this node is synced, only the search contacts its earlier seeds.
-                let seeds = self.swim.seeds.iter().map(|seed| seed.addr);
+                let seeds = self.swim.seeds();
                 search.add(&Vec::from_iter(seeds.filter(|&addr| known.insert(addr))), false);
             }
             search
@@ -307,43 +307,38 @@ impl Node {
     /// Replaces the seeds. A node that is still looking for its cluster looks there from now on.
     pub(crate) fn set_seeds(&mut self, addrs: Vec<SocketAddr>) -> Result<Reply, CommandError> {
         self.swim().set_seeds(addrs.clone())?;
-        if let Some(search) = &mut self.swim.joins.search {
+        if let Some(search) = &mut self.lifecycle.joins.search {
             search.drop_seeds();
-            search.unresolved = self.swim.joins.unresolved_seeds > 0;
+            search.unresolved = self.lifecycle.joins.unresolved_seeds > 0;
             // A node that is ready stays ready while it looks for more members.
-            let synced = self.swim.synced;
+            let synced = self.swim.is_synced();
             self.search(&addrs, false);
-            self.swim.synced = synced;
+            self.swim.set_synced(synced);
         }
         Ok(Reply::Done)
-    }
-
-    /// Sets how many seeds are names without an address. They count as seeds that do not answer.
-    /// Call this before [`Command::SetSeeds`](crate::io::Command::SetSeeds) gives the others.
-    pub fn set_unresolved_seeds(&mut self, names: usize) {
-        self.swim.joins.unresolved_seeds = names;
     }
 
     /// Begins the search before the names of the seeds have addresses.
     pub(crate) fn await_seeds(&mut self) -> Result<Reply, CommandError> {
         let now = self.env.now.mono;
-        self.swim.synced &= !self.swim.table.live().is_empty();
+        self.swim.set_synced(self.swim.is_synced() && !self.swim.table().live().is_empty());
         // The addresses that are known come next, with `Join`.
         let later = || SeedSearch { at: now + ROUND, ..SeedSearch::new(now) };
-        self.swim.joins.search.get_or_insert_with(later).unresolved = true;
+        self.lifecycle.joins.search.get_or_insert_with(later).unresolved = true;
         Ok(Reply::Done)
     }
 
     pub(crate) fn run_search(&mut self) {
         let now = self.env.now.mono;
-        if self.swim.joins.search.as_ref().is_none_or(|search| now < search.at) {
+        if self.lifecycle.joins.search.as_ref().is_none_or(|search| now < search.at) {
             return;
         }
-        let is_asking = self.is_asking_for_state();
-        let Some(search) = &mut self.swim.joins.search else { return };
+        let is_asking = self.replica.is_asking_for_state();
+        let Some(search) = &mut self.lifecycle.joins.search else { return };
         // Addresses that do not answer need not delay this node: `contact_seed` keeps trying the
         // seeds, and members that list a lost node contact it.
-        let found = self.swim.synced && !self.swim.table.live().is_empty() && search.rounds > 0;
+        let found =
+            self.swim.is_synced() && !self.swim.table().live().is_empty() && search.rounds > 0;
         if found && search.candidates.iter().any(|candidate| candidate.pending) {
             search.at = now + ROUND;
             return;
@@ -352,16 +347,16 @@ impl Node {
         if found || nobody_to_ask {
             search.at = now + LATER_ROUND;
             self.start_cluster();
-            if !self.swim.synced {
+            if !self.swim.is_synced() {
                 return;
             }
-            self.swim.joins.search = None;
+            self.lifecycle.joins.search = None;
             // Contact a seed soon: a node that has only just started may have found another part of
             // the cluster.
-            self.swim.seed_turn.countdown = 1;
+            self.swim.contact_seed_soon();
             return;
         }
-        let table = &self.swim.table;
+        let table = self.swim.table();
         let is_live = |id| table.find(id).is_some_and(|slot| table.is_live(slot));
         for addr in search.next_round(now, is_asking, is_live) {
             self.send_join(SEARCH, addr);
@@ -372,9 +367,11 @@ impl Node {
 
     /// Requests the state from one member at a time, so that it is not transferred twice.
     pub(crate) fn ask_for_state(&mut self) {
-        let syncing = self.is_asking_for_state();
+        let syncing = self.replica.is_asking_for_state();
         let lowest = self.lowest_peer().filter(|&(id, _)| id < self.env.id);
-        let Some(search) = self.swim.joins.search.as_mut().filter(|_| !syncing) else { return };
+        let Some(search) = self.lifecycle.joins.search.as_mut().filter(|_| !syncing) else {
+            return;
+        };
         let next = search
             .next_member()
             .or_else(|| lowest.filter(|_| !std::mem::replace(&mut search.asked_lowest, true)));
@@ -383,19 +380,13 @@ impl Node {
         }
     }
 
-    fn is_asking_for_state(&mut self) -> bool {
-        self.replica().pending_requests().any(|(_, request)| {
-            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
-        })
-    }
-
     /// A member has sent all of its state and said whether it is in sync itself.
     pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) {
-        self.swim.synced |= in_sync == InSync::Yes;
-        if self.swim.synced {
+        self.swim.set_synced(self.swim.is_synced() || in_sync == InSync::Yes);
+        if self.swim.is_synced() {
             return;
         }
-        if let Some(search) = &mut self.swim.joins.search {
+        if let Some(search) = &mut self.lifecycle.joins.search {
             search.on_state_received(peer, in_sync);
         }
         self.ask_for_state();
@@ -407,13 +398,14 @@ impl Node {
     pub(crate) fn start_cluster_if_alone(&mut self) {
         let is_lowest = self.lowest_peer().is_none_or(|(id, _)| self.env.id < id);
         let may_find = |candidate: &Candidate| candidate.may_find_others();
-        let search = self.swim.joins.search.as_ref();
+        let search = self.lifecycle.joins.search.as_ref();
         let over = search.is_some_and(|search| !search.candidates.iter().any(may_find));
         let begins = is_lowest && over && self.in_sync() == InSync::NoMemberIs && self.may_begin();
         if begins {
             self.start_cluster();
-        } else if !self.swim.synced
-            && let CommandError::NoSeed { addr, reason } = self.swim.joins.not_synced_error()
+        } else if !self.swim.is_synced()
+            && let Some(search) = &self.lifecycle.joins.search
+            && let (None, Some((addr, reason))) = (search.refused(), search.no_answer())
         {
             self.env.alarm(Alarm::NoSeed { addr, reason });
         }
@@ -421,16 +413,16 @@ impl Node {
 
     /// Whether this node has met a member, has been in a cluster before, or is a seed itself.
     fn may_begin(&self) -> bool {
-        let is_seed = self.swim.joins.search.as_ref().is_some_and(|search| search.is_seed);
+        let is_seed = self.lifecycle.joins.search.as_ref().is_some_and(|search| search.is_seed);
         let was_member =
-            self.swim.joins.remembers_members() || !self.replica.store.vector().is_empty();
-        is_seed || was_member || !self.swim.table.live().is_empty()
+            self.lifecycle.joins.remembers_members() || !self.replica.store().vector().is_empty();
+        is_seed || was_member || !self.swim.table().live().is_empty()
     }
 
     /// Declares this node synced: its own state is the state of the cluster. With `seed_majority`,
     /// it may have to wait instead.
     fn start_cluster(&mut self) {
-        if self.swim.synced {
+        if self.swim.is_synced() {
             return;
         }
         if let Some((answered, seeds)) = self.minority_of_seeds() {
@@ -438,28 +430,28 @@ impl Node {
                 return self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
             }
             self.env.alarm(Alarm::StartedAlone { answered, seeds });
-        } else if self.swim.table.live().is_empty() && self.swim.absent().next().is_some() {
+        } else if self.swim.table().live().is_empty() && self.swim.absent().next().is_some() {
             self.env.alarm(Alarm::Alone { id: self.env.id });
         }
-        self.replica.store.assume_causes_complete();
-        self.swim.synced = true;
+        self.replica.on_cluster_started();
+        self.swim.set_synced(true);
     }
 
     /// How many of its seeds have answered a node without state, and how many there are, unless
     /// most have. The others may be a running cluster behind a partition.
     fn minority_of_seeds(&self) -> Option<(usize, usize)> {
-        let search = self.swim.joins.search.as_ref()?;
+        let search = self.lifecycle.joins.search.as_ref()?;
         let (answered, silent) = search.count_seeds();
-        let missing = silent + self.swim.joins.unresolved_seeds.max(search.unresolved.into());
-        let is_empty = self.replica.store.vector().is_empty();
+        let missing = silent + self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into());
+        let is_empty = self.replica.store().vector().is_empty();
         (is_empty && missing > 0 && answered <= missing).then_some((answered, answered + missing))
     }
 
     /// What this node reports about its own progress to a peer that syncs with it.
     pub(crate) fn in_sync(&self) -> InSync {
-        let has_state = !self.replica.store.vector().is_empty();
-        match &self.swim.joins.search {
-            Some(search) if !self.swim.synced => {
+        let has_state = !self.replica.store().vector().is_empty();
+        match &self.lifecycle.joins.search {
+            Some(search) if !self.swim.is_synced() => {
                 let waited = self.env.now.mono.since(search.began);
                 let over =
                     search.candidates.iter().all(|candidate| candidate.is_asked(waited, has_state));
@@ -471,8 +463,8 @@ impl Node {
 
     fn lowest_peer(&self) -> Option<(NodeId, SocketAddr)> {
         // A member that is still listed at the address of this node is gone.
-        let elsewhere = |&&slot: &&Slot| self.swim.table.addr(slot) != self.swim.me().addr;
-        let peers = self.swim.table.live().iter().filter(elsewhere);
-        peers.map(|&slot| (self.swim.table.id(slot), self.swim.table.addr(slot))).min()
+        let elsewhere = |&&slot: &&Slot| self.swim.table().addr(slot) != self.swim.me().addr;
+        let peers = self.swim.table().live().iter().filter(elsewhere);
+        peers.map(|&slot| (self.swim.table().id(slot), self.swim.table().addr(slot))).min()
     }
 }

@@ -15,10 +15,11 @@ use crate::anti_entropy::sketch::SYMBOL_BYTES;
 use crate::base::id::NodeId;
 use crate::config::Reconciliation;
 use crate::limits::{CODED_ELEMENTS_MAX, PAGE_BYTES};
-use crate::node::Phase;
+use crate::node::env::Phase;
 use crate::node::replica::reconciling::EntryOutcome;
 use crate::node::replica::requests::SyncPurpose;
 use crate::node::replica::{Replica, ReplicaCx};
+use crate::node::swim::Replicated;
 use crate::state::entry::{Advert, Entry};
 use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -39,12 +40,14 @@ impl Replica {
 
 impl ReplicaCx<'_> {
     /// Writes the response to a request for state. `in_sync` is how far this node has joined.
+    /// Entries that are examined but not sent are added to `examined`.
     pub(crate) fn serve(
         &mut self,
         sender: NodeId,
         body: &[u8],
         in_sync: InSync,
         response: &mut Vec<u8>,
+        examined: &mut usize,
     ) -> Result<(), DecodeError> {
         let (mut exchange, mut given) = (None, Vec::new());
         for frame in Frames::new(body) {
@@ -53,11 +56,11 @@ impl ReplicaCx<'_> {
                 kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
                 kind::DELTA_REQUEST => {
                     let request = DeltaRequest::decode(body)?;
-                    self.put_delta_page(&request, in_sync, response);
+                    *examined += self.put_delta_page(&request, in_sync, response);
                     self.note_gap(sender, request.have);
                 }
                 kind::COMPARE | kind::TREE | kind::FILTER => {
-                    self.serve_comparison(kind, body, sender, response)?;
+                    *examined += self.serve_comparison(kind, body, sender, response)?;
                 }
                 kind::EXCHANGE => exchange = Some(SymbolRequest::decode(body)?),
                 kind::ENTRY if exchange.is_some() => {
@@ -72,7 +75,7 @@ impl ReplicaCx<'_> {
             }
         }
         if let Some(exchange) = exchange {
-            self.put_exchanged(&exchange, given, sender, response);
+            *examined += self.put_exchanged(&exchange, given, sender, response);
         }
         Ok(())
     }
@@ -90,11 +93,11 @@ impl ReplicaCx<'_> {
             return Ok(());
         }
         let theirs = Vectors::decode(body)?;
-        let slot = self.swim.table.find(peer).filter(|_| self.env.phase == Phase::Running);
+        let slot = self.swim.table().find(peer).filter(|_| self.env.phase == Phase::Running);
         let Some(slot) = slot else { return Ok(()) };
         self.replica.vectors().put(response);
         if !self.covers(&theirs) && !self.is_syncing_from(peer) {
-            let addr = self.swim.table.addr(slot);
+            let addr = self.swim.table().addr(slot);
             self.start_delta_sync(peer, addr, SyncPurpose::Reader);
         }
         Ok(())
@@ -107,17 +110,19 @@ impl ReplicaCx<'_> {
         body: &[u8],
         sender: NodeId,
         response: &mut Vec<u8>,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<usize, DecodeError> {
         self.update_live_set();
         match kind {
             kind::TREE => {
                 let page = Page::read(&mut Reader::new(body))?;
                 self.put_tree(&page, sender, response);
             }
-            kind::FILTER => self.put_filtered(&Filtered::decode(body)?, sender, response),
+            kind::FILTER => {
+                return Ok(self.put_filtered(&Filtered::decode(body)?, sender, response));
+            }
             _ => self.put_compared(&Compare::decode(body)?, sender, response),
         }
-        Ok(())
+        Ok(0)
     }
 
     /// Answers that all is equal, or with the one entry that the peer lacks, the first symbols, or a sketch.
@@ -176,20 +181,22 @@ impl ReplicaCx<'_> {
     }
 
     /// Answers with a page of the entries that are not in the peer's filter.
-    fn put_filtered(&mut self, asked: &Filtered, sender: NodeId, response: &mut Vec<u8>) {
+    fn put_filtered(&mut self, asked: &Filtered, sender: NodeId, response: &mut Vec<u8>) -> usize {
+        let mut examined = 0;
         self.served(sender);
         for (fingerprint, slot) in self.replica.live.part(asked.part).take(CODED_ELEMENTS_MAX) {
             if response.len() >= PAGE_BYTES {
                 break;
             }
             if asked.filter.may_hold(fingerprint, &self.env.key) {
-                self.env.stats.entries_looked_at += 1;
+                examined += 1;
             } else {
                 self.replica.store.kept(slot).entry.put(response, &self.env.key, self.env.now.mono);
                 self.env.stats.sync_entries_sent += 1;
             }
         }
         Exchanged { sums: self.sums(), served: 0 }.put(response);
+        examined
     }
 
     /// Answers with a page of the hash tree, or an empty one while the tree is being built.
@@ -209,7 +216,7 @@ impl ReplicaCx<'_> {
         given: Vec<Entry>,
         sender: NodeId,
         response: &mut Vec<u8>,
-    ) {
+    ) -> usize {
         let now = self.env.now;
         self.served(sender);
         let mut sent = BTreeSet::new();
@@ -223,7 +230,8 @@ impl ReplicaCx<'_> {
                 continue;
             }
             let fingerprint = entry.fingerprint(&self.env.key) as u64;
-            if let EntryOutcome::Replaced(slot) = self.take_entry(entry, fingerprint, &mut groups) {
+            if let EntryOutcome::Replaced(slot) = self.take_entry(entry, fingerprint, &mut groups).1
+            {
                 sent.insert(slot);
             }
         }
@@ -237,7 +245,6 @@ impl ReplicaCx<'_> {
             }
             Symbols { part: wanted.part, from: wanted.from, symbols }.put(response);
         }
-        self.env.stats.entries_looked_at += (CODED_ELEMENTS_MAX - budget) as u64;
         for &slot in &sent {
             self.replica.store.kept(slot).entry.put(response, &self.env.key, now.mono);
         }
@@ -255,11 +262,17 @@ impl ReplicaCx<'_> {
         }
         self.env.stats.sync_entries_sent += sent.len() as u64;
         Exchanged { sums: self.sums(), served }.put(response);
+        CODED_ELEMENTS_MAX - budget
     }
 
     /// Writes one page of entries and events that the requester lacks. The page that reaches the
     /// end also carries our version vectors.
-    fn put_delta_page(&mut self, request: &DeltaRequest, in_sync: InSync, out: &mut Vec<u8>) {
+    fn put_delta_page(
+        &mut self,
+        request: &DeltaRequest,
+        in_sync: InSync,
+        out: &mut Vec<u8>,
+    ) -> usize {
         let now = self.env.now.mono;
         let known = request.boot == self.env.boot;
         let mut cursor = if known { request.cursor.min(self.replica.store.head()) } else { 0 };
@@ -278,7 +291,6 @@ impl ReplicaCx<'_> {
             }
         }
         self.env.stats.sync_entries_sent += sent as u64;
-        self.env.stats.entries_looked_at += (scanned - sent) as u64;
         if closed {
             for event in self.replica.events.after(|origin| upto(&request.have.events, origin)) {
                 if out.len() >= PAGE_BYTES {
@@ -293,6 +305,7 @@ impl ReplicaCx<'_> {
         }
         let closed = closed.then(|| (self.claims(), self.replica.fingerprint()));
         DeltaEnd { boot: self.env.boot, cursor, closed, in_sync }.put(out);
+        scanned - sent
     }
 
     /// The version vectors to send. The entries are left out while an entry is held back because an

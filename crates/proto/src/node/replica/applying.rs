@@ -11,7 +11,8 @@ use crate::config::Damping;
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, Conflict, Event};
 use crate::limits::CONFLICTS_MAX;
-use crate::node::packets::Source;
+use crate::node::env::Handled;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Entry;
@@ -21,13 +22,52 @@ use crate::state::store::{EntrySlot, MergeResult};
 /// The number of entries that expire in one call.
 const EXPIRATIONS_MAX: usize = 256;
 
+/// What became of a received entry or event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Applied {
+    New,
+    /// It waits for its causes.
+    Held,
+    /// It waits for the rest of its group.
+    Staged,
+    Stale,
+    /// Only a sync may deliver it, or it needs something that this node lacks.
+    Ignored,
+    /// Its writer exceeds the rate limit.
+    Limited,
+    /// Its timestamp is too far ahead.
+    Future,
+    Full,
+}
+
+impl Applied {
+    pub(super) fn is_stored(self) -> bool {
+        matches!(self, Applied::New | Applied::Held | Applied::Staged | Applied::Stale)
+    }
+
+    /// Whether another sync would not help.
+    pub(super) fn is_refused(self) -> bool {
+        matches!(self, Applied::Future | Applied::Full)
+    }
+}
+
+impl From<Applied> for Handled {
+    fn from(applied: Applied) -> Handled {
+        match applied {
+            Applied::Stale => Handled::Duplicate,
+            Applied::Limited | Applied::Future => Handled::Refused,
+            _ => Handled::Fresh,
+        }
+    }
+}
+
 impl ReplicaCx<'_> {
-    /// Applies an entry from another member. Returns false if it could not be stored.
-    pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> bool {
+    /// Applies an entry from another member.
+    pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> Applied {
         let replaced = entry.superseded.ranges().map(|(origin, _, seq)| Dot { origin, seq });
         let context = entry.merged.as_ref().map(|value| value.context());
         if self.is_cloned(replaced.chain([entry.dot]), context) {
-            return false;
+            return Applied::Ignored;
         }
         let by_gossip = matches!(via, Source::Gossip(_));
         // The writer may have been dropped, or the sender may have missed a garbage collection.
@@ -35,27 +75,27 @@ impl ReplicaCx<'_> {
         let outdated = || self.replica.store.without_collected(&entry).is_some();
         if by_gossip && (self.is_unknown_writer(entry.dot.origin) || outdated()) {
             self.env.stats.entries_ignored += 1;
-            return false;
+            return Applied::Ignored;
         }
         let writer = entry.dot.origin;
         if by_gossip && !self.is_within_write_limit(writer) {
             self.overrun();
-            return false;
+            return Applied::Limited;
         }
         if !self.follow_clock(entry.timestamp, entry.dot.origin) {
             if !by_gossip {
                 self.refused_by_sync();
             }
-            return false;
+            return Applied::Future;
         }
         if self.is_keyspace_reserved(&entry) {
             self.on_entry_refused(by_gossip);
-            return false;
+            return Applied::Full;
         }
         // If there is no space to hold back entries, a sync applies them anyway, and reads wait
         // until it is complete.
         let in_time = via != Source::Sync || !self.replica.store.is_holding_all();
-        self.replica.store.hold_back(self.swim.synced && in_time);
+        self.replica.store.hold_back(self.swim.is_synced() && in_time);
         let known =
             if by_gossip { self.known_write(&entry.keyspace, &entry.key, entry.dot) } else { None };
         self.check_for_two_values(&entry);
@@ -80,7 +120,13 @@ impl ReplicaCx<'_> {
         for slot in won {
             self.entry_won(slot, None, via);
         }
-        applied != MergeResult::Full
+        match applied {
+            MergeResult::Won(_) | MergeResult::Lost { .. } => Applied::New,
+            MergeResult::Held => Applied::Held,
+            MergeResult::Staged => Applied::Staged,
+            MergeResult::Stale => Applied::Stale,
+            MergeResult::Full => Applied::Full,
+        }
     }
 
     /// Whether one of these writes has our writer id, but was not made here. Then the memory of this
@@ -163,7 +209,7 @@ impl ReplicaCx<'_> {
             let entry = &self.replica.store.kept(slot).entry;
             let way =
                 self.gossip.delivery_path(self.env.id, via, Some(entry.timestamp), self.env.now);
-            self.gossip.delays.entry(&entry.keyspace, entry.dot, way);
+            self.gossip.delays_mut().entry(&entry.keyspace, entry.dot, way);
             let writer = entry.dot.origin;
             if via != Source::Sync || self.may_broadcast_from_sync(writer) {
                 self.broadcast_entry(slot);

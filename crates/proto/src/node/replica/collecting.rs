@@ -19,9 +19,9 @@ use crate::base::writer;
 use crate::config::Config;
 use crate::limits::APPLIED_RUNS_MAX;
 use crate::membership::table::{ME, Slot};
-use crate::node::Phase;
+use crate::node::env::BytesFor;
 use crate::node::env::Env;
-use crate::node::packets::BytesFor;
+use crate::node::env::Phase;
 use crate::node::replica::departed::{Departed, Rewrite};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
@@ -229,7 +229,7 @@ impl Replica {
             return Vec::new();
         }
         let now = env.now.mono;
-        let name = |slot: Slot| swim.table.facts(slot).name.to_string();
+        let name = |slot: Slot| swim.table().facts(slot).name.to_string();
         let gc = &self.gc;
         let mut slots: Vec<Slot> = Vec::new();
         if let Some(pass) = &gc.pass {
@@ -238,9 +238,9 @@ impl Replica {
                     && now.since(p.first_asked) > env.config.probe_period * LATE_PERIODS
             };
             let late = pass.members.iter().filter(|(_, progress)| late(progress));
-            slots.extend(late.filter_map(|(&id, _)| swim.table.find(id)));
+            slots.extend(late.filter_map(|(&id, _)| swim.table().find(id)));
         } else if let Some(confirmed) = gc.confirmed.back() {
-            slots.extend(swim.table.find(confirmed.by).filter(|&slot| slot != ME));
+            slots.extend(swim.table().find(confirmed.by).filter(|&slot| slot != ME));
         }
         let mut names: Vec<String> = slots.into_iter().map(name).collect();
         names.extend(swim.absent().map(|(facts, _)| facts.name.to_string()));
@@ -274,16 +274,22 @@ impl ReplicaCx<'_> {
     /// How long to wait before starting a pass. Nodes with lower ids start first; the others back
     /// off and usually see that pass in time.
     fn backoff(&self) -> Duration {
-        let lower =
-            self.swim.table.live().iter().filter(|&&s| self.swim.table.id(s) < self.env.id).count();
-        let turn = self.env.config.tick * (4 + self.swim.table.live().len() as u32 / 8);
+        let lower = self
+            .swim
+            .table()
+            .live()
+            .iter()
+            .filter(|&&s| self.swim.table().id(s) < self.env.id)
+            .count();
+        let turn = self.env.config.tick * (4 + self.swim.table().live().len() as u32 / 8);
         self.env.config.gc_interval + turn * lower as u32
     }
 
     fn start_pass(&mut self) {
         let now = self.env.now.mono;
-        let ready =
-            self.env.phase == Phase::Running && self.swim.synced && !self.replica.writes.refused();
+        let ready = self.env.phase == Phase::Running
+            && self.swim.is_synced()
+            && !self.replica.writes.refused();
         let pass = match self.replica.gc.rewrote {
             _ if !ready => None,
             true => self.collecting_pass().or_else(|| self.rewriting_pass()),
@@ -370,11 +376,11 @@ impl ReplicaCx<'_> {
             return;
         }
         pass.next = now + self.env.config.tick;
-        let live = self.swim.table.live().to_vec();
+        let live = self.swim.table().live().to_vec();
         let mut room = REQUESTS_PER_TICK + live.len() / MEMBERS_PER_REQUEST;
         let mut waiting = false;
         for slot in live {
-            let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
+            let (id, addr) = (self.swim.table().id(slot), self.swim.table().addr(slot));
             let known = pass.members.get(&id).copied();
             let Some(round) = pass.due(known.map_or(0, |p| p.round)) else { continue };
             waiting = true;

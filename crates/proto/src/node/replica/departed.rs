@@ -20,7 +20,7 @@ use crate::base::time::Time;
 use crate::base::writer;
 use crate::limits::{APPLIED_RUNS_MAX, EVENT_ORIGINS_MAX, FOLDED_MAX};
 use crate::membership::record::Standing;
-use crate::node::packets::Source;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::state::census::writers_tolerated;
 use crate::state::entry::Entry;
@@ -81,7 +81,7 @@ impl ReplicaCx<'_> {
             || self.replica.events.heads().count() > EVENT_ORIGINS_MAX / 2;
         // A small vector keeps the earlier writers of its members, for backups of any age.
         let stays = |origin| {
-            let is_member = |slot| self.swim.table.standing(slot).is_live();
+            let is_member = |slot| self.swim.table().standing(slot).is_live();
             vector.len() <= config.limits.writers / 64
                 && self.swim.member_of(origin).is_some_and(is_member)
         };
@@ -177,7 +177,7 @@ impl ReplicaCx<'_> {
     /// Whether the writer with this short id has departed. A member that has left may not have
     /// handed over its last writes, so its writers are only folded `even_if_left`.
     fn may_fold(&self, writer: u64, even_if_left: bool) -> bool {
-        let has_left = |slot| self.swim.table.standing(slot) == Standing::Left;
+        let has_left = |slot| self.swim.table().standing(slot) == Standing::Left;
         self.replica.store.vector().origin_of(writer).is_none_or(|origin| {
             self.is_gone(origin)
                 && (even_if_left || !self.swim.member_of(origin).is_some_and(has_left))
@@ -272,8 +272,8 @@ impl ReplicaCx<'_> {
     /// Undoes `drop_writer` for a node that is a member again.
     pub(crate) fn restore_writer(&mut self, origin: NodeId) {
         self.replica.store.remember_writer(origin);
-        if let Some(slot) = self.swim.table.find(origin) {
-            let boot = self.swim.table.facts(slot).boot;
+        if let Some(slot) = self.swim.table().find(origin) {
+            let boot = self.swim.table().facts(slot).boot;
             self.replica.store.remember_writer(writer::of_process(origin, boot));
         }
         let due = self.replica.events.restore_origin(origin);

@@ -5,9 +5,11 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::DISK_RETRY;
 use crate::io::{Alarm, CommandError, Event};
+use crate::node::env::Phase;
+use crate::node::env::journal::RESERVED_AT_START;
+use crate::node::env::journal::RESERVED_BLOCK;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Swim;
-use crate::node::{Phase, RESERVED_AT_START, RESERVED_BLOCK, reply};
 use crate::state::disk::{self, DiskChange, Reserved};
 use crate::state::entry::Entry;
 
@@ -38,15 +40,6 @@ impl ReplicaCx<'_> {
             }
             self.env.journal.reservations.pop_front();
             self.env.journal.durable = reserved;
-        }
-        if self.env.phase == Phase::Starting
-            && self.env.journal.durable.incarnation > self.swim.incarnation
-        {
-            self.env.phase = Phase::Running;
-            self.swim.next_probe = self.swim.next_probe.max(now);
-            if let records @ 1.. = self.env.journal.unreadable {
-                self.env.alarm(Alarm::Unreadable { records });
-            }
         }
         let tried = self.replica.writes.retry_seq > 0 && upto >= self.replica.writes.retry_seq;
         if self.replica.writes.failed && tried && self.replica.writes.recovery != Recovery::Ending {
@@ -90,7 +83,7 @@ impl ReplicaCx<'_> {
         let kept = self.replica.writes.pending.partition_point(|p| p.persist < seq);
         for failed in self.replica.writes.pending.split_off(kept) {
             self.env.stats.writes_refused += 1;
-            reply(&mut self.env.out, failed.command, Err(CommandError::OutcomeUnknown));
+            self.env.reply(failed.command, Err(CommandError::OutcomeUnknown));
             self.replica.writes.refused.extend(failed.entries.iter().map(|entry| entry.dot));
         }
     }
@@ -109,7 +102,7 @@ impl ReplicaCx<'_> {
         let starting = self.env.phase == Phase::Starting;
         let ahead = if starting { RESERVED_AT_START } else { RESERVED_BLOCK };
         self.env.journal.asked = Reserved {
-            incarnation: self.swim.incarnation + ahead,
+            incarnation: self.swim.incarnation() + ahead,
             event: self.replica.writes.next_event + RESERVED_BLOCK,
         };
         let mut changes = vec![disk::reserved_change(self.env.journal.asked)];
@@ -203,7 +196,7 @@ impl ReplicaCx<'_> {
     pub(super) fn format_change(&mut self) -> Option<DiskChange> {
         let was = self.env.journal.is_extended;
         let is_extended = self.replica.store.census().extended > 0
-            || (was || self.swim.synced) && !self.swim.has_older_member(self.env.now.mono)
+            || (was || self.swim.is_synced()) && !self.swim.has_older_member(self.env.now.mono)
             || was && self.replica.writes.waiting().any(Entry::is_extended);
         self.env.journal.is_extended = is_extended;
         (is_extended != was).then(|| disk::format_change(is_extended))
@@ -211,13 +204,13 @@ impl ReplicaCx<'_> {
 }
 
 /// Appends everything but the entries that a new identity takes over from memory.
-pub(crate) fn put_vectors(replica: &Replica, swim: &Swim, changes: &mut Vec<DiskChange>) {
+pub(super) fn put_vectors(replica: &Replica, swim: &Swim, changes: &mut Vec<DiskChange>) {
     let vector = replica.store.vector();
     changes.extend(vector.origins().map(|id| disk::origin_change(vector, id)));
     if replica.gc.epochs.head() != 0 {
         changes.push(disk::epochs_change(&replica.gc.epochs));
     }
-    let live = swim.table.live().iter().map(|&slot| &**swim.table.facts(slot));
+    let live = swim.table().live().iter().map(|&slot| &**swim.table().facts(slot));
     let members = live.chain(swim.absent().map(|(facts, _)| facts));
     changes.extend(members.map(|facts| disk::member_change(facts, true)));
 }

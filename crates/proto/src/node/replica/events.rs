@@ -8,8 +8,9 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::tree::MemberRange;
 use crate::io::{CommandError, Event, Reply, UserEvent};
 use crate::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX};
-use crate::node::packets::Source;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
+use crate::node::replica::applying::Applied;
 
 impl ReplicaCx<'_> {
     pub(crate) fn emit(&mut self, name: String, payload: Vec<u8>) -> Result<Reply, CommandError> {
@@ -57,23 +58,23 @@ impl ReplicaCx<'_> {
         }
     }
 
-    pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) {
+    pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) -> Applied {
         let now = self.env.now;
         let complete = !matches!(via, Source::Gossip(_));
         let written = (event.origin, event.seq);
         let handed = self.replica.branches.handed.take();
         if event.timestamp.is_too_far_ahead(now.wall_ms) {
             self.env.stats.entry_future += 1;
-            return;
+            return Applied::Future;
         }
         if self.replica.store.was_pruned(event.origin) {
             // The sender was dropped, and with it the record of its delivered events.
             self.env.stats.events_duplicate += 1;
-            return;
+            return Applied::Stale;
         }
         if !complete && !self.is_within_write_limit(written.0) {
             self.overrun();
-            return;
+            return Applied::Limited;
         }
         let due = match self.replica.events.receive(event, complete) {
             Received::Duplicate => {
@@ -86,11 +87,11 @@ impl ReplicaCx<'_> {
                 {
                     self.gossip().on_duplicate(Topic::Event, number);
                 }
-                return;
+                return Applied::Stale;
             }
             Received::Full => {
                 self.env.stats.event_limit += 1;
-                return;
+                return Applied::Full;
             }
             Received::Waits => Vec::new(),
             Received::Deliver(due) => due,
@@ -100,7 +101,7 @@ impl ReplicaCx<'_> {
         }
         let number = self.replica.events.newest_number();
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays.events.add(way);
+        self.gossip.delays_mut().events.add(way);
         match handed {
             Some(handed) => self.on_tree_event(written, Some(number), handed),
             None if !self.uses_tree() && via != Source::Joining => {
@@ -116,7 +117,9 @@ impl ReplicaCx<'_> {
             }
             None => {}
         }
+        let applied = if due.is_empty() { Applied::Held } else { Applied::New };
         self.deliver(due);
+        applied
     }
 
     pub(crate) fn deliver(&mut self, due: Vec<Arc<StoredEvent>>) {

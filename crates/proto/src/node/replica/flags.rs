@@ -15,8 +15,8 @@ use crate::limits::{
     FLAG_NAME_BYTES_MAX, FLAG_REASON_BYTES_MAX, FLAG_VALUE_BYTES_MAX, FLAGS_MAX, STAGES_WATCHED_MAX,
 };
 use crate::membership::facts::Facts;
+use crate::node::env::INTERNAL;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::node::{INTERNAL, reply};
 use crate::state::flag::{self, Document, Flag, KEYSPACE, Stage};
 use crate::state::store::{EntrySlot, Store};
 
@@ -161,7 +161,7 @@ impl ReplicaCx<'_> {
             }
             Err(error) => {
                 self.env.stats.writes_refused += 1;
-                reply(&mut self.env.out, command, Err(error));
+                self.env.reply(command, Err(error));
             }
         }
     }

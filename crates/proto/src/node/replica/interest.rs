@@ -7,17 +7,42 @@ use std::time::Duration;
 use crate::base::id::NodeId;
 use crate::dissemination::interest::Interest;
 use crate::dissemination::trail::Provenance;
+use crate::flow::budget::Traffic;
 use crate::io::{CommandError, Reply};
 use crate::limits::PREFERRED_MAX;
-use crate::membership::table::ME;
-use crate::node::gossip::put_entry;
-use crate::node::packets::BytesFor;
+use crate::membership::table::{ME, Slot};
+use crate::node::env::BytesFor;
 use crate::node::replica::ReplicaCx;
-use crate::peers::hot;
+use crate::node::replica::updates::put_entry;
+use crate::peers::hot::{self, HotKeys, Reads};
 use crate::state::store::EntrySlot;
 use crate::wire::packet;
 
+/// The keys that are read often here, and the members that read the keys written here.
+#[derive(Debug, Default)]
+pub(super) struct Interests {
+    reads: Reads,
+    pub hot: HotKeys,
+    /// The readers chosen last. The buffer is reused.
+    picked: Vec<Slot>,
+}
+
 impl ReplicaCx<'_> {
+    /// Runs one gossip round. Readers of hot keys get their updates first.
+    pub(crate) fn run_gossip_round(&mut self) {
+        if !self.gossip().may_run_round() {
+            return;
+        }
+        if self.gossip.budget_allows(Traffic::State) {
+            self.push_to_readers();
+        }
+        self.gossip().run_round();
+        if self.replica.interests.hot.is_waiting() {
+            let batch = self.env.config.batch.max(Duration::from_millis(1));
+            self.gossip.schedule_round(self.env.now.mono, batch);
+        }
+    }
+
     /// Sets the members that get all updates first for a while.
     pub(crate) fn prefer(
         &mut self,
@@ -29,12 +54,12 @@ impl ReplicaCx<'_> {
         }
         let mut slots = Vec::with_capacity(members.len());
         for name in members {
-            let slot = self.swim.table.find_name(name);
+            let slot = self.swim.table().find_name(name);
             let unknown = || CommandError::UnknownMember { name: name.clone() };
             slots.push(slot.ok_or_else(unknown)?);
         }
         let others = slots.into_iter().filter(|&slot| slot != ME);
-        self.gossip.choice.preferred.set(others, self.env.now.mono + lasting);
+        self.gossip.prefer(others, self.env.now.mono + lasting);
         Ok(Reply::Done)
     }
 
@@ -45,18 +70,18 @@ impl ReplicaCx<'_> {
             return;
         }
         let Some(slot) = self.replica.store.slot(keyspace, key) else { return };
-        let (depth, config) = (self.gossip.queue.len(), &self.env.config);
+        let (depth, config) = (self.gossip.queue().len(), &self.env.config);
         let (threshold, window) = (f64::from(config.hot_threshold), config.hot_window);
         let busy = depth > config.hot_shed;
-        if !self.gossip.choice.reads.read(slot, busy, threshold, window, self.env.now.mono) {
+        if !self.replica.interests.reads.read(slot, busy, threshold, window, self.env.now.mono) {
             return;
         }
         // Notify the member that wrote the key last, because updates of it will start there.
         let writer = self.swim.member_of(self.replica.store.kept(slot).entry.dot.origin);
-        let Some(writer) = writer.filter(|&w| w != ME && self.swim.table.is_live(w)) else {
+        let Some(writer) = writer.filter(|&w| w != ME && self.swim.table().is_live(w)) else {
             return;
         };
-        let to = self.swim.table.addr(writer);
+        let to = self.swim.table().addr(writer);
         let start = self.env.begin();
         Interest { keyspace, key, depth: depth as u64 }.put(&mut self.env.out.bytes);
         self.env.stats.interest_sent += 1;
@@ -67,11 +92,11 @@ impl ReplicaCx<'_> {
         if !self.replica.pulling.is_hot(interest.keyspace) {
             return;
         }
-        let reader = self.swim.table.find(sender);
+        let reader = self.swim.table().find(sender);
         let key = self.replica.store.slot(interest.keyspace, interest.key);
         if let (Some(reader), Some(key)) = (reader, key) {
             let busy = interest.depth > self.env.config.hot_shed as u64;
-            self.gossip.choice.hot.note(key, reader, busy, self.env.now.mono);
+            self.replica.interests.hot.note(key, reader, busy, self.env.now.mono);
         }
     }
 
@@ -80,21 +105,21 @@ impl ReplicaCx<'_> {
         let now = self.env.now.mono;
         let window = self.env.config.hot_window;
         let on = self.env.config.gossip && self.env.config.hot_bias > 0.0;
-        if on && self.gossip.choice.hot.written(slot, window, now) {
-            self.gossip.rounds.fresh(now, self.env.config.batch);
+        if on && self.replica.interests.hot.written(slot, window, now) {
+            self.gossip.schedule_round(now, self.env.config.batch);
         }
     }
 
     /// Sends a hot key to the next group of its readers, in addition to the regular peers of the
     /// round.
     pub(crate) fn push_to_readers(&mut self) {
-        if !self.gossip.choice.hot.is_waiting() {
+        if !self.replica.interests.hot.is_waiting() {
             return;
         }
         let now = self.env.now.mono;
         let share = hot::share(self.env.config.hot_bias, self.env.config.eager_fanout);
-        let mut readers = std::mem::take(&mut self.gossip.choice.picked);
-        let key = self.gossip.choice.hot.next(share, &mut readers);
+        let mut readers = std::mem::take(&mut self.replica.interests.picked);
+        let key = self.replica.interests.hot.next(share, &mut readers);
         if let Some(kept) = key.and_then(|key| self.replica.store.get(key)) {
             let (origin, mode) =
                 (kept.entry.dot.origin, self.replica.pulling.mode(&kept.entry.keyspace));
@@ -107,7 +132,7 @@ impl ReplicaCx<'_> {
             put_entry(&mut self.env.out.bytes, &kept.entry, trail, &self.env.key, now);
             let bytes = self.env.out.bytes.len() - before;
             packet::seal(&mut self.env.out.bytes, start, &self.env.key);
-            let table = &self.swim.table;
+            let table = self.swim.table();
             readers.retain(|&s| {
                 table.in_use(s) && table.is_live(s) && Some(s) != self.swim.member_of(origin)
             });
@@ -115,10 +140,10 @@ impl ReplicaCx<'_> {
             self.env.stats.entry_updates_sent += readers.len() as u64;
             self.env.stats.reader_updates_sent += readers.len() as u64;
             for &reader in &readers {
-                let to = self.swim.table.addr(reader);
+                let to = self.swim.table().addr(reader);
                 self.gossip().send_to_peer(start, to);
             }
         }
-        self.gossip.choice.picked = readers;
+        self.replica.interests.picked = readers;
     }
 }

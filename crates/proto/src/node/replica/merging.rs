@@ -12,9 +12,9 @@ use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, CommandId};
 use crate::limits::{DELTAS_KEPT_MAX, VALUE_BYTES_MAX, WRITERS_MAX};
-use crate::node::packets::Source;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
-use crate::node::reply;
+use crate::node::replica::applying::Applied;
 use crate::state::crdt::Merged;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Advert;
@@ -135,7 +135,7 @@ impl ReplicaCx<'_> {
             Ok(merged) => merged,
             Err(error) => {
                 self.count_refusal(&error);
-                return reply(&mut self.env.out, command, Err(error));
+                return self.env.reply(command, Err(error));
             }
         };
         let mut entries = self.number(&keyspace, writes, Some(kind));
@@ -146,7 +146,7 @@ impl ReplicaCx<'_> {
     /// An update builds on the data of its keyspace. Like any write, the first one creates it.
     fn may_update(&self, keyspace: &str, kind: Kind) -> Result<(), CommandError> {
         if self.replica.knows_keyspace(keyspace) {
-            self.replica.may_read(keyspace, self.swim.synced)?;
+            self.replica.may_read(keyspace, self.swim.is_synced())?;
         }
         self.replica.policy_admits(keyspace, Some(kind))
     }
@@ -159,48 +159,59 @@ impl ReplicaCx<'_> {
             self.replica.writes.deltas.kept.remove(&slot);
             return;
         };
-        let queued = self.gossip.queue.has(Topic::State, u64::from(slot));
+        let queued = self.gossip.is_queued(Topic::State, u64::from(slot));
         let since = if queued { now - self.swim.spread_time(&self.env.config) } else { now };
         self.replica.writes.deltas.keep(slot, delta, since, now);
     }
 
-    pub(crate) fn apply_delta(&mut self, delta: EntryDelta, via: Source, from: SocketAddr) {
+    pub(crate) fn apply_delta(
+        &mut self,
+        delta: EntryDelta,
+        via: Source,
+        from: SocketAddr,
+    ) -> Applied {
         if self.is_cloned(std::iter::empty(), Some(delta.change.upto())) {
-            return;
+            return Applied::Ignored;
         }
         if self.is_unknown_writer(delta.dot.origin) {
             self.env.stats.entries_ignored += 1;
-            return;
+            return Applied::Ignored;
         }
         let writer = delta.dot.origin;
         if !self.is_within_write_limit(writer) {
             self.overrun();
-            return;
+            return Applied::Limited;
         }
         if !self.follow_clock(delta.timestamp, delta.dot.origin) {
-            return;
+            return Applied::Future;
         }
         let mut won = Vec::new();
-        match self.replica.store.receive_delta(&delta, &mut |slot| won.push(slot)) {
-            None => self.on_missing_base(&delta, via, from),
+        let applied = match self.replica.store.receive_delta(&delta, &mut |slot| won.push(slot)) {
+            None => {
+                self.on_missing_base(&delta, via, from);
+                Applied::Ignored
+            }
             Some(MergeResult::Won(_)) => {
                 self.count_write(writer);
                 self.env.stats.entries_applied += 1;
                 self.env.stats.deltas_applied += 1;
+                Applied::New
             }
             Some(_) => {
                 self.env.stats.entries_stale += 1;
                 if let Some(slot) = self.known_write(&delta.keyspace, &delta.key, delta.dot) {
                     self.gossip().on_duplicate(Topic::State, u64::from(slot));
                 }
+                Applied::Stale
             }
-        }
+        };
         let mut delta = Some(delta);
         for slot in won {
             // The first is the entry itself. Entries that were held back for it are sent
             // completely.
             self.entry_won(slot, delta.take(), via);
         }
+        applied
     }
 
     /// Handles a change whose base is missing. Usually the base is on its way. If it does not

@@ -13,29 +13,32 @@
 //! | `retention`, `departed` | how long tombstones are kept; what becomes of departed writers |
 //! | `readers` | reads that wait until this node has caught up with a client session |
 //! | `refusals` | handles entries that a limit rejects |
+//! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
 pub(crate) mod answering;
-mod applying;
-pub(crate) mod collecting;
+pub(crate) mod applying;
+mod collecting;
 mod departed;
-pub(crate) mod durability;
-pub(crate) mod events;
-pub(crate) mod flags;
-pub(crate) mod interest;
-pub(crate) mod merging;
-pub(crate) mod policies;
-pub(crate) mod pulling;
-pub(crate) mod readers;
-pub(crate) mod reconciling;
-pub(crate) mod refusals;
+mod durability;
+mod events;
+mod flags;
+mod interest;
+mod merging;
+mod policies;
+mod pulling;
+mod readers;
+mod reconciling;
+mod refusals;
+mod report;
 pub(crate) mod requests;
 pub(crate) mod resync;
 mod retention;
-pub(crate) mod scrub;
+mod scrub;
 pub(crate) mod sync;
-pub(crate) mod sync_state;
-pub(crate) mod tree;
-pub(crate) mod writes;
+mod sync_state;
+mod tree;
+mod updates;
+mod writes;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,43 +55,45 @@ use crate::dissemination::events::EventLog;
 use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::io::{CommandError, Conflict};
-use crate::limits::HANDOVERS_MAX;
+use crate::limits::{HANDOVERS_MAX, LIVE_CHANGES_MAX};
 use crate::node::env::Env;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::collecting::GarbageCollection;
 use crate::node::replica::flags::Flags;
+use crate::node::replica::interest::Interests;
 use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
 use crate::node::replica::scrub::Scrub;
 use crate::node::replica::sync::Syncs;
 use crate::node::replica::tree::Branches;
 use crate::node::replica::writes::Writes;
-use crate::node::swim::{Swim, SwimCx};
-use crate::state::disk::Recovered;
+use crate::node::swim::{Replicated, Swim};
+use crate::state::disk::{self, Recovered};
+use crate::state::entry::Entry;
 use crate::state::store::{Quota, Store};
 use crate::wire::codec::put_u64;
 use crate::wire::frame::{kind, put_frame};
 
 /// The state of the replicated keys and events.
 pub(crate) struct Replica {
-    pub clock: HybridClock,
-    pub store: Store,
-    pub live: LiveSet,
-    pub writes: Writes,
-    pub gc: GarbageCollection,
-    pub flags: Flags,
+    clock: HybridClock,
+    store: Store,
+    live: LiveSet,
+    writes: Writes,
+    gc: GarbageCollection,
+    flags: Flags,
     /// The latest writes that lost against concurrent ones, oldest first.
-    pub conflicts: VecDeque<Arc<Conflict>>,
-    pub readers: Readers,
-    pub pulling: Pulling,
-    pub sync: Syncs,
-    pub scrub: Scrub,
-    pub state_mismatch: Mismatch,
-    /// Peers that have sent all of their state, each with whether it is in sync itself. The router
-    /// handles them.
-    pub taken: Vec<(NodeId, InSync)>,
+    conflicts: VecDeque<Arc<Conflict>>,
+    readers: Readers,
+    pulling: Pulling,
+    interests: Interests,
+    sync: Syncs,
+    scrub: Scrub,
+    state_mismatch: Mismatch,
+    /// Notices for the router.
+    taken: Vec<(NodeId, InSync)>,
     /// User events, and the tree along which they are broadcast.
-    pub events: EventLog,
+    events: EventLog,
     pub branches: Branches,
 }
 
@@ -116,6 +121,7 @@ impl Replica {
             conflicts: VecDeque::new(),
             readers: Readers::default(),
             pulling: Pulling::new(),
+            interests: Interests::default(),
             sync: Syncs::default(),
             scrub: Scrub::default(),
             state_mismatch: Mismatch::default(),
@@ -130,9 +136,14 @@ impl Replica {
         }
     }
 
-    /// The earliest timer: a sync, flag, expiry, pull, event, or a retry of the disk.
     #[inline]
     pub(crate) fn next_deadline(&self) -> Time {
+        self.next_timer().min(self.readers.next_deadline()).min(self.gc.next_deadline())
+    }
+
+    /// The earliest timer of those that do not follow changes of the state.
+    #[inline]
+    fn next_timer(&self) -> Time {
         self.sync
             .next_deadline()
             .min(self.flags.next_deadline())
@@ -140,6 +151,64 @@ impl Replica {
             .min(self.pulling.next_deadline())
             .min(self.branches.tree.next_deadline())
             .min(self.writes.retry_at)
+    }
+
+    /// When the disk is tried again.
+    pub(crate) fn next_disk_retry(&self) -> Time {
+        self.writes.retry_at
+    }
+
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Local writes that are not on disk yet.
+    pub(crate) fn unpublished(&self) -> impl Iterator<Item = &Entry> {
+        self.writes.waiting()
+    }
+
+    pub(crate) fn has_disk_failed(&self) -> bool {
+        self.writes.failed
+    }
+
+    pub(crate) fn read_clock(&mut self, now: Now) {
+        self.clock.read(now.wall_ms);
+    }
+
+    /// Remembers the present fingerprint, to recognise peers that are only a little behind.
+    pub(crate) fn note_fingerprint(&mut self, now: Time) {
+        self.state_mismatch.update(self.fingerprint(), now);
+    }
+
+    /// This node starts a cluster, so no write that it lacks can be a cause.
+    pub(crate) fn on_cluster_started(&mut self) {
+        self.store.assume_causes_complete();
+    }
+
+    pub(crate) fn on_member_removed(&mut self, id: NodeId) {
+        self.events.abandon(id);
+        self.sync.cursors.remove(&id);
+    }
+
+    pub(crate) fn has_notices(&self) -> bool {
+        !self.taken.is_empty()
+    }
+
+    /// The peers that have sent all of their state, each with whether it is in sync itself.
+    pub(crate) fn take_notices(&mut self) -> Vec<(NodeId, InSync)> {
+        std::mem::take(&mut self.taken)
+    }
+
+    /// The entries and vectors, encoded as a data directory would hold them.
+    pub(crate) fn encoded(&self, swim: &Swim, key: &HashKey, now: Now) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let entries = self.store.since(0).map(|kept| disk::entry_change(&kept.entry, key, now));
+        let mut changes = entries.collect();
+        durability::put_vectors(self, swim, &mut changes);
+        changes.into_iter().filter_map(|(at, value)| Some((at, value?))).collect()
+    }
+
+    pub(crate) fn flip_bit(&mut self, keyspace: &str, key: &[u8]) -> bool {
+        self.store.slot(keyspace, key).is_some_and(|slot| self.store.flip_bit(slot))
     }
 
     /// Whether something waits for a change of the state, which no deadline announces.
@@ -158,11 +227,6 @@ impl Replica {
         }
     }
 
-    /// The fingerprint of all entries and events.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        self.store.fingerprint().0.wrapping_add(self.events.fingerprint().0) as u64
-    }
-
     /// The writes and events that this node has applied, by origin.
     pub(crate) fn vectors(&self) -> Vectors {
         Vectors {
@@ -172,7 +236,17 @@ impl Replica {
     }
 }
 
-pub(crate) fn quota(config: &Config) -> Quota {
+impl Replicated for Replica {
+    fn fingerprint(&self) -> u64 {
+        self.wide_fingerprint() as u64
+    }
+
+    fn has_extended_entries(&self) -> bool {
+        self.store.census().extended > 0
+    }
+}
+
+fn quota(config: &Config) -> Quota {
     Quota { state: config.state_bytes_max, keyspace: config.keyspace_bytes_max }
 }
 
@@ -186,22 +260,65 @@ pub(crate) struct ReplicaCx<'a> {
 
 impl ReplicaCx<'_> {
     pub(crate) fn gossip(&mut self) -> GossipCx<'_> {
-        GossipCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+        self.swim.gossip(self.env, self.gossip, self.replica)
     }
 
-    pub(crate) fn swim(&mut self) -> SwimCx<'_> {
-        SwimCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+    /// Runs the timers that are due, and what follows changes of the state.
+    pub(crate) fn run_timers(&mut self) {
+        let due = self.replica.next_timer() <= self.env.now.mono;
+        if due {
+            self.run_flags();
+            self.expire_entries();
+        }
+        self.run_policies();
+        self.run_readers();
+        if due {
+            self.run_pulls();
+            self.run_branches();
+        }
+        self.run_scrub();
+        self.run_garbage_collection();
+        if due {
+            self.retry_disk();
+        }
+    }
+
+    /// Does what needs no exact time.
+    pub(crate) fn keep_house(&mut self) {
+        self.replica.events.expire(self.env.now.mono);
+        self.find_departed_writers();
+    }
+
+    /// Stores what an input has changed.
+    #[inline]
+    pub(crate) fn end_input(&mut self) {
+        self.flush_disk();
+        if self.replica.store.live_changes().len() >= LIVE_CHANGES_MAX {
+            self.update_live_set();
+        }
+        self.replica.note_fingerprint(self.env.now.mono);
+    }
+
+    pub(crate) fn on_new_settings(&mut self, older: &Config) {
+        let (replica, config) = (&mut *self.replica, &self.env.config);
+        replica.events.set_window(config.event_window, config.events_per_origin);
+        replica.clock.set_bound(config.clock_bound);
+        replica.gc.settings_changed();
+        replica.store.set_quota(quota(config));
+        if config.pull_interval < older.pull_interval {
+            self.env.shorten(&mut replica.pulling.next, self.env.config.pull_interval);
+        }
     }
 
     /// Refuses new writes or events of our own users when half of the queue holds updates that were
     /// never sent, so that updates from others need not be dropped. Without live peers there is no
     /// limit.
     pub(crate) fn check_backlog(&self, topic: Topic) -> Result<(), CommandError> {
-        let waiting = self.gossip.queue.never_sent(topic);
+        let waiting = self.gossip.queue().never_sent(topic);
         let handed = self.replica.branches.tree.waiting();
         let most = if topic == Topic::Event { HANDOVERS_MAX / 2 } else { usize::MAX };
         if waiting <= self.env.config.queue_max / 2 && handed <= most
-            || self.swim.table.live().is_empty()
+            || self.swim.table().live().is_empty()
         {
             return Ok(());
         }

@@ -8,9 +8,9 @@ use crate::base::operation::Kind;
 use crate::base::policy::{Consistency, DEFAULT_KEYSPACE, POLICIES, Policy, Values, is_reserved};
 use crate::io::{Alarm, CommandError, CommandId, Conflict, Event, Outbox, Reply};
 use crate::limits::{KEYSPACE_BYTES_MAX, KEYSPACES_MAX};
+use crate::node::env::INTERNAL;
 use crate::node::replica::writes::check_lifetime;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::node::{INTERNAL, reply};
 use crate::state::flag;
 
 fn may_declare(keyspace: &str, policy: Policy) -> Result<(), CommandError> {
@@ -109,7 +109,7 @@ impl ReplicaCx<'_> {
         let may = may_declare(&keyspace, policy).and_then(|()| self.may_accept(POLICIES, &writes));
         if let Err(error) = may {
             self.env.stats.writes_refused += 1;
-            return reply(&mut self.env.out, command, Err(error));
+            return self.env.reply(command, Err(error));
         }
         let entries = self.number(POLICIES, writes, None);
         self.make_durable(command, entries, None);
@@ -131,7 +131,7 @@ impl ReplicaCx<'_> {
     /// Declares the keyspaces from this node's settings that no other node has declared.
     pub(crate) fn run_policies(&mut self) {
         if self.replica.writes.expected.is_empty()
-            || !self.swim.synced
+            || !self.swim.is_synced()
             || self.replica.writes.refused()
         {
             return;

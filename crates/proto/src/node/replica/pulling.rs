@@ -9,16 +9,14 @@ use std::time::Duration;
 use crate::base::clocks::Dot;
 use crate::base::policy::{Mode, POLICIES, Policy};
 use crate::base::time::Time;
-use crate::config::PeerChoice;
 use crate::dissemination::pull::{Pull, RecentUpdate, RecentUpdates};
 use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::flow::budget::Traffic;
-use crate::membership::table::ME;
-use crate::node::gossip::put_entry;
-use crate::node::packets::BytesFor;
+use crate::node::env::BytesFor;
+use crate::node::replica::updates::put_entry;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::peers::{self, Round};
+use crate::node::swim::Replicated;
 use crate::state::store::{EntrySlot, Store};
 
 #[derive(Debug)]
@@ -77,7 +75,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn broadcast_entry(&mut self, slot: EntrySlot) {
         let mode = self.replica.pulling.mode(&self.replica.store.kept(slot).entry.keyspace);
         if mode.pulls() && self.env.config.gossip {
-            let asked_for = flow::pull_time(&self.env.config, self.swim.table.size());
+            let asked_for = flow::pull_time(&self.env.config, self.swim.table().size());
             self.replica.pulling.recent.put(
                 u64::from(slot),
                 self.gossip.provenance.without_duplicates(),
@@ -119,7 +117,7 @@ impl ReplicaCx<'_> {
         {
             false => Time::NEVER,
             // Start at a random time within the interval, so that members do not all pull at once.
-            true => self.env.now.mono + interval.mul_f64(self.gossip.rng.unit()),
+            true => self.env.now.mono + interval.mul_f64(self.gossip.pull_jitter()),
         };
     }
 
@@ -128,25 +126,13 @@ impl ReplicaCx<'_> {
         if self.replica.pulling.next > now {
             return;
         }
-        let jitter = 0.9 + 0.2 * self.gossip.rng.unit();
+        let jitter = 0.9 + 0.2 * self.gossip.pull_jitter();
         self.replica.pulling.next = now + self.env.config.pull_interval.mul_f64(jitter);
         self.replica.pulling.recent.expire(now);
         if !self.env.config.gossip || !self.gossip.budget_allows(Traffic::State) {
             return;
         }
-        let mut peer = std::mem::take(&mut self.gossip.choice.picked);
-        let table = &self.swim.table;
-        let is_me = |slot| table.addr(slot) == table.addr(ME);
-        match self.env.config.peer_choice {
-            PeerChoice::Zoned => {
-                let round = Round::by(&self.env.config, 1, now);
-                self.gossip.choice.round(table, round, &mut peer);
-            }
-            _ => peers::uniform(table, 1, &mut self.gossip.rng, is_me, &mut peer),
-        }
-        let to = peer.first().map(|&slot| self.swim.table.addr(slot));
-        self.gossip.choice.picked = peer;
-        if let Some(to) = to {
+        if let Some(to) = self.gossip().peer_to_pull() {
             self.pull(to, false);
         }
     }
@@ -227,7 +213,7 @@ impl ReplicaCx<'_> {
     /// needs a sync.
     pub(crate) fn state_spread(&self) -> Duration {
         let asked_for = match self.replica.pulling.is_only_source() && self.env.config.gossip {
-            true => flow::pull_time(&self.env.config, self.swim.table.size()),
+            true => flow::pull_time(&self.env.config, self.swim.table().size()),
             false => Duration::ZERO,
         };
         self.swim.spread_time(&self.env.config) + asked_for

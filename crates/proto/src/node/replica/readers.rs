@@ -15,7 +15,7 @@ use crate::limits::READERS_WAITING_MAX;
 use crate::membership::table::ME;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::requests::SyncPurpose;
-use crate::node::reply;
+use crate::node::swim::Replicated;
 
 /// How long to wait for gossip before requesting the missing writes.
 const ASK_AFTER: Duration = Duration::from_millis(30);
@@ -73,14 +73,14 @@ impl ReplicaCx<'_> {
         let missing = match self.may_serve(keyspace, &session, now.wall_ms) {
             Ok(()) if session.is_covered(self.replica.store.vector()) => {
                 self.env.stats.session_served += 1;
-                return reply(&mut self.env.out, command, Ok(Reply::Done));
+                return self.env.reply(command, Ok(Reply::Done));
             }
             Ok(()) => session.missing(self.replica.store.vector()),
-            Err(error) => return reply(&mut self.env.out, command, Err(error)),
+            Err(error) => return self.env.reply(command, Err(error)),
         };
         if wait.is_zero() {
             self.env.stats.session_stale += 1;
-            return reply(&mut self.env.out, command, Err(CommandError::Stale { missing }));
+            return self.env.reply(command, Err(CommandError::Stale { missing }));
         }
         self.replica.readers.waiting.push_back(PendingRead {
             command,
@@ -98,7 +98,7 @@ impl ReplicaCx<'_> {
     ) -> Result<(), CommandError> {
         // The keyspace may only become known through a write that the session has seen.
         if session.is_covered(self.replica.store.vector()) {
-            self.replica.may_read(keyspace, self.swim.synced)?;
+            self.replica.may_read(keyspace, self.swim.is_synced())?;
         }
         if session.is_expired(wall_ms) {
             return Err(CommandError::SessionExpired);
@@ -131,17 +131,16 @@ impl ReplicaCx<'_> {
     fn answer_readers(&mut self) {
         let now = self.env.now.mono;
         let vector = self.replica.store.vector();
-        let stats = &mut self.env.stats;
         self.replica.readers.waiting.retain(|w| {
             if w.session.is_covered(vector) {
-                stats.session_waited += 1;
-                reply(&mut self.env.out, w.command, Ok(Reply::Done));
+                self.env.stats.session_waited += 1;
+                self.env.reply(w.command, Ok(Reply::Done));
                 return false;
             }
             if w.until <= now {
-                stats.session_stale += 1;
+                self.env.stats.session_stale += 1;
                 let missing = w.session.missing(vector);
-                reply(&mut self.env.out, w.command, Err(CommandError::Stale { missing }));
+                self.env.reply(w.command, Err(CommandError::Stale { missing }));
             }
             w.until > now
         });
@@ -152,18 +151,18 @@ impl ReplicaCx<'_> {
         let vector = self.replica.store.vector();
         let missed = self.replica.readers.waiting.iter().flat_map(|w| w.session.missing(vector));
         let writers: BTreeSet<NodeId> = missed.map(|dot| dot.origin).collect();
-        let live = self.swim.table.live();
+        let live = self.swim.table().live();
         let mut peers: Vec<_> = writers
             .iter()
             .filter_map(|&id| self.swim.member_of(id))
-            .filter(|&slot| slot != ME && self.swim.table.is_live(slot))
+            .filter(|&slot| slot != ME && self.swim.table().is_live(slot))
             .take(ASKED_AT_ONCE)
             .collect();
         if peers.len() < writers.len().min(ASKED_AT_ONCE) && !live.is_empty() {
-            peers.push(live[self.gossip.choice.rng.index(live.len())]);
+            peers.push(self.gossip.choose(live));
         }
         for slot in peers {
-            let (peer, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
+            let (peer, addr) = (self.swim.table().id(slot), self.swim.table().addr(slot));
             if !self.is_syncing_from(peer) {
                 self.env.stats.session_asked += 1;
                 self.start_delta_sync(peer, addr, SyncPurpose::Reader);
@@ -174,7 +173,7 @@ impl ReplicaCx<'_> {
     /// Fails all waiting reads after this node has left.
     pub(crate) fn cancel_readers(&mut self) {
         for waiting in self.replica.readers.waiting.drain(..) {
-            reply(&mut self.env.out, waiting.command, Err(CommandError::Left));
+            self.env.reply(waiting.command, Err(CommandError::Left));
         }
     }
 }

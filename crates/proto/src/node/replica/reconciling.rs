@@ -20,7 +20,8 @@ use crate::config::Reconciliation;
 use crate::detection::message::{Fingerprints, StateSummary};
 use crate::io::{Alarm, Event};
 use crate::limits::{PAGE_BYTES, SYNC_REQUESTS_MAX};
-use crate::node::packets::Source;
+use crate::node::env::Source;
+use crate::node::replica::applying::Applied;
 use crate::node::replica::requests::{SyncPurpose, SyncRequest};
 use crate::node::replica::sync_state::SyncState;
 use crate::node::replica::{Replica, ReplicaCx};
@@ -100,14 +101,6 @@ impl ReplicaCx<'_> {
     }
 
     // The spread time is only computed if something differs.
-    pub(crate) fn compare_members(&mut self, theirs: u64) -> FingerprintState {
-        if self.swim.members_mismatch.agrees(theirs) {
-            return FingerprintState::Equal;
-        }
-        let spread = self.swim.spread_time(&self.env.config);
-        self.swim.members_mismatch.compare(theirs, false, self.env.now.mono, spread)
-    }
-
     pub(crate) fn compare_state(&mut self, theirs: u64, lasting: bool) -> FingerprintState {
         if self.replica.state_mismatch.agrees(theirs) {
             return FingerprintState::Equal;
@@ -278,12 +271,11 @@ impl ReplicaCx<'_> {
             // The only entry that this node lacks.
             (kind::ENTRY, body) => {
                 let mut comparison = self.comparison(Traversal::Single);
-                let (refused, held) = (self.refused_entries(), self.env.stats.entries_held);
-                self.on_compared_entry(body, &mut comparison)?;
-                if self.refused_entries() > refused {
+                let applied = self.on_compared_entry(body, &mut comparison)?;
+                if applied.is_refused() {
                     return Ok(());
                 }
-                let waits_for_causes = self.env.stats.entries_held > held;
+                let waits_for_causes = applied == Applied::Held;
                 if waits_for_causes || self.replica.is_waiting_for_parts(&comparison) {
                     // Whatever is missing was deleted or replaced. Only the vectors show that.
                     self.start_delta_sync(peer, addr, SyncPurpose::Repair);
@@ -355,7 +347,7 @@ impl ReplicaCx<'_> {
             let hint = self.replica.samples();
             return self.request_sums(peer, addr, hint, TURNS_MAX);
         };
-        let filter = self.replica.live.filter(part, self.gossip.choice.rng.u64());
+        let filter = self.replica.live.filter(part, self.gossip.peer_rng().u64());
         let start = self.env.begin();
         Filtered { part, filter }.put(&mut self.env.out.bytes);
         self.send_request(start, SyncRequest::Exchange(comparison), peer, addr);
@@ -435,8 +427,7 @@ impl ReplicaCx<'_> {
         body: &[u8],
     ) -> Result<(), DecodeError> {
         self.update_live_set();
-        let refused = self.refused_entries();
-        let mut taken = Ok(());
+        let (mut taken, mut refused) = (Ok(()), false);
         for frame in Frames::new(body) {
             match frame? {
                 (kind::SYMBOLS, body) => {
@@ -444,13 +435,15 @@ impl ReplicaCx<'_> {
                     let difference = &mut comparison.difference;
                     taken = taken.and(difference.take_symbols(part, from, &symbols));
                 }
-                (kind::ENTRY, body) => self.on_compared_entry(body, &mut comparison)?,
+                (kind::ENTRY, body) => {
+                    refused |= self.on_compared_entry(body, &mut comparison)?.is_refused()
+                }
                 (kind::TREE, body) => {
                     let page = Page::read(&mut Reader::new(body))?;
                     self.on_tree_response(peer, addr, comparison, &page);
                     return Ok(());
                 }
-                (kind::EXCHANGED, _) if self.refused_entries() > refused => {
+                (kind::EXCHANGED, _) if refused => {
                     // A limit was reached. Entries that still fit arrive in the peer's apply order.
                     self.start_delta_sync(peer, addr, SyncPurpose::Repair);
                     return Ok(());
@@ -477,15 +470,16 @@ impl ReplicaCx<'_> {
         &mut self,
         body: &[u8],
         comparison: &mut Comparison,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Applied, DecodeError> {
         let Some(entry) = Entry::decode(body, &self.env.key, self.env.now)? else {
             self.env.stats.entry_checksum += 1;
-            return Ok(());
+            return Ok(Applied::Ignored);
         };
         self.env.stats.sync_entries_received += 1;
         let fingerprint = entry.fingerprint(&self.env.key) as u64;
         comparison.difference.received(fingerprint);
-        match self.take_entry(entry, fingerprint, &mut comparison.groups) {
+        let (applied, outcome) = self.take_entry(entry, fingerprint, &mut comparison.groups);
+        match outcome {
             EntryOutcome::Stands => {}
             EntryOutcome::Replaced(slot) => {
                 if comparison.returned.insert(slot) {
@@ -494,7 +488,7 @@ impl ReplicaCx<'_> {
             }
             EntryOutcome::Lost(entry) => comparison.lost.push(entry),
         }
-        Ok(())
+        Ok(applied)
     }
 
     /// Applies an entry that was received in a comparison.
@@ -503,24 +497,24 @@ impl ReplicaCx<'_> {
         entry: Entry,
         fingerprint: u64,
         groups: &mut BTreeSet<(NodeId, u64)>,
-    ) -> EntryOutcome {
+    ) -> (Applied, EntryOutcome) {
         let (keyspace, key) = (entry.keyspace.clone(), entry.key.clone());
         let group = (entry.dot.origin, entry.group.0);
         let covered = self.replica.store.vector().covers(entry.dot);
         let missing = covered && self.replica.store.slot(&keyspace, &key).is_none();
         if missing {
-            return EntryOutcome::Lost(entry);
+            return (Applied::Stale, EntryOutcome::Lost(entry));
         }
-        self.apply_entry(entry, Source::Sync, false);
+        let applied = self.apply_entry(entry, Source::Sync, false);
         if self.replica.store.is_staged(group) {
             groups.insert(group);
-            return EntryOutcome::Stands;
+            return (applied, EntryOutcome::Stands);
         }
         match self.replica.store.slot(&keyspace, &key) {
             Some(slot) if self.replica.store.kept(slot).fingerprint as u64 != fingerprint => {
-                EntryOutcome::Replaced(slot)
+                (applied, EntryOutcome::Replaced(slot))
             }
-            _ => EntryOutcome::Stands,
+            _ => (applied, EntryOutcome::Stands),
         }
     }
 

@@ -63,11 +63,6 @@ impl ReplicaCx<'_> {
         self.replica.sync.refusals.until = self.env.now.mono + RETRY_AFTER;
     }
 
-    /// The number of rejected entries so far.
-    pub(crate) fn refused_entries(&self) -> u64 {
-        self.env.stats.entry_limit + self.env.stats.entry_future
-    }
-
     /// Whether this node differs from others because it had to reject entries. Syncs cannot resolve
     /// that. They continue where the last one stopped instead of comparing all entries.
     pub(crate) fn has_refusals(&mut self) -> bool {
@@ -144,15 +139,14 @@ impl ReplicaCx<'_> {
 impl ReplicaCx<'_> {
     /// Whether the rate limit allows another entry or event of this member by gossip.
     pub(crate) fn is_within_write_limit(&self, writer: NodeId) -> bool {
-        let (config, now) = (&self.env.config, self.env.now.mono);
-        self.gossip.limits.allows(Limit::Writes, self.writer_key(writer), config, now)
+        self.gossip.allows(Limit::Writes, self.writer_key(writer), self.env)
     }
 
     /// Counts a new entry or event of this member.
     pub(crate) fn count_write(&mut self, writer: NodeId) {
         let (key, config, now) = (self.writer_key(writer), &self.env.config, self.env.now.mono);
         self.replica.sync.updated = now;
-        self.gossip.limits.take(Limit::Writes, key, 1.0, config, now);
+        self.gossip.limits().take(Limit::Writes, key, 1.0, config, now);
     }
 
     /// Records that a member exceeded its rate limit. Syncs deliver the rest.

@@ -6,10 +6,12 @@ use std::net::SocketAddr;
 
 use crate::base::id::NodeId;
 use crate::flow::SYNC_TIMEOUT;
-use crate::node::replica::ReplicaCx;
+use crate::io::RequestId;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
 use crate::node::replica::reconciling::Comparison;
 use crate::node::replica::resync::Resync;
-use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::epochs::Epochs;
 use crate::wire::codec::DecodeError;
 
@@ -64,6 +66,20 @@ impl SyncRequest {
     }
 }
 
+impl Replica {
+    /// Ends a request that was answered or has failed. Returns `None` if it belongs to no sync.
+    pub(crate) fn end_request(&mut self, id: RequestId) -> Option<SyncRequest> {
+        self.sync.requests.remove(&id).map(|(_, request)| request)
+    }
+
+    /// Whether this node is fetching the state of the cluster that it joins.
+    pub(crate) fn is_asking_for_state(&self) -> bool {
+        self.sync.requests.values().any(|(_, request)| {
+            matches!(request, SyncRequest::Delta(sync) if sync.purpose == SyncPurpose::Joining)
+        })
+    }
+}
+
 impl ReplicaCx<'_> {
     /// Sends the packet that begins at `start`. Returns false if too many requests are pending.
     pub(super) fn send_request(
@@ -73,15 +89,19 @@ impl ReplicaCx<'_> {
         peer: NodeId,
         addr: SocketAddr,
     ) -> bool {
-        let asked = PendingRequest { ask: RequestKind::Sync(request), peer: Some(peer), addr };
-        self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some()
+        // Entries are only accepted from a peer in the same GC epoch, except in a resync.
+        if !matches!(request, SyncRequest::Resync(_)) {
+            self.replica.put_epoch(&mut self.env.out.bytes);
+        }
+        let ask = RequestKind::Sync { compares: request.is_comparison() };
+        let asked = PendingRequest { ask, peer: Some(peer), addr };
+        let Some(id) = self.gossip().ask(start, asked, SYNC_TIMEOUT) else { return false };
+        self.replica.sync.requests.insert(id, (peer, request));
+        true
     }
 
-    pub(crate) fn pending_requests(&self) -> impl Iterator<Item = (NodeId, &SyncRequest)> {
-        self.env.asked.values().filter_map(|asked| match &asked.ask {
-            RequestKind::Sync(request) => Some((asked.peer?, request)),
-            _ => None,
-        })
+    pub(super) fn pending_requests(&self) -> impl Iterator<Item = (NodeId, &SyncRequest)> {
+        self.replica.sync.requests.values().map(|(peer, request)| (*peer, request))
     }
 
     pub(crate) fn on_response(
@@ -107,11 +127,11 @@ impl ReplicaCx<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::anti_entropy::digest::InSync;
     use crate::config::{Config, Reconciliation};
     use crate::io::{Output, Stats};
     use crate::node::alone::{Alone, addr, identity};
+    use crate::node::swim::Replicated;
     use crate::wire::packet::HEADER_BYTES;
 
     /// Two replicas that share 50 keys. The second one has `more` further keys.
@@ -133,9 +153,9 @@ mod tests {
             for item in out.items {
                 let Output::Request { id, bytes, .. } = item else { continue };
                 let (body, mut response) = (&out.bytes[bytes][HEADER_BYTES..], Vec::new());
-                b.replica().serve(a.env.id, body, InSync::Yes, &mut response).unwrap();
-                let asked = a.env.asked.remove(&id).unwrap();
-                let RequestKind::Sync(request) = asked.ask else { panic!("{asked:?}") };
+                b.replica().serve(a.env.id, body, InSync::Yes, &mut response, &mut 0).unwrap();
+                a.env.asked.remove(&id).unwrap();
+                let request = a.replica.end_request(id).unwrap();
                 a.replica().on_response(request, b.env.id, addr(2), &response).unwrap();
             }
         }

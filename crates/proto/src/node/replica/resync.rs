@@ -9,10 +9,9 @@ use crate::anti_entropy::digest::{DeltaRequest, InSync, Vectors};
 use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::io::Event;
-use crate::node::packets::Source;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::requests::SyncRequest;
-use crate::node::requests::RequestKind;
 use crate::state::entry::Entry;
 use crate::state::epochs::Epochs;
 use crate::state::flag;
@@ -91,12 +90,12 @@ impl ReplicaCx<'_> {
     /// completed garbage collections that this node missed. A resync is started then.
     pub(crate) fn may_accept_state<'a>(
         &mut self,
-        ask: &mut RequestKind,
+        ask: Option<&mut SyncRequest>,
         peer: NodeId,
         addr: SocketAddr,
         body: &'a [u8],
     ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let is_resync = matches!(ask, RequestKind::Sync(SyncRequest::Resync(_)));
+        let is_resync = matches!(ask, Some(SyncRequest::Resync(_)));
         let mut r = Reader::new(body);
         if r.is_empty() || r.u8("frame kind")? != kind::EPOCHS {
             // Both are in the same epoch now, so no resync is needed.
@@ -104,7 +103,7 @@ impl ReplicaCx<'_> {
         }
         let (theirs, knows_us) = Epochs::read_from_peer(r.bytes(usize::MAX, "epochs")?)?;
         let theirs = theirs.with_plausible_floor(self.replica.clock.wall_ms());
-        if let RequestKind::Sync(SyncRequest::Resync(resync)) = ask {
+        if let Some(SyncRequest::Resync(resync)) = ask {
             // A garbage collection between two pages may affect the earlier ones, so the resync
             // starts again.
             let changed = resync.at != (0, 0) && resync.epochs != theirs;
@@ -118,7 +117,7 @@ impl ReplicaCx<'_> {
         match ask {
             // This node holds no entries that could have been deleted. It takes over the epochs
             // when the sync is complete.
-            RequestKind::Sync(SyncRequest::Delta(pages))
+            Some(SyncRequest::Delta(pages))
                 if pages.epochs.as_ref().map_or(holds_nothing, |known| *known == theirs) =>
             {
                 pages.epochs = Some(theirs);
@@ -195,11 +194,12 @@ impl ReplicaCx<'_> {
             // The peer has missed our garbage collections too.
             entry = self.replica.store.without_collected(&entry).unwrap_or(entry);
         }
-        let (theirs, before) = (entry.clone(), self.refused_entries());
-        let taken = self.apply_entry(entry, Source::Sync, false);
+        let theirs = entry.clone();
+        let applied = self.apply_entry(entry, Source::Sync, false);
+        let taken = applied.is_stored();
         if !taken {
             let room = resync.refused.len() < self.env.config.limits.entries;
-            resync.holes |= !room || self.refused_entries() == before;
+            resync.holes |= !room || !applied.is_refused();
             let superseded = theirs.superseded.ranges();
             let over = superseded.map(|(origin, from, to)| Run { origin, from, to });
             resync.refused.join(&over.chain([theirs.dot.into()]).collect());

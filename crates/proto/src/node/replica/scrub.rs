@@ -10,9 +10,10 @@ use crate::config::Config;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::{Alarm, Event};
 use crate::limits::{CORRUPTED_MAX, SCRUB_STEP_MAX};
-use crate::node::Phase;
+use crate::node::env::Phase;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
 use crate::node::replica::ReplicaCx;
-use crate::node::requests::{PendingRequest, RequestKind};
 use crate::state::corruption::Repair;
 use crate::state::entry::{Advert, Entry};
 use crate::state::store::EntrySlot;
@@ -85,13 +86,13 @@ impl ReplicaCx<'_> {
             return; // replaced since
         }
         self.replica.scrub.corrupted.push_back(slot);
-        let live = self.swim.table.live();
+        let live = self.swim.table().live();
         if live.is_empty() || self.env.phase != Phase::Running {
             return;
         }
-        let member = live[self.gossip.choice.rng.index(live.len())];
+        let member = self.gossip.choose(live);
         let (peer, addr): (_, SocketAddr) =
-            (self.swim.table.id(member), self.swim.table.facts(member).addr);
+            (self.swim.table().id(member), self.swim.table().facts(member).addr);
         let start = self.env.begin();
         let entry = &self.replica.store.kept(slot).entry;
         Advert { keyspace: &entry.keyspace, key: &entry.key, dot: entry.dot }
@@ -122,7 +123,7 @@ impl ReplicaCx<'_> {
                 }
                 // The peer has a newer write. Apply it like any other.
                 Repair::Another(entry) => {
-                    self.apply_entry(*entry, crate::node::packets::Source::Sync, false);
+                    self.apply_entry(*entry, crate::node::env::Source::Sync, false);
                     if self.replica.store.is_intact(slot) {
                         self.replica.scrub.corrupted.retain(|&s| s != slot);
                     }

@@ -11,23 +11,25 @@ use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::detection::message::{Fingerprints, StateSummary};
-use crate::detection::probe::Purpose;
 use crate::dissemination::events::StoredEvent;
 use crate::dissemination::queue::Topic;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::aimd::SyncPace;
 use crate::flow::budget::Traffic;
-use crate::io::{Alarm, Event};
+use crate::io::{Alarm, Event, RequestId};
 use crate::limits::BACKOFFS_MAX;
 use crate::membership::record::Record;
-use crate::node::Phase;
-use crate::node::packets::Source;
+use crate::node::env::Source;
+use crate::node::env::requests::FETCHES_MAX;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
 use crate::node::replica::ReplicaCx;
+use crate::node::replica::applying::Applied;
 use crate::node::replica::reconciling::set_of;
 use crate::node::replica::refusals::{Refusals, SYNC_EVERY};
 use crate::node::replica::requests::{SyncProgress, SyncPurpose, SyncRequest};
 use crate::node::replica::sync_state::{Gap, SyncState};
-use crate::node::requests::{FETCHES_MAX, PAGES_MAX, PendingRequest, RequestKind};
+use crate::node::swim::Replicated;
 use crate::state::entry::{Advert, Entry};
 use crate::state::write_set::WriteSet;
 use crate::wire::codec::DecodeError;
@@ -39,10 +41,15 @@ const PAUSE_SPREADS: u32 = 16;
 /// writes have stopped and a peer has them all; members that still lack some will sync.
 const LONG_BACKLOG: usize = 256;
 
+/// Pages per sync. A longer sync is aborted, and the next one resumes where it stopped.
+pub(super) const PAGES_MAX: u32 = 10_000;
+
 /// How far syncing the replicated state has come.
 #[derive(Debug, Default)]
 pub(crate) struct Syncs {
     pub state: SyncState,
+    /// The requests that wait for a response, each with its peer.
+    pub requests: BTreeMap<RequestId, (NodeId, SyncRequest)>,
     pub pace: SyncPace,
     /// When the newest update was written here or arrived by gossip.
     pub updated: Time,
@@ -80,6 +87,8 @@ pub(crate) struct EntryPage {
     pub beyond: WriteSet,
     /// Frames of unknown kinds.
     pub unknown: u64,
+    /// Whether some event was delivered.
+    pub delivered: bool,
 }
 
 impl Syncs {
@@ -119,30 +128,13 @@ impl ReplicaCx<'_> {
             PeerReport::Ping(fingerprints) => (fingerprints, None),
             PeerReport::Ack(fingerprints, summary) => (fingerprints, summary),
         };
-        if !self.env.config.anti_entropy || self.env.phase != Phase::Running {
-            return None;
-        }
-        self.swim.members_mismatch.update(self.swim.table.fingerprint().low(), now);
-        self.replica.state_mismatch.update(self.replica.fingerprint(), now);
-        match self.compare_members(theirs.members) {
-            // The peer considers alive every member that this node alone considers failed.
-            FingerprintState::Equal => {
-                self.swim.members_pace.settled();
-                self.swim().undo_all_unconfirmed();
-            }
-            FingerprintState::Late => {}
-            FingerprintState::Differs => {
-                self.env.stats.member_mismatches += 1;
-                if self.swim.members_pace.next <= now && self.gossip().crosses(peer) {
-                    self.swim().start_sync(peer, addr);
-                }
-            }
-        }
+        self.replica.note_fingerprint(now);
         match self.compare_state(theirs.state, summary.is_some()) {
             FingerprintState::Equal => {
                 self.replica.sync.on_equal(peer);
-                if self.gossip.queue.waiting(Topic::State) > LONG_BACKLOG && !self.is_gossip_due() {
-                    self.gossip.queue.clear(Topic::State);
+                if self.gossip.queue().waiting(Topic::State) > LONG_BACKLOG && !self.is_gossip_due()
+                {
+                    self.gossip.withdraw_all(Topic::State);
                 }
             }
             FingerprintState::Late => {}
@@ -173,26 +165,6 @@ impl ReplicaCx<'_> {
         sync.pace.next <= now && !sync.state.is_waiting() && (invited || !paused)
     }
 
-    /// A lost member or a seed answered, and its members differ: gossip will not resolve that, so sync at
-    /// once.
-    pub(crate) fn on_peer_rediscovered(
-        &mut self,
-        peer: NodeId,
-        addr: SocketAddr,
-        theirs: Fingerprints,
-    ) {
-        let now = self.env.now.mono;
-        let differs = theirs.members != self.swim.table.fingerprint().low();
-        if !self.env.config.anti_entropy || !differs {
-            return;
-        }
-        if self.swim.members_pace.next <= now {
-            self.swim().start_sync(peer, addr);
-        } else {
-            self.swim.schedule_comparison(&self.env.config, now);
-        }
-    }
-
     pub(crate) fn run_sync_timers(&mut self) {
         let now = self.env.now.mono;
         if self.replica.sync.next_tree_step.take_if(|at| *at <= now).is_some() {
@@ -200,15 +172,6 @@ impl ReplicaCx<'_> {
         }
         if self.replica.sync.state.deadline() <= now {
             self.continue_sync();
-        }
-        if self.swim.next_comparison <= now {
-            self.swim.next_comparison = Time::NEVER;
-            let live = self.swim.table.live();
-            if !live.is_empty() {
-                let slot = live[self.gossip.choice.rng.index(live.len())];
-                let period = self.env.config.probe_period;
-                self.swim().probe(slot, Purpose::Recontact, period);
-            }
         }
     }
 
@@ -313,7 +276,7 @@ impl ReplicaCx<'_> {
     /// Fetches the writes of a node that was refused its name. It accepts no more writes, but may
     /// hold acknowledged ones that no other node has. This happens once per process.
     pub(crate) fn take_over_writes(&mut self, record: &Record<'_>) {
-        let Ok(facts) = self.swim.facts.decode(record.facts) else { return };
+        let Ok(facts) = self.swim.decode_facts(record.facts) else { return };
         let fetched = self.replica.sync.cursors.get(&facts.id).is_some_and(|at| at.0 == facts.boot);
         if !fetched && !self.is_syncing_from(facts.id) {
             self.start_delta_sync(facts.id, facts.addr, SyncPurpose::Repair);
@@ -352,7 +315,8 @@ impl ReplicaCx<'_> {
     pub(crate) fn note_gap(&mut self, peer: NodeId, vectors: Vectors) {
         let idle = self.env.config.anti_entropy && !self.replica.sync.state.is_waiting();
         let idle = idle && !self.has_refusals();
-        let slot = self.swim.table.find(peer).filter(|&slot| idle && self.swim.table.is_live(slot));
+        let slot =
+            self.swim.table().find(peer).filter(|&slot| idle && self.swim.table().is_live(slot));
         let Some(slot) = slot.filter(|_| !self.covers(&vectors)) else { return };
         let (now, next) = (self.env.now.mono, self.replica.sync.pace.next);
         let until = match self.is_gossip_due() {
@@ -360,7 +324,7 @@ impl ReplicaCx<'_> {
             true => now + self.state_spread(),
             false => next.max(now),
         };
-        let addr = self.swim.table.addr(slot);
+        let addr = self.swim.table().addr(slot);
         let gap = Gap { peer, addr, vectors, compared: true };
         self.replica.sync.state.enter(SyncState::AwaitingGossip { gap, until });
     }
@@ -382,7 +346,7 @@ impl ReplicaCx<'_> {
         let via = if purpose == SyncPurpose::Joining { Source::Joining } else { Source::Sync };
         let full = purpose == SyncPurpose::Full;
         let had_all = purpose == SyncPurpose::Repair && pages.count == 0 && self.covers_page(body);
-        let known = self.env.stats.entries_applied + self.env.stats.events_delivered;
+        let mut any_new = false;
         let page = self.take_entry_page(body, via, |replica, entry| {
             let Some(entry) = entry else {
                 replica.env.stats.entry_checksum += 1;
@@ -391,7 +355,9 @@ impl ReplicaCx<'_> {
             };
             replica.env.stats.sync_entries_received += 1;
             let group = (entry.dot.origin, entry.group.0);
-            pages.holes |= !replica.apply_entry(entry, via, full);
+            let applied = replica.apply_entry(entry, via, full);
+            pages.holes |= !applied.is_stored();
+            any_new |= applied == Applied::New;
             if replica.replica.store.is_staged(group) {
                 pages.groups.insert(group);
             }
@@ -399,7 +365,7 @@ impl ReplicaCx<'_> {
         // An unknown frame is state of a later version: it is not stored, so it is not covered.
         self.env.stats.frame_unknown += page.unknown;
         pages.holes |= page.unknown > 0;
-        let nothing_new = self.env.stats.entries_applied + self.env.stats.events_delivered == known;
+        let nothing_new = !any_new && !page.delivered;
         if nothing_new && had_all {
             self.pause_with(peer);
         }
@@ -429,7 +395,7 @@ impl ReplicaCx<'_> {
         mut apply: impl FnMut(&mut Self, Option<Entry>),
     ) -> Result<EntryPage, DecodeError> {
         let now = self.env.now;
-        let (mut beyond, mut unknown) = (WriteSet::default(), 0);
+        let (mut beyond, mut unknown, mut delivered) = (WriteSet::default(), 0, false);
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
@@ -439,12 +405,17 @@ impl ReplicaCx<'_> {
                 }
                 kind::EVENT => {
                     if let Some(event) = StoredEvent::decode(body, &self.env.key, now.mono)? {
-                        self.apply_event(event, via);
+                        delivered |= self.apply_event(event, via) == Applied::New;
                     }
                 }
                 kind::APPLIED => beyond = self.take_applied(body)?,
                 kind::DELTA_END => {
-                    return Ok(EntryPage { end: DeltaEnd::decode(body)?, beyond, unknown });
+                    return Ok(EntryPage {
+                        end: DeltaEnd::decode(body)?,
+                        beyond,
+                        unknown,
+                        delivered,
+                    });
                 }
                 _ => unknown += 1,
             }

@@ -10,7 +10,7 @@ use crate::node::replica::reconciling::Comparison;
 /// The state of sync between requests. Each state but `Idle` ends at the time `until`.
 ///
 /// A sync that waits for a response has no state here: its progress is stored with the request
-/// (`RequestKind`), so nothing is left behind if the request fails.
+/// (`SyncRequest`), so nothing is left behind if the request fails.
 #[derive(Debug, Default)]
 pub(crate) enum SyncState {
     #[default]

@@ -58,7 +58,7 @@ impl ReplicaCx<'_> {
         let (span, from) = handed;
         let start = self.env.begin();
         TreeAck { origin: origin.short(), seq, first: span.first }.put(&mut self.env.out.bytes);
-        self.gossip().count_since(crate::node::packets::BytesFor::Gossip, start);
+        self.gossip().count_since(crate::node::env::BytesFor::Gossip, start);
         self.gossip().send_bare(start, from);
         if let Some(number) = number
             && self.replica.branches.tree.take(origin.short(), seq, span)
@@ -74,7 +74,7 @@ impl ReplicaCx<'_> {
         }
         let trail = self.gossip.provenance.without_duplicates();
         let mut parts = std::mem::take(&mut self.replica.branches.tree.parts);
-        self.replica.branches.tree.order.refresh(&self.swim.table, &self.env.key);
+        self.replica.branches.tree.order.refresh(self.swim.table(), &self.env.key);
         self.replica.branches.tree.order.split(span, self.env.config.eager_fanout, &mut parts);
         for part in &parts {
             let forwarded = Forwarded { number, event, trail, span: part.span, moves: 0 };
@@ -87,12 +87,12 @@ impl ReplicaCx<'_> {
     fn send_to_one(&mut self, forwarded: Forwarded, not: Option<Slot>) -> bool {
         let now = self.env.now.mono;
         let BroadcastTree { order, rng, .. } = &mut self.replica.branches.tree;
-        order.refresh(&self.swim.table, &self.env.key);
-        let (table, refused) = (&self.swim.table, &self.gossip.choice.refused);
-        let coordinates = &self.swim.coordinates;
+        order.refresh(self.swim.table(), &self.env.key);
+        let (table, refused) = (self.swim.table(), &*self.gossip);
+        let coordinates = self.swim.coordinates();
         let distance = |slot| expected_rtt(table, coordinates, slot);
         let never = |slot| Some(slot) == not || table.id(slot) == forwarded.event.0;
-        let uncertain = |slot| table.is_suspect(slot) || refused.contains(slot, now);
+        let uncertain = |slot| table.is_suspect(slot) || refused.is_refusing(slot, now);
         let part = order.part(forwarded.span);
         let sound = order.pick(part, rng, distance, |slot| never(slot) || uncertain(slot));
         let Some(to) = sound.or_else(|| order.pick(part, rng, distance, never)) else {
@@ -100,7 +100,7 @@ impl ReplicaCx<'_> {
         };
         let wait = self.answer_time(to);
         let Forwarded { number, event, trail, span, moves } = forwarded;
-        let (id, due) = (self.swim.table.id(to), now + wait);
+        let (id, due) = (self.swim.table().id(to), now + wait);
         let handover = Handover { number, event, trail, span, to, id, due, wait, sends: 0, moves };
         self.send_handover(handover);
         true
@@ -116,7 +116,7 @@ impl ReplicaCx<'_> {
         handover.trail.put(&mut self.env.out.bytes, now);
         event.put(&mut self.env.out.bytes, &self.env.key, now);
         crate::wire::packet::seal(&mut self.env.out.bytes, start, &self.env.key);
-        let to = self.swim.table.addr(handover.to);
+        let to = self.swim.table().addr(handover.to);
         self.gossip().send_to_peer(start, to);
         self.env.stats.event_updates_sent += 1;
         handover.sends += 1;
@@ -130,16 +130,16 @@ impl ReplicaCx<'_> {
         let Some(handover) = self.replica.branches.tree.answered(by, taken) else { return };
         // If the event was sent more than once, it is unclear which copy was acknowledged (Karn and
         // Partridge 1987).
-        if handover.sends == 1 && self.swim.table.find(by) == Some(handover.to) {
+        if handover.sends == 1 && self.swim.table().find(by) == Some(handover.to) {
             let sent = handover.due - handover.wait;
-            self.swim.table.measured(handover.to, self.env.now.mono.since(sent));
+            self.swim.measured(handover.to, self.env.now.mono.since(sent));
         }
     }
 
     pub(crate) fn on_tree_refusal(&mut self, to: SocketAddr) {
-        let at = |slot: &Slot| self.swim.table.addr(*slot) == to;
+        let at = |slot: &Slot| self.swim.table().addr(*slot) == to;
         if self.replica.branches.tree.waiting() > 0
-            && let Some(slot) = self.swim.table.live().iter().copied().find(at)
+            && let Some(slot) = self.swim.table().live().iter().copied().find(at)
         {
             self.replica.branches.tree.refused(slot, self.env.now.mono);
         }
@@ -147,9 +147,9 @@ impl ReplicaCx<'_> {
 
     pub(crate) fn run_branches(&mut self) {
         while let Some(handover) = self.replica.branches.tree.late(self.env.now.mono) {
-            let gone = !self.swim.table.in_use(handover.to)
-                || self.swim.table.id(handover.to) != handover.id
-                || !self.swim.table.is_live(handover.to);
+            let gone = !self.swim.table().in_use(handover.to)
+                || self.swim.table().id(handover.to) != handover.id
+                || !self.swim.table().is_live(handover.to);
             match handover.late(gone) {
                 Late::Again => {
                     self.env.stats.branches_retransmitted += 1;
@@ -170,14 +170,14 @@ impl ReplicaCx<'_> {
     /// How long to wait for an acknowledgement. If round trips are short, three attempts and
     /// another member fit into one tick.
     fn answer_time(&self, to: Slot) -> Duration {
-        let usual = match self.swim.mean_rtt {
+        let usual = match self.swim.mean_rtt() {
             Duration::ZERO => self.env.config.tick,
             usual => usual * 3,
         };
-        let known = match self.swim.table.rtt(to) {
+        let known = match self.swim.table().rtt(to) {
             Some((mean, deviation)) => mean + deviation * 4,
             None => {
-                expected_rtt(&self.swim.table, &self.swim.coordinates, to).unwrap_or_default() * 2
+                expected_rtt(self.swim.table(), self.swim.coordinates(), to).unwrap_or_default() * 2
             }
         };
         usual.max(known).max(self.env.config.tick / 4)

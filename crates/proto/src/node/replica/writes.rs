@@ -16,11 +16,10 @@ use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_WRITES_MAX,
     VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
 };
-use crate::node::packets::Source;
+use crate::node::env::Source;
 use crate::node::replica::durability::Recovery;
 use crate::node::replica::merging::Deltas;
 use crate::node::replica::{Replica, ReplicaCx};
-use crate::node::reply;
 use crate::state::causal::Causes;
 use crate::state::crdt::Delta;
 use crate::state::delta::EntryDelta;
@@ -184,7 +183,7 @@ impl ReplicaCx<'_> {
         let may = check_lifetime(lifetime).and_then(|()| self.may_write(&keyspace, &writes));
         if let Err(error) = may {
             self.count_refusal(&error);
-            return reply(&mut self.env.out, command, Err(error));
+            return self.env.reply(command, Err(error));
         }
         let mut entries = self.number(&keyspace, writes, None);
         for entry in entries.iter_mut().filter(|entry| entry.value.is_some()) {
@@ -198,9 +197,9 @@ impl ReplicaCx<'_> {
     pub(crate) fn offer(&mut self, command: CommandId, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) {
         let allowed = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
             let Some(owner) = key.first_chunk().map(|id| NodeId(*id)) else { return false };
-            let is_live = |slot| self.swim.table.is_live(slot);
+            let is_live = |slot| self.swim.table().is_live(slot);
             owner == self.env.id
-                || value.is_none() && !self.swim.table.find(owner).is_some_and(is_live)
+                || value.is_none() && !self.swim.table().find(owner).is_some_and(is_live)
         };
         let may = match writes.iter().all(allowed) {
             true => self.may_accept(SERVICES, &writes),
@@ -208,7 +207,7 @@ impl ReplicaCx<'_> {
         };
         if let Err(error) = may {
             self.count_refusal(&error);
-            return reply(&mut self.env.out, command, Err(error));
+            return self.env.reply(command, Err(error));
         }
         let entries = self.number(SERVICES, writes, None);
         self.make_durable(command, entries, None);
@@ -291,8 +290,8 @@ impl ReplicaCx<'_> {
         if self.replica.writes.failed {
             return Err(CommandError::DiskFailed);
         }
-        if !self.swim.synced {
-            return Err(self.swim.joins.not_synced_error());
+        if !self.swim.is_synced() {
+            return Err(self.swim.not_synced_error());
         }
         if self.replica.writes.pending.len() >= PENDING_WRITES_MAX {
             return Err(CommandError::Busy);
@@ -495,7 +494,7 @@ impl ReplicaCx<'_> {
             }
         }
         self.notify_conflicts();
-        reply(&mut self.env.out, command, Ok(Reply::Written { dots, timestamp }));
+        self.env.reply(command, Ok(Reply::Written { dots, timestamp }));
     }
 }
 
@@ -513,8 +512,8 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::io::{Output, Reply};
-    use crate::node::Phase;
     use crate::node::alone::Alone;
+    use crate::node::env::Phase;
 
     #[test]
     fn a_write_is_acknowledged_and_visible_when_it_is_on_disk() {
@@ -536,6 +535,6 @@ mod tests {
         assert!(!replied(&node) && node.replica.store.find("kv", b"k").is_none());
         node.replica().persisted(seq);
         assert!(replied(&node) && node.replica.store.find("kv", b"k").is_some());
-        assert!(node.gossip.queue.has(Topic::State, 0), "the write is broadcast");
+        assert!(node.gossip.is_queued(Topic::State, 0), "the write is broadcast");
     }
 }

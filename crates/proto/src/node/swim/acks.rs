@@ -7,7 +7,7 @@ use crate::detection::message::{Ack, Ping, STATE_SUMMARY_BYTES, StateSummary};
 use crate::detection::probe::{Probe, Purpose};
 use crate::io::{RequestError, RequestId};
 use crate::membership::record::Cause;
-use crate::node::packets::BytesFor;
+use crate::node::env::BytesFor;
 use crate::node::swim::SwimCx;
 use crate::wire::frame::{Frames, kind};
 

@@ -12,8 +12,8 @@ use crate::detection::heartbeat::{CounterUpdate, Cursor, Heartbeats};
 use crate::detection::message::Beats;
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
-use crate::node::Phase;
-use crate::node::packets::BytesFor;
+use crate::node::env::BytesFor;
+use crate::node::env::Phase;
 use crate::node::swim::{Swim, SwimCx};
 use crate::peers;
 use crate::wire::codec::DecodeError;
@@ -144,7 +144,7 @@ impl SwimCx<'_> {
 
     /// Sends all counters that rose recently to one peer, in at most `burst_packets` datagrams.
     fn send_counters(&mut self) {
-        let mut peers = std::mem::take(&mut self.gossip.choice.picked);
+        let mut peers = std::mem::take(&mut self.swim.picked);
         let table = &self.swim.table;
         let is_me = |slot| table.addr(slot) == table.addr(ME);
         peers::uniform(table, 1, &mut self.swim.heartbeats.rng, is_me, &mut peers);
@@ -162,7 +162,7 @@ impl SwimCx<'_> {
                 }
             }
         }
-        self.gossip.choice.picked = peers;
+        self.swim.picked = peers;
     }
 
     /// Adds heartbeat counters to a packet of the failure detector.

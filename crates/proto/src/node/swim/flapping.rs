@@ -48,7 +48,7 @@ impl SwimCx<'_> {
             _ => Limit::FlappingChanges,
         };
         let (config, now) = (&self.env.config, self.env.now.mono);
-        let allowed = self.gossip.limits.try_take(limit, slot, config, now);
+        let allowed = self.gossip.limits().try_take(limit, slot, config, now);
         if !allowed {
             self.env.stats.flaps_not_forwarded += 1;
             self.swim.members_pace.overrun();

@@ -7,7 +7,8 @@ use crate::io::{Alarm, Output, RequestId};
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::record::{Record, Standing, put_record};
 use crate::membership::table::{ME, Slot};
-use crate::node::packets::{BytesFor, Source};
+use crate::node::env::BytesFor;
+use crate::node::env::Source;
 use crate::node::swim::SwimCx;
 use crate::wire::codec::{DecodeError, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -47,7 +48,7 @@ impl SwimCx<'_> {
         if record.id != joiner {
             return Err(DecodeError::Invalid("joiner"));
         }
-        if self.swim.joins.refused().is_some() || self.is_too_old(record) {
+        if self.swim.joining.refused.is_some() || self.is_too_old(record) {
             return Ok(None);
         }
         if meant_for.is_some_and(|id| id != self.env.id) {
@@ -76,7 +77,7 @@ impl SwimCx<'_> {
     /// Whether the joiner runs a release that would misread some entries of this cluster.
     fn is_too_old(&mut self, record: &Record<'_>) -> bool {
         let Ok(facts) = self.swim.facts.decode(record.facts) else { return false };
-        let too_old = facts.protocol < EXTENDED_SINCE && self.replica.store.census().extended > 0;
+        let too_old = facts.protocol < EXTENDED_SINCE && self.state.has_extended_entries();
         if too_old {
             self.env.alarm(Alarm::OlderRelease { from: facts.addr });
         }
@@ -182,8 +183,8 @@ fn put_refusal(refusal: Refusal, holder: NodeId, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::config::Config;
-    use crate::node::Identity;
     use crate::node::alone::{Alone, addr, identity};
+    use crate::node::env::Identity;
 
     /// Node 1 with the member n2.
     fn seed(standing: Standing) -> Alone {

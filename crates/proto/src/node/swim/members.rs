@@ -15,8 +15,7 @@ use crate::detection::message::put_accusation;
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
 use crate::limits::{
-    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX, SEEDS_MAX,
-    TAGS_MAX,
+    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX, TAGS_MAX,
 };
 use crate::membership::facts::Facts;
 use crate::membership::record::{
@@ -24,12 +23,15 @@ use crate::membership::record::{
     record_checksum,
 };
 use crate::membership::table::{ME, Slot};
+use crate::node::env::BytesFor;
 use crate::node::env::Env;
-use crate::node::packets::{BytesFor, REFUTATION_FLAG, Source};
+use crate::node::env::Handled;
+use crate::node::env::Phase;
+use crate::node::env::Source;
+use crate::node::gossip::REFUTATION_FLAG;
 use crate::node::swim::flapping::is_restart;
 use crate::node::swim::verdicts::INCARNATION_JUMP;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
-use crate::node::{Phase, Seed};
 use crate::state::disk;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
@@ -102,20 +104,18 @@ impl SwimCx<'_> {
         Err(DecodeError::Truncated("member page"))
     }
 
-    /// Applies a received record. A stale one costs only a lookup and a comparison, and the result
-    /// is false.
+    /// Applies a received record. A stale one costs only a lookup and a comparison.
     #[inline]
     pub(crate) fn apply_head(
         &mut self,
         head: RecordHead<'_>,
         via: Source,
-    ) -> Result<bool, DecodeError> {
+    ) -> Result<Handled, DecodeError> {
         let found = self.swim.table.find(head.id);
         if self.is_stale(found, head.precedence(), via) {
-            return Ok(false);
+            return Ok(Handled::Duplicate);
         }
-        self.apply_fresh(found, &head.read()?, via);
-        Ok(true)
+        Ok(self.apply_fresh(found, &head.read()?, via))
     }
 
     /// Like `apply_head`, for a record that is already decoded.
@@ -150,12 +150,13 @@ impl SwimCx<'_> {
     }
 
     #[inline(never)]
-    fn apply_fresh(&mut self, found: Option<Slot>, record: &Record<'_>, via: Source) {
+    fn apply_fresh(&mut self, found: Option<Slot>, record: &Record<'_>, via: Source) -> Handled {
         match found {
             Some(ME) => self.on_own_record(record),
-            Some(slot) => self.update_member(slot, record, via),
+            Some(slot) => return self.update_member(slot, record, via),
             None => self.add_member(record, via),
         }
+        Handled::Fresh
     }
 
     fn add_member(&mut self, record: &Record<'_>, via: Source) {
@@ -204,7 +205,7 @@ impl SwimCx<'_> {
             self.persist_member(slot, true);
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays.members.add(way);
+        self.gossip.delays_mut().members.add(way);
         if record.standing.is_live() {
             self.env.stats.joins += 1;
             let writer = self.swim.table.id(slot);
@@ -222,7 +223,12 @@ impl SwimCx<'_> {
         self.retire_superseded(slot);
     }
 
-    pub(crate) fn update_member(&mut self, slot: Slot, record: &Record<'_>, via: Source) {
+    pub(crate) fn update_member(
+        &mut self,
+        slot: Slot,
+        record: &Record<'_>,
+        via: Source,
+    ) -> Handled {
         let now = self.env.now;
         let precedence = record.precedence();
         // This limit also applies to records that come from their owner. Otherwise this node would
@@ -234,18 +240,20 @@ impl SwimCx<'_> {
             }
             let (from, to) = (self.swim.table.incarnation(slot), record.incarnation);
             let alarm = Alarm::IncarnationJump { id: record.id, from, to };
-            return self.env.alarm(alarm);
+            self.env.alarm(alarm);
+            return Handled::Fresh;
         }
         // An equal checksum means that the facts did not change, so they need no decoding.
         let same = precedence.facts_sum() == self.swim.table.precedence(slot).facts_sum();
         let facts = if same { None } else { self.read_facts(record) };
         if facts.is_none() && !same {
-            return;
+            return Handled::Fresh;
         }
         if record.standing == Standing::Retired
             && self.swim.is_live_elsewhere(record.id, self.swim.me().addr)
         {
-            return self.ask_if_retired(slot);
+            self.ask_if_retired(slot);
+            return Handled::Fresh;
         }
         if record.standing == Standing::Failed {
             if self.swim.table.is_live(slot) && !self.swim.table.is_unconfirmed(slot) {
@@ -260,25 +268,27 @@ impl SwimCx<'_> {
                     self.install(slot, facts, alive, false);
                 }
                 let fresh = matches!(via, Source::Gossip(_));
-                return self.suspect_as_reported(slot, record, fresh);
+                self.suspect_as_reported(slot, record, fresh);
+                return Handled::Fresh;
             }
             self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays.members.add(way);
+        self.gossip.delays_mut().members.add(way);
         let broadcast = via != Source::Joining && self.should_broadcast(slot, precedence);
         self.install(slot, facts, precedence, broadcast);
+        if broadcast { Handled::Fresh } else { Handled::Refused }
     }
 
     /// The fast path for the most common update: a live member has a higher incarnation and
-    /// unchanged facts. It has the same effect as `SwimCx::update_member`. Returns false if the
+    /// unchanged facts. It has the same effect as `SwimCx::update_member`. Returns `None` if the
     /// record needs the full path.
     pub(crate) fn apply_incarnation(
         &mut self,
         slot: Slot,
         precedence: Precedence,
         via: Source,
-    ) -> bool {
+    ) -> Option<Handled> {
         let now = self.env.now;
         let known = self.swim.table.precedence(slot);
         let alive = known.standing == Standing::Alive && precedence.standing == Standing::Alive;
@@ -286,15 +296,16 @@ impl SwimCx<'_> {
         let plain = self.swim.table.is_live(slot) && self.swim.suspicions.get(slot).is_none();
         if !rises || !plain || self.swim.is_incarnation_jump(slot, precedence.incarnation, now.mono)
         {
-            return false;
+            return None;
         }
         let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays.members.add(way);
+        self.gossip.delays_mut().members.add(way);
         self.swim.table.raise(slot, precedence);
-        if self.may_broadcast_incarnation(slot) {
-            self.gossip().broadcast_refutation(slot);
+        if !self.may_broadcast_incarnation(slot) {
+            return Some(Handled::Refused);
         }
-        true
+        self.gossip().broadcast_refutation(slot);
+        Some(Handled::Fresh)
     }
 
     /// Whether to broadcast a record. If it only raises the incarnation of a member that nobody
@@ -334,7 +345,7 @@ impl SwimCx<'_> {
             self.end_suspicion(slot, "refuted");
         } else if suspected {
             self.swim.suspicions.close(slot);
-            self.gossip.queue.remove(Topic::Accusation, u64::from(slot));
+            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
         }
         self.swim.table.update(slot, facts, precedence, now, &mut self.swim.rng_probe);
         let change = change_of(precedence.standing, was, renewed);
@@ -365,7 +376,7 @@ impl SwimCx<'_> {
         }
         let rebutted = alive && !renewed;
         if !rebutted {
-            self.gossip.queue.remove(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
+            self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         }
         match precedence.standing {
             _ if !broadcast || damped && !self.may_broadcast(slot, Topic::Member) => {}
@@ -497,22 +508,13 @@ impl SwimCx<'_> {
         Ok(Reply::Done)
     }
 
-    pub(crate) fn set_seeds(&mut self, addrs: Vec<SocketAddr>) -> Result<Reply, CommandError> {
-        if addrs.len() > SEEDS_MAX {
-            return Err(CommandError::Full { what: "seeds", max: SEEDS_MAX });
-        }
-        let id_at = |addr| self.swim.seeds.iter().find(|seed| seed.addr == addr)?.id;
-        self.swim.seeds = addrs.into_iter().map(|addr| Seed { addr, id: id_at(addr) }).collect();
-        Ok(Reply::Done)
-    }
-
     /// A peer has sent a live record of a member that this node removed long ago. After a partition
     /// that outlasted `member_retention`, the member may really be alive, but only a new announcement
     /// of its own brings it back. This asks for one.
     fn request_announcement(&mut self, record: &Record<'_>, last: u64) {
         if last == u64::MAX
             || record.standing != Standing::Alive
-            || self.swim.joins.announcement_requests == 0
+            || self.swim.announcement_requests == 0
         {
             return;
         }
@@ -520,7 +522,7 @@ impl SwimCx<'_> {
         if facts.addr == self.swim.me().addr {
             return;
         }
-        self.swim.joins.announcement_requests -= 1;
+        self.swim.announcement_requests -= 1;
         let start = self.env.begin();
         put_accusation(&mut self.env.out.bytes, record.id, last, &Accusers::default());
         self.gossip().send(BytesFor::Join, start, facts.addr);
@@ -588,8 +590,8 @@ impl SwimCx<'_> {
         }
         self.env.stats.members_reaped += 1;
         self.persist_member(slot, false);
-        self.gossip.queue.remove(Topic::Member, u64::from(slot));
-        self.gossip.queue.remove(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
+        self.gossip.withdraw(Topic::Member, u64::from(slot));
+        self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         self.swim.cases.remove(&id);
         self.swim.misses.forget(id);
         self.swim.failure_order.retain(|&other| other != id);

@@ -6,27 +6,35 @@
 //! | `joiners` | admits or refuses nodes that want to join |
 //! | `sync` | compares the member table with that of a peer |
 //! | `naming` | resolves name conflicts; retires identities that a new one replaces |
-//! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members and seeds |
+//! | `probing`, `acks` | probes members directly, through helpers and over streams; contacts lost members |
+//! | `seeds` | keeps and contacts the seeds |
 //! | `strangers` | decides whether another node at a member's address belongs to this cluster |
-//! | `unreachable` | finds members that advertise a wrong address |
+//! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
 //! | `flapping` | announces members less often if they restart again and again |
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
+//! | `timing` | adapts the timers to a start, a pause and new settings |
+//! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
 
 mod acks;
-pub(crate) mod detector;
-pub(crate) mod flapping;
+mod detector;
+mod flapping;
 pub(crate) mod joiners;
 pub(crate) mod members;
-pub(crate) mod naming;
-pub(crate) mod partitions;
-pub(crate) mod probing;
-pub(crate) mod roster;
+mod naming;
+mod partitions;
+mod probing;
+pub(crate) mod report;
+mod roster;
+mod seeds;
 pub(crate) mod strangers;
-pub(crate) mod sync;
+mod streams;
+mod sync;
+mod timing;
 mod unreachable;
-pub(crate) mod verdicts;
+mod updates;
+mod verdicts;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -46,73 +54,107 @@ use crate::detection::probe::{Probes, Purpose};
 use crate::detection::suspicion::Suspicions;
 use crate::flow;
 use crate::flow::aimd::SyncPace;
+use crate::io::{CommandError, JoinFailure};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::flaps::Flaps;
 use crate::membership::record::{Accusers, Precedence, Standing, put_record};
 use crate::membership::table::{ME, Slot, Table};
+use crate::node::env::BytesFor;
 use crate::node::env::Env;
+use crate::node::env::Source;
 use crate::node::gossip::rates::Limit;
-use crate::node::gossip::{Gossip, GossipCx};
-use crate::node::lifecycle::joining::Joins;
-use crate::node::packets::{BytesFor, Source};
-use crate::node::replica::Replica;
+use crate::node::gossip::{Gossip, GossipCx, Updates};
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::partitions::Partitions;
+use crate::node::swim::seeds::{Seed, SeedTurn};
 use crate::node::swim::strangers::Occupants;
 use crate::node::swim::sync::DISPUTE_DURATION;
 use crate::node::swim::unreachable::Misses;
 use crate::node::swim::verdicts::FailureRecord;
-use crate::node::{RetiredIds, Seed, SeedTurn};
+use crate::wire::codec::Decoded;
 use crate::wire::packet::HEADER_BYTES;
 
 /// The state of membership and failure detection.
 pub(crate) struct Swim {
-    pub table: Table,
-    pub facts: FactStore,
-    pub incarnation: u64,
-    pub rng_probe: Rng,
-    pub probes: Probes,
-    pub next_probe: Time,
+    table: Table,
+    facts: FactStore,
+    incarnation: u64,
+    rng_probe: Rng,
+    probes: Probes,
+    next_probe: Time,
     /// The next contact to lost members and seeds. Unlike `next_probe`, a node in bad local health
     /// does not delay it.
-    pub next_contact: Time,
+    next_contact: Time,
     /// Before this time, reports of unreachable members start no probe.
     next_reported_probe: Time,
-    pub health: LocalHealth,
-    pub heartbeats: HeartbeatState,
-    pub coordinates: Coordinates,
-    pub suspicions: Suspicions,
-    pub partitions: Partitions,
+    health: LocalHealth,
+    heartbeats: HeartbeatState,
+    coordinates: Coordinates,
+    suspicions: Suspicions,
+    partitions: Partitions,
     /// Why members were suspected or declared failed, for `tidings why`. The oldest cases are
     /// dropped at the limit.
-    pub cases: BTreeMap<NodeId, FailureRecord>,
-    pub failure_order: VecDeque<NodeId>,
-    pub flaps: Flaps,
+    cases: BTreeMap<NodeId, FailureRecord>,
+    failure_order: VecDeque<NodeId>,
+    flaps: Flaps,
     /// Identities that were removed from the table, with their last incarnation. Their number is
     /// limited.
-    pub removed: RetiredIds,
-    pub seeds: Vec<Seed>,
-    pub seed_turn: SeedTurn,
-    pub joins: Joins,
-    pub unmet: roster::Unmet,
-    pub occupants: Occupants,
+    removed: RetiredIds,
+    seeds: Vec<Seed>,
+    seed_turn: SeedTurn,
+    joining: Joining,
+    /// How many members that were removed from the table may still be asked to announce themselves
+    /// in this probe period.
+    announcement_requests: usize,
+    /// Live members that did not answer the last stream requests, and how many in a row.
+    unanswered: BTreeMap<SocketAddr, u32>,
+    /// The peers chosen last. The buffer is reused.
+    picked: Vec<Slot>,
+    unmet: roster::Unmet,
+    occupants: Occupants,
     misses: Misses,
-    pub members_mismatch: Mismatch,
+    members_mismatch: Mismatch,
     /// The smoothed round trip over all peers, used for peers without a measurement.
-    pub mean_rtt: Duration,
-    /// Whether this node has synced with its cluster or started it. Before that, it does not
-    /// acknowledge writes.
-    pub synced: bool,
+    mean_rtt: Duration,
+    synced: bool,
     /// A sync of members takes as long as an update to show in the fingerprints.
-    pub members_pace: SyncPace,
+    members_pace: SyncPace,
     /// Until then, some member has an incarnation that one side rejects. Syncs cannot resolve that.
-    pub disputed_until: Time,
+    disputed_until: Time,
     /// When to compare fingerprints with some peer, ahead of the regular probe.
-    pub next_comparison: Time,
+    next_comparison: Time,
     /// The member that sent the last packet.
-    pub sender: Slot,
+    sender: Slot,
     /// Notices for the other components. The router delivers them.
-    pub notices: Vec<MemberNotice>,
+    notices: Vec<MemberNotice>,
+}
+
+/// How far this node has come in joining its cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Joining {
+    pub is_searching: bool,
+    /// Why a member refuses to admit this node. Until it is admitted, the node is no member and
+    /// accepts no writes.
+    pub refused: Option<JoinFailure>,
+    /// The first address and why it does not answer, if none does.
+    pub no_answer: Option<(Option<SocketAddr>, JoinFailure)>,
+    /// The member that has admitted this node, while it is asked for later arrivals.
+    pub admitted_by: Option<NodeId>,
+}
+
+#[derive(Debug, Default)]
+struct RetiredIds {
+    incarnations: BTreeMap<NodeId, u64>,
+    order: VecDeque<NodeId>,
+}
+
+/// What membership reads of the replicated state.
+pub(crate) trait Replicated: Updates {
+    /// The fingerprint of all entries and events.
+    fn fingerprint(&self) -> u64;
+
+    /// Whether older releases would misread some entries.
+    fn has_extended_entries(&self) -> bool;
 }
 
 impl Swim {
@@ -151,7 +193,10 @@ impl Swim {
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
             unmet: roster::Unmet::default(),
-            joins: Joins::default(),
+            joining: Joining::default(),
+            announcement_requests: 0,
+            unanswered: BTreeMap::new(),
+            picked: Vec::new(),
             occupants: Occupants::default(),
             misses: Misses::default(),
             members_mismatch: Mismatch::default(),
@@ -181,6 +226,62 @@ impl Swim {
             .min(self.probes.next_deadline())
             .min(self.suspicions.next_due())
             .min(self.partitions.next_deadline())
+            .min(self.next_comparison)
+    }
+
+    /// The context in which gossip sends the updates of this component and of `state`.
+    pub(crate) fn gossip<'a>(
+        &'a self,
+        env: &'a mut Env,
+        gossip: &'a mut Gossip,
+        state: &'a dyn Updates,
+    ) -> GossipCx<'a> {
+        GossipCx { env, gossip, table: &self.table, members: self, state }
+    }
+
+    pub(crate) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    /// Whether this node has synced with its cluster or started it. Before that, it does not
+    /// acknowledge writes.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.synced
+    }
+
+    pub(crate) fn set_synced(&mut self, synced: bool) {
+        self.synced = synced;
+    }
+
+    pub(crate) fn set_joining(&mut self, joining: Joining) {
+        self.joining = joining;
+    }
+
+    pub(crate) fn not_synced_error(&self) -> CommandError {
+        let no_seed = |(addr, reason)| CommandError::NoSeed { addr, reason };
+        let refused = self.joining.refused.map(CommandError::NotAdmitted);
+        refused.or(self.joining.no_answer.map(no_seed)).unwrap_or(CommandError::NotSynced)
+    }
+
+    /// The fingerprints of the member table and of the replicated state.
+    pub(crate) fn fingerprints(&self, state: &dyn Replicated) -> Fingerprints {
+        Fingerprints { members: self.table.fingerprint().low(), state: state.fingerprint() }
+    }
+
+    pub(crate) fn decode_facts(&mut self, bytes: &[u8]) -> Decoded<Arc<Facts>> {
+        self.facts.decode(bytes)
+    }
+
+    pub(crate) fn has_notices(&self) -> bool {
+        !self.notices.is_empty()
+    }
+
+    pub(crate) fn take_notices(&mut self) -> Vec<MemberNotice> {
+        std::mem::take(&mut self.notices)
     }
 
     pub(crate) fn me(&self) -> &Arc<Facts> {
@@ -288,7 +389,7 @@ pub(crate) struct SwimCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
     pub swim: &'a mut Swim,
-    pub replica: &'a Replica,
+    pub state: &'a dyn Replicated,
 }
 
 /// Changes of members that concern other components, in the order in which they happened.
@@ -312,10 +413,9 @@ impl Swim {
     /// Whether this node broadcasts a new member. It does not if the member that admitted this node
     /// announced it, because nodes that joined there fetch such records themselves.
     pub(crate) fn broadcasts_newcomer(&self, via: Source) -> bool {
-        let let_in = self.joins.arrival.as_ref().map(|arrival| arrival.through);
         match via {
             Source::Joining => false,
-            Source::Gossip(from) => let_in != Some(from),
+            Source::Gossip(from) => self.joining.admitted_by != Some(from),
             Source::Sync => true,
         }
     }
@@ -330,11 +430,11 @@ impl SwimCx<'_> {
     }
 
     pub(crate) fn fingerprints(&self) -> Fingerprints {
-        fingerprints(self.swim, self.replica)
+        self.swim.fingerprints(self.state)
     }
 
     pub(crate) fn gossip(&mut self) -> GossipCx<'_> {
-        GossipCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+        self.swim.gossip(self.env, self.gossip, self.state)
     }
 
     /// Sends a packet of the failure detector, together with heartbeat counters and updates.
@@ -358,7 +458,7 @@ impl SwimCx<'_> {
             self.gossip().count_since(spent, start);
             return self.gossip().send_bare(start, to);
         }
-        if self.gossip.queue.is_empty() || self.gossip().crosses(id) {
+        if self.gossip.queue().is_empty() || self.gossip().crosses(id) {
             return self.send(spent, start, to);
         }
         self.gossip().count_since(spent, start);
@@ -369,16 +469,11 @@ impl SwimCx<'_> {
     /// Whether the rate limit allows broadcasting a higher incarnation of this member.
     pub(crate) fn may_broadcast_incarnation(&mut self, slot: Slot) -> bool {
         let (config, now) = (&self.env.config, self.env.now.mono);
-        let allowed = self.gossip.limits.try_take(Limit::Incarnations, slot, config, now);
+        let allowed = self.gossip.limits().try_take(Limit::Incarnations, slot, config, now);
         if !allowed {
             self.env.stats.limited_rises += 1;
             self.swim.members_pace.overrun();
         }
         allowed
     }
-}
-
-/// The fingerprints of the member table and of the replicated state.
-pub(crate) fn fingerprints(swim: &Swim, replica: &Replica) -> Fingerprints {
-    Fingerprints { members: swim.table.fingerprint().low(), state: replica.fingerprint() }
 }

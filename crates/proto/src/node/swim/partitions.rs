@@ -157,7 +157,7 @@ impl SwimCx<'_> {
         };
         let stable = stable_time(self.env.config.probe_period, self.swim.table.size() + lost);
         let (give_up, take_over) = (first + stable / 2, self.swim.partitions.changed + stable);
-        let (owning, next) = if !self.swim.synced || self.swim.joins.is_joining() {
+        let (owning, next) = if !self.swim.synced || self.swim.joining.is_searching {
             // A node that has not found its cluster does not know which members it is missing.
             (Ownership::Undecided, now.mono + self.env.config.probe_period)
         } else if lost == 0 {

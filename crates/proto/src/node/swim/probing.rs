@@ -11,10 +11,12 @@ use crate::flow::RECALLS_MAX;
 use crate::io::{Alarm, RequestId, Status};
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot};
-use crate::node::packets::BytesFor;
-use crate::node::requests::{BLOCKED_AFTER, PendingRequest, RequestKind};
+use crate::node::env::BytesFor;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
 use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
+use crate::node::swim::streams::BLOCKED_AFTER;
 use crate::peers;
 use crate::wire::codec::Decoded;
 use crate::wire::frame::kind;
@@ -51,7 +53,7 @@ impl SwimCx<'_> {
         // ones.
         if self.swim.next_contact <= now {
             self.swim.next_contact = now + self.env.config.probe_period;
-            self.swim.joins.announcement_requests = RECALLS_MAX;
+            self.swim.announcement_requests = RECALLS_MAX;
             self.recontact_lost();
             self.check_unconfirmed_failures();
             self.contact_seed();
@@ -70,7 +72,7 @@ impl SwimCx<'_> {
         for _ in 0..calls.min(RECONTACTS_MAX).min(lost) {
             let Some(slot) = self.swim.table.next_to_recontact() else { continue };
             // The search for the cluster contacts the members that only the disk knows.
-            if self.swim.table.incarnation(slot) > 0 || !self.swim.joins.is_joining() {
+            if self.swim.table.incarnation(slot) > 0 || !self.swim.joining.is_searching {
                 self.env.stats.recontacts += 1;
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
             }
@@ -85,33 +87,6 @@ impl SwimCx<'_> {
         if alone && !live.is_empty() {
             let slot = live[self.swim.rng_probe.index(live.len())];
             self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
-        }
-    }
-
-    /// Contacts one seed every `seed_every` periods, so that the parts of a partitioned cluster
-    /// find each other. Seeds that are live members are skipped, because regular probes reach them.
-    fn contact_seed(&mut self) {
-        self.swim.seed_turn.countdown = self.swim.seed_turn.countdown.saturating_sub(1);
-        // A node that is not synced asks its seeds to admit it. A node that was refused its name must
-        // not become a member through the sync that would follow.
-        let joins = !self.swim.synced || self.swim.joins.refused().is_some();
-        if self.swim.seed_turn.countdown > 0 || self.swim.seeds.is_empty() || joins {
-            return;
-        }
-        self.swim.seed_turn.countdown = self.env.config.seed_every;
-        let own = self.swim.me().addr;
-        for _ in 0..self.swim.seeds.len() {
-            self.swim.seed_turn.next = (self.swim.seed_turn.next + 1) % self.swim.seeds.len();
-            let seed = &self.swim.seeds[self.swim.seed_turn.next];
-            let known = seed.id.and_then(|id| self.swim.table.find(id));
-            let live = known.is_some_and(|slot| {
-                self.swim.table.is_live(slot) && self.swim.table.addr(slot) == seed.addr
-            });
-            if !live && seed.addr != own {
-                let addr = seed.addr;
-                self.env.stats.seed_contacts += 1;
-                return self.contact(NodeId::default(), addr);
-            }
         }
     }
 
@@ -253,12 +228,12 @@ impl SwimCx<'_> {
     }
 
     fn ping_through_helpers(&mut self, seq: u16, probe: &Probe) {
-        let mut helpers = std::mem::take(&mut self.gossip.choice.picked);
+        let mut helpers = std::mem::take(&mut self.swim.picked);
         let (table, target) = (&self.swim.table, probe.target);
         peers::uniform(
             table,
             self.env.config.indirect_probes,
-            &mut self.gossip.choice.rng,
+            self.gossip.peer_rng(),
             |slot| {
                 let not_now = table.is_suspect(slot) || table.addr(slot) == table.addr(ME);
                 table.id(slot) == target || not_now
@@ -279,7 +254,7 @@ impl SwimCx<'_> {
         if let Some(probe) = self.swim.probes.get_mut(seq) {
             probe.helpers = helpers.len() as u32;
         }
-        self.gossip.choice.picked = helpers;
+        self.swim.picked = helpers;
     }
 
     fn probe_by_stream(&mut self, seq: u16, probe: &Probe) {
@@ -298,7 +273,7 @@ impl SwimCx<'_> {
     /// belongs to no probe, so its failure accuses nobody.
     fn retry_blocked_streams(&mut self, slot: Slot, timeout: Duration) {
         let (id, addr) = (self.swim.table.id(slot), self.swim.table.addr(slot));
-        if self.env.unanswered.get(&addr).is_some_and(|&times| times >= BLOCKED_AFTER) {
+        if self.swim.unanswered.get(&addr).is_some_and(|&times| times >= BLOCKED_AFTER) {
             self.ping_by_stream(0, id, addr, timeout);
         }
     }
@@ -494,12 +469,6 @@ impl SwimCx<'_> {
         let start = self.env.begin();
         put_answer(&mut self.env.out.bytes, kind, seq);
         self.send(BytesFor::Probe, start, to);
-    }
-
-    pub(crate) fn on_seed_answered(&mut self, addr: SocketAddr, id: NodeId) {
-        for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
-            seed.id = Some(id);
-        }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::base::writer;
 use crate::membership::facts::{EXTENDED_SINCE, Facts};
+use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::membership::table::Slot;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
@@ -20,10 +21,6 @@ pub(crate) struct Unmet {
 }
 
 impl Unmet {
-    pub(crate) fn new(members: &[Facts], since: Time) -> Unmet {
-        Unmet { since, members: members.iter().map(|it| (it.id.short(), it.clone())).collect() }
-    }
-
     pub(super) fn contains(&self, id: NodeId) -> bool {
         self.members.contains_key(&id.short())
     }
@@ -38,6 +35,25 @@ impl Unmet {
 }
 
 impl Swim {
+    /// Takes the members found on disk. Those that a simulation gives are live at once.
+    pub(crate) fn restore(&mut self, on_disk: &[Facts], live: Option<&Known>, now: Time) {
+        let members = on_disk.iter().map(|it| (it.id.short(), it.clone())).collect();
+        self.unmet = Unmet { since: now, members };
+        if let Some(known) = live {
+            self.table.insert_known(known.members(), now, &mut self.rng_probe);
+        }
+    }
+
+    /// Lists a member without a record from a peer.
+    pub(crate) fn insert(&mut self, facts: Facts, precedence: Precedence, now: Time) -> Slot {
+        self.table.insert(self.facts.intern(facts), precedence, now, &mut self.rng_probe)
+    }
+
+    /// Stops waiting for a member that only the disk knows.
+    pub(crate) fn forget_unmet(&mut self, id: NodeId) {
+        self.unmet.remove(id);
+    }
+
     /// The members that may hold writes which the live ones lack, each with the time since which
     /// this process has missed it.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (&Facts, Time)> {
@@ -116,9 +132,8 @@ impl SwimCx<'_> {
                 continue;
             }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
-            let (facts, now) = (self.swim.facts.intern(facts), self.env.now.mono);
             let failed = Precedence::new(0, Standing::Failed, sum);
-            let slot = self.swim.table.insert(facts, failed, now, &mut self.swim.rng_probe);
+            let slot = self.swim.insert(facts, failed, self.env.now.mono);
             self.swim.notices.push(MemberNotice::Added(slot));
         }
     }

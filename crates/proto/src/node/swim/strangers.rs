@@ -12,7 +12,8 @@ use crate::flow::SYNC_TIMEOUT;
 use crate::io::Alarm;
 use crate::membership::facts::Facts;
 use crate::membership::record::Record;
-use crate::node::requests::{PendingRequest, RequestKind};
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
 use crate::node::swim::{Swim, SwimCx};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
@@ -39,11 +40,6 @@ struct Occupant {
 }
 
 impl Occupants {
-    /// The node at this address, if it was found to belong to this cluster.
-    pub(crate) fn recognised_at(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.0.get(&addr).filter(|it| it.belongs == Belongs::Here).map(|it| it.id)
-    }
-
     fn get(&self, id: NodeId, addr: SocketAddr) -> Occupant {
         let known = self.0.get(&addr).copied().filter(|it| it.id == id);
         known.unwrap_or(Occupant { id, belongs: Belongs::Unknown, ask_at: Time::ZERO })
@@ -58,6 +54,11 @@ impl Occupants {
 }
 
 impl Swim {
+    /// The node at this address, if it was found to belong to this cluster.
+    pub(crate) fn recognised_at(&self, addr: SocketAddr) -> Option<NodeId> {
+        self.occupants.0.get(&addr).filter(|it| it.belongs == Belongs::Here).map(|it| it.id)
+    }
+
     /// Whether this identity is or was a member.
     pub(crate) fn knows(&self, id: NodeId) -> bool {
         self.slot_of(id).is_some()

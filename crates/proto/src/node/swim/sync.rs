@@ -6,15 +6,20 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::anti_entropy::digest::{MemberDigest, MembersEnd, buckets_for};
+use crate::anti_entropy::mismatch::FingerprintState;
 use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::detection::message::Fingerprints;
+use crate::detection::probe::Purpose;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::budget::Traffic;
 use crate::limits::{MEMBERS_MAX, PAGE_BYTES};
 use crate::membership::record::{Precedence, RecordHead};
 use crate::membership::table::{Slot, bucket_of};
-use crate::node::packets::Source;
-use crate::node::requests::{PendingRequest, RequestKind};
-use crate::node::swim::SwimCx;
+use crate::node::env::Source;
+use crate::node::env::requests::PendingRequest;
+use crate::node::env::requests::RequestKind;
+use crate::node::swim::{Swim, SwimCx};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind, put_frame};
 
@@ -24,9 +29,70 @@ pub(crate) const DISPUTE_DURATION: Duration = Duration::from_secs(120);
 /// After this many syncs without agreement they become rarer. Some members probably cannot agree.
 const DISPUTED_AFTER: u32 = 8;
 
+impl Swim {
+    /// Remembers the present fingerprint, to recognise peers that are only a little behind.
+    pub(crate) fn note_fingerprint(&mut self, now: Time) {
+        self.members_mismatch.update(self.table.fingerprint().low(), now);
+    }
+}
+
 impl SwimCx<'_> {
+    /// Compares the fingerprint of a peer's members. A difference that gossip did not resolve in
+    /// time starts a sync.
+    #[inline]
+    pub(crate) fn compare(&mut self, peer: NodeId, addr: SocketAddr, theirs: u64) {
+        let now = self.env.now.mono;
+        self.swim.note_fingerprint(now);
+        if self.swim.members_mismatch.agrees(theirs) {
+            // The peer considers alive every member that this node alone considers failed.
+            self.swim.members_pace.settled();
+            return self.undo_all_unconfirmed();
+        }
+        let spread = self.swim.spread_time(&self.env.config);
+        let state = self.swim.members_mismatch.compare(theirs, false, now, spread);
+        if state == FingerprintState::Differs {
+            self.env.stats.member_mismatches += 1;
+            if self.swim.members_pace.next <= now && self.gossip().crosses(peer) {
+                self.start_sync(peer, addr);
+            }
+        }
+    }
+
+    /// A lost member or a seed answered, and its members differ: gossip will not resolve that, so sync at
+    /// once.
+    pub(crate) fn on_peer_rediscovered(
+        &mut self,
+        peer: NodeId,
+        addr: SocketAddr,
+        theirs: Fingerprints,
+    ) {
+        let now = self.env.now.mono;
+        let differs = theirs.members != self.swim.table.fingerprint().low();
+        if !self.env.config.anti_entropy || !differs {
+            return;
+        }
+        if self.swim.members_pace.next <= now {
+            self.start_sync(peer, addr);
+        } else {
+            self.swim.schedule_comparison(&self.env.config, now);
+        }
+    }
+
+    /// Makes the comparison that `schedule_comparison` has planned.
+    pub(crate) fn run_comparison(&mut self) {
+        if self.swim.next_comparison > self.env.now.mono {
+            return;
+        }
+        self.swim.next_comparison = Time::NEVER;
+        let live = self.swim.table.live();
+        if !live.is_empty() {
+            let slot = self.gossip.choose(live);
+            self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+        }
+    }
+
     /// Starts a sync with this peer, unless too many are under way.
-    pub(crate) fn start_sync(&mut self, peer: NodeId, addr: SocketAddr) {
+    fn start_sync(&mut self, peer: NodeId, addr: SocketAddr) {
         let now = self.env.now.mono;
         if self.env.syncs() >= self.env.config.syncs_max
             || !self.gossip.budget_allows(Traffic::Members)

@@ -18,7 +18,9 @@ use crate::membership::record::{
     Accusers, Cause, Precedence, Record, SPARE_INCARNATIONS, Standing,
 };
 use crate::membership::table::{ME, Slot};
-use crate::node::packets::{REFUTATION_FLAG, Source};
+use crate::node::env::Handled;
+use crate::node::env::Source;
+use crate::node::gossip::REFUTATION_FLAG;
 use crate::node::swim::{Swim, SwimCx};
 
 /// The evidence that `tidings why` prints.
@@ -91,26 +93,39 @@ impl SwimCx<'_> {
     }
 
     /// Handles an accusation by other members.
-    pub(crate) fn on_accusation(&mut self, accusation: &Accusation, from: SocketAddr) {
-        let Some((slot, accusers)) = self.resolve_accusation(accusation, from) else { return };
+    pub(crate) fn on_accusation(&mut self, accusation: &Accusation, from: SocketAddr) -> Handled {
+        let (slot, accusers) = match self.resolve_accusation(accusation, from) {
+            Ok(resolved) => resolved,
+            Err(handled) => return handled,
+        };
         let can_suspect =
             self.swim.table.is_live(slot) && self.swim.table.standing(slot) == Standing::Alive;
         if can_suspect && !accusers.is_empty() {
             self.suspect(slot, accusation.incarnation, &accusers);
         }
+        Handled::Fresh
     }
 
     /// Handles a failure verdict by other members. If this node does not know the incarnation, it
     /// ignores the verdict; the fingerprints will differ and start a sync.
-    pub(crate) fn on_verdict(&mut self, accusation: &Accusation, via: Source, from: SocketAddr) {
-        let Some((slot, accusers)) = self.resolve_accusation(accusation, from) else { return };
+    pub(crate) fn on_verdict(
+        &mut self,
+        accusation: &Accusation,
+        via: Source,
+        from: SocketAddr,
+    ) -> Handled {
+        let (slot, accusers) = match self.resolve_accusation(accusation, from) {
+            Ok(resolved) => resolved,
+            Err(handled) => return handled,
+        };
         let (id, incarnation) = (self.swim.table.id(slot), accusation.incarnation);
         let (standing, sum) = (Standing::Failed, self.swim.table.precedence(slot).sum);
         // The equal checksum means that the facts are not decoded.
         let record = Record { id, incarnation, standing, sum, facts: &[], accusers };
-        if !self.is_stale(Some(slot), record.precedence(), via) {
-            self.update_member(slot, &record, via);
+        if self.is_stale(Some(slot), record.precedence(), via) {
+            return Handled::Duplicate;
         }
+        self.update_member(slot, &record, via)
     }
 
     /// Returns the accused member, if this node knows it at the same incarnation, and the accusers
@@ -119,19 +134,19 @@ impl SwimCx<'_> {
         &mut self,
         accusation: &Accusation,
         from: SocketAddr,
-    ) -> Option<(Slot, Accusers)> {
+    ) -> Result<(Slot, Accusers), Handled> {
         if accusation.subject == self.env.id.short() {
             if accusation.incarnation >= self.swim.incarnation && accusation.is_recall() {
                 self.refute_in_full(accusation.incarnation);
             } else if accusation.incarnation >= self.swim.incarnation {
                 self.refute(accusation.incarnation);
             }
-            return None;
+            return Err(Handled::Fresh);
         }
-        let slot = self.swim.table.find_short(accusation.subject)?;
+        let slot = self.swim.table.find_short(accusation.subject).ok_or(Handled::Fresh)?;
         if self.swim.table.incarnation(slot) != accusation.incarnation {
             self.env.stats.updates_duplicate += 1;
-            return None;
+            return Err(Handled::Duplicate);
         }
         let mut accusers = Accusers::default();
         for &(accuser, cause) in &accusation.accusers {
@@ -144,7 +159,7 @@ impl SwimCx<'_> {
                 accusers.add(self.swim.table.id(known), cause);
             }
         }
-        Some((slot, accusers))
+        Ok((slot, accusers))
     }
 
     /// Whether this node is certain that it never accused the member at its incarnation. It is not
@@ -305,7 +320,7 @@ impl SwimCx<'_> {
         if let Some(slot) = self.swim.slot_of(sender) {
             self.swim.sender = slot;
             self.swim.table.on_contact(slot, self.env.now.mono);
-            self.gossip.choice.refused.remove(slot);
+            self.gossip.on_heard(slot);
             if self.swim.table.is_unconfirmed(slot) {
                 self.undo_unconfirmed(slot, "answered");
             }
@@ -349,7 +364,7 @@ impl SwimCx<'_> {
         if suspicion.accusers.contains(self.env.id) {
             self.swim.health.judged(true);
         }
-        self.gossip.queue.remove(Topic::Accusation, u64::from(slot));
+        self.gossip.withdraw(Topic::Accusation, u64::from(slot));
         self.swim.table.set_suspect(slot, false);
         self.complete_failure_record(slot, outcome);
         self.member_event(MemberChange::Refute, slot);
@@ -422,7 +437,7 @@ impl SwimCx<'_> {
         } else if accusers.contains(self.env.id) {
             self.swim.suspicions.close(slot);
             self.env.stats.verdicts_unconfirmed += 1;
-            self.gossip.queue.remove(Topic::Accusation, u64::from(slot));
+            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
             self.swim.table.set_unconfirmed(slot, true, now, &mut self.swim.rng_probe);
             self.complete_failure_record(slot, "unconfirmed");
             self.member_event(MemberChange::Failed, slot);
@@ -515,24 +530,25 @@ impl SwimCx<'_> {
 
     /// Handles a refutation: a higher incarnation with a checksum over the facts. If the checksum
     /// matches the facts that this node has, the refutation is genuine.
-    pub(crate) fn on_refutation(&mut self, refutation: Refutation, via: Source) {
+    pub(crate) fn on_refutation(&mut self, refutation: Refutation, via: Source) -> Handled {
         let (subject, precedence) = refutation.claim();
         let Some(slot) = self.swim.table.find_short(subject).filter(|&slot| slot != ME) else {
-            return;
+            return Handled::Fresh;
         };
         if self.is_stale(Some(slot), precedence, via) {
-            return;
+            return Handled::Duplicate;
         }
         if precedence.facts_sum() != self.swim.table.precedence(slot).facts_sum() {
             // The member changed its facts before, and that update did not arrive. A sync fetches
             // both.
             self.env.stats.rebuttals_unproven += 1;
-            return self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
+            self.swim.schedule_comparison(&self.env.config, self.env.now.mono);
+            return Handled::Fresh;
         }
         let (id, accusers) = (self.swim.table.id(slot), Accusers::default());
         let Precedence { incarnation, standing, sum, .. } = precedence;
         let record = Record { id, incarnation, standing, sum, facts: &[], accusers };
-        self.update_member(slot, &record, via);
+        self.update_member(slot, &record, via)
     }
 
     pub(crate) fn record_failure(
@@ -616,7 +632,7 @@ mod tests {
         node.swim().on_accusation(&accused, addr(2));
         assert_eq!(node.swim.incarnation, accused.incarnation + 1);
         assert!(
-            node.gossip.queue.has(Topic::Member, u64::from(ME) | REFUTATION_FLAG),
+            node.gossip.is_queued(Topic::Member, u64::from(ME) | REFUTATION_FLAG),
             "the refutation is broadcast"
         );
         // An old accusation changes nothing.

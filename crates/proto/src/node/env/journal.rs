@@ -1,0 +1,97 @@
+//! The transactions that were sent to the disk, and the numbers that are reserved on it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Env;
+use crate::io::{Output, Persist};
+use crate::state::disk::{self, Reserved};
+use crate::state::unsaved::Unsaved;
+
+/// Numbers are reserved on disk in blocks of this size, so that a refutation or an event need not
+/// wait for the disk.
+pub(crate) const RESERVED_BLOCK: u64 = 1024;
+/// Incarnations reserved at a start. The block is small because a process in a restart loop uses up
+/// one block per start, and peers reject an incarnation that jumps too far.
+pub(crate) const RESERVED_AT_START: u64 = 16;
+
+/// What was sent to the disk, and how much of it is durable.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    pub persist_seq: u64,
+    /// All transactions up to this one are on disk.
+    pub durable_upto: u64,
+    /// Numbers below `durable` are reserved on disk. `asked` includes reservations that are still
+    /// being written.
+    pub durable: Reserved,
+    pub asked: Reserved,
+    pub reservations: VecDeque<(u64, Reserved)>,
+    /// Changes of member records for the next transaction.
+    pub member_changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    pub unsaved: Unsaved,
+    /// Whether the disk is marked as one that older releases must not open.
+    pub is_extended: bool,
+    /// The pairs that could not be read at the start.
+    pub unreadable: usize,
+}
+
+impl Journal {
+    pub(super) fn new(recovered: &disk::Recovered) -> Journal {
+        let reserved = recovered.reserved.unwrap_or_default();
+        Journal {
+            persist_seq: 0,
+            durable_upto: 0,
+            durable: reserved,
+            asked: reserved,
+            reservations: VecDeque::new(),
+            member_changes: BTreeMap::new(),
+            unsaved: Unsaved::default(),
+            is_extended: recovered.is_extended,
+            unreadable: recovered.unreadable,
+        }
+    }
+}
+
+impl Env {
+    pub(crate) fn persist(&mut self, changes: Vec<disk::DiskChange>) -> u64 {
+        self.journal.persist_seq += 1;
+        let seq = self.journal.persist_seq;
+        self.journal.unsaved.sent(seq, &changes);
+        self.out.items.push(Output::Persist(Persist { seq, changes }));
+        seq
+    }
+
+    /// Reserves more incarnations on disk before the current block is used up.
+    pub(crate) fn reserve(&mut self, incarnation: u64) {
+        let asked = self.journal.asked;
+        let incarnation = reserved_ahead(incarnation, asked.incarnation);
+        self.reserve_numbers(Reserved { incarnation, ..asked });
+    }
+
+    /// How many incarnations after this one can be used without waiting for the disk.
+    pub(crate) fn incarnations_after(&self, incarnation: u64) -> u64 {
+        match self.config.durable {
+            true => self.journal.durable.incarnation.saturating_sub(incarnation),
+            false => u64::MAX,
+        }
+    }
+
+    pub(crate) fn reserve_events(&mut self, next_event: u64) {
+        let asked = self.journal.asked;
+        let event = reserved_ahead(next_event, asked.event);
+        self.reserve_numbers(Reserved { event, ..asked });
+    }
+
+    pub(crate) fn reserve_numbers(&mut self, wanted: Reserved) {
+        if !self.config.durable || wanted == self.journal.asked {
+            return;
+        }
+        self.journal.asked = wanted;
+        let seq = self.persist(vec![disk::reserved_change(wanted)]);
+        self.journal.reservations.push_back((seq, wanted));
+    }
+}
+
+/// Returns the new end of the reserved block: extended once less than a quarter of a block is left.
+fn reserved_ahead(used: u64, reserved: u64) -> u64 {
+    if used + RESERVED_BLOCK / 4 > reserved { used + RESERVED_BLOCK } else { reserved }
+}

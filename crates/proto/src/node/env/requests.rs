@@ -1,0 +1,100 @@
+//! The requests that this node has sent over streams, and that wait for a response.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use super::{BytesFor, Env};
+use crate::base::clocks::Dot;
+use crate::base::id::NodeId;
+use crate::dissemination::trail::Provenance;
+use crate::membership::record::Precedence;
+use crate::state::store::EntrySlot;
+
+/// Large entries fetched at the same time. A sync brings the others.
+pub(crate) const FETCHES_MAX: usize = 16;
+
+/// A request of ours that waits for a response.
+#[derive(Debug)]
+pub(crate) struct PendingRequest {
+    pub ask: RequestKind,
+    /// The node that should answer. `None` when joining by address.
+    pub peer: Option<NodeId>,
+    pub addr: SocketAddr,
+}
+
+#[derive(Debug)]
+pub(crate) enum RequestKind {
+    StreamProbe,
+    Join {
+        attempt: u64,
+        cursor: u64,
+    },
+    /// Requests members after this position of the peer's table.
+    Newcomers {
+        from: u64,
+    },
+    /// Requests members that differ. `sent` collects the records that the peer has, so that we can
+    /// push those it lacks.
+    Members {
+        cursor: u64,
+        fingerprints: Vec<u64>,
+        sent: BTreeMap<NodeId, Precedence>,
+    },
+    Push,
+    /// Requests the members of an unknown node at a member's address.
+    Occupant,
+    /// A step of a sync of state. The replica keeps its progress.
+    Sync {
+        compares: bool,
+    },
+    /// This node is leaving: it sends its version vectors, so that the peer fetches what it lacks.
+    Handover,
+    Fetch {
+        dot: Dot,
+        /// How the announcement of the entry arrived.
+        trail: Provenance,
+    },
+    /// Fetches an entry again whose copy in memory was corrupted.
+    Repair {
+        slot: EntrySlot,
+    },
+}
+
+impl RequestKind {
+    /// The counter for the bytes of the request.
+    pub(crate) fn byte_category(&self) -> BytesFor {
+        match self {
+            RequestKind::StreamProbe => BytesFor::Probe,
+            RequestKind::Join { .. } | RequestKind::Newcomers { .. } | RequestKind::Occupant => {
+                BytesFor::Join
+            }
+            RequestKind::Push => BytesFor::Delta,
+            RequestKind::Sync { compares: true } => BytesFor::Sketch,
+            RequestKind::Members { .. }
+            | RequestKind::Sync { .. }
+            | RequestKind::Handover
+            | RequestKind::Fetch { .. }
+            | RequestKind::Repair { .. } => BytesFor::Digest,
+        }
+    }
+
+    pub(crate) fn is_sync(&self) -> bool {
+        matches!(self, RequestKind::Members { .. } | RequestKind::Sync { .. })
+    }
+}
+
+impl Env {
+    /// The large entries that are being fetched.
+    pub(crate) fn fetches(&self) -> impl Iterator<Item = Dot> {
+        let dot = |asked: &PendingRequest| match asked.ask {
+            RequestKind::Fetch { dot, .. } => Some(dot),
+            _ => None,
+        };
+        self.asked.values().filter_map(dot)
+    }
+
+    /// Syncs with peers that this node started and that are still running.
+    pub(crate) fn syncs(&self) -> usize {
+        self.asked.values().filter(|asked| asked.ask.is_sync()).count()
+    }
+}

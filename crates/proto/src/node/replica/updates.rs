@@ -1,0 +1,62 @@
+//! Encodes entries and events when gossip fills a packet.
+
+use crate::base::hash::HashKey;
+use crate::base::policy::Mode;
+use crate::base::time::Time;
+use crate::dissemination::queue::{Encoded, Topic};
+use crate::dissemination::trail::Provenance;
+use crate::limits::GOSSIP_BYTES_MAX;
+use crate::node::env::Env;
+use crate::node::gossip::{Update, Updates};
+use crate::node::replica::Replica;
+use crate::state::entry::{Advert, Entry};
+use crate::state::store::EntrySlot;
+use crate::wire::frame::kind;
+
+impl Updates for Replica {
+    fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded {
+        let (Update { topic, key, trail }, now) = (update, env.now.mono);
+        if topic == Topic::Event {
+            let Some(event) = self.events.by_number(key) else { return Encoded::Gone };
+            trail.put(out, now);
+            event.put(out, &env.key, now);
+            return Encoded::Yes;
+        }
+        let Some(kept) = self.store.get(key as EntrySlot) else { return Encoded::Gone };
+        match self.writes.deltas.of(key as EntrySlot).filter(|it| it.can_replace(&kept.entry)) {
+            Some(delta) => {
+                trail.put(out, now);
+                delta.put(out, &env.key);
+            }
+            None => put_entry(out, &kept.entry, trail, &env.key, now),
+        }
+        Encoded::Yes
+    }
+
+    fn mode(&self, update: Update) -> Option<Mode> {
+        let kept = self.store.get(update.key as EntrySlot).filter(|_| update.topic == Topic::State);
+        kept.map(|kept| self.pulling.mode(&kept.entry.keyspace))
+    }
+}
+
+/// Encodes an entry or, if it is too large for gossip, an announcement that peers can fetch it
+/// here.
+pub(super) fn put_entry(
+    out: &mut Vec<u8>,
+    entry: &Entry,
+    provenance: Provenance,
+    key: &HashKey,
+    now: Time,
+) {
+    let size = entry.value.as_ref().map_or(0, |v| v.len()) + entry.key.len();
+    provenance.put(out, now);
+    let start = out.len();
+    if size <= GOSSIP_BYTES_MAX {
+        entry.put(out, key, now);
+    }
+    if size > GOSSIP_BYTES_MAX || out.len() - start > GOSSIP_BYTES_MAX {
+        out.truncate(start);
+        let advert = Advert { keyspace: &entry.keyspace, key: &entry.key, dot: entry.dot };
+        advert.put(out, kind::ADVERT);
+    }
+}

@@ -1,0 +1,54 @@
+//! Adapts the timers of failure detection to a start, a pause of the process, and new settings.
+
+use crate::config::{Config, Detector};
+use crate::node::env::Env;
+use crate::node::swim::SwimCx;
+use crate::node::swim::detector::HeartbeatState;
+
+impl SwimCx<'_> {
+    /// The node may send from now on.
+    pub(crate) fn on_started(&mut self) {
+        self.swim.next_probe = self.swim.next_probe.max(self.env.now.mono);
+    }
+
+    /// Probes and suspicions that ran out while this process was paused prove nothing about the
+    /// other members, so they are voided or extended.
+    pub(crate) fn on_pause(&mut self) {
+        let now = self.env.now.mono;
+        self.env.stats.probes_voided += self.swim.probes.void() as u64;
+        self.swim.health.on_suspected();
+        self.swim.suspicions.hold_until(now + self.env.config.probe_period * 2);
+        self.swim.heartbeats.counters.listen_from(now);
+    }
+
+    pub(crate) fn on_new_settings(&mut self, older: &Config) {
+        let (swim, config, now) = (&mut *self.swim, &self.env.config, self.env.now.mono);
+        swim.health.set_max(config.local_health_max);
+        swim.heartbeats.counters.reconfigure(config);
+        if config.detector != older.detector {
+            swim.heartbeats.counters.listen_from(now);
+            if config.detector != Detector::Swim {
+                swim.heartbeats.counters.begin(self.env.id.short(), swim.incarnation);
+            }
+        }
+        swim.seed_turn.countdown = swim.seed_turn.countdown.min(config.seed_every);
+        let period = config.probe_period;
+        if period < older.probe_period {
+            self.env.shorten(&mut swim.next_probe, period);
+            self.env.shorten(&mut swim.next_contact, period);
+        }
+    }
+
+    pub(crate) fn restart_heartbeats(&mut self) {
+        let Env { config, now, timer_rng, .. } = self.env;
+        self.swim.heartbeats.next = HeartbeatState::first(config, now.mono, timer_rng);
+    }
+
+    /// Does what needs no exact time.
+    pub(crate) fn keep_house(&mut self) {
+        if self.swim.synced {
+            self.list_unmet();
+        }
+        self.run_flaps();
+    }
+}
