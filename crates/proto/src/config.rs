@@ -206,7 +206,7 @@ impl FromStr for Damping {
     }
 }
 
-/// How user events reach all members.
+/// How keys, services, events and tags reach all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
 pub enum Broadcast {
@@ -339,7 +339,8 @@ pub struct Config {
     /// Peers that receive updates in each round. More shortens the time until the last member has
     /// an update, and costs duplicates.
     pub fanout: usize,
-    /// Peers that receive a new update at once, before the next round.
+    /// Peers that receive a new update at once: the branches of the tree, and the peers of gossip
+    /// before the next round.
     pub eager_fanout: usize,
     /// How these peers are chosen, in rounds and at once.
     pub peer_choice: PeerChoice,
@@ -350,9 +351,10 @@ pub struct Config {
     /// The zones of the cluster, separated by commas. This node refuses a tag `zone` of its own
     /// with any other value. Empty allows all.
     pub zones: Zones,
-    /// How this node's user events reach all members. [`Broadcast::Tree`] sends about one copy to
-    /// each member, along `eager_fanout` branches at each step and to near members first. It suits
-    /// large clusters and large events.
+    /// How this node's writes, events and tags reach all members. [`Broadcast::Tree`] sends one
+    /// acknowledged copy to each member, along `eager_fanout` branches at each step.
+    /// [`Broadcast::Gossip`] needs about eight times the bytes, but waits for no retransmission on
+    /// long links that lose packets.
     pub broadcast: Broadcast,
     /// Longest wait to collect new updates into one packet.
     pub batch: Duration,
@@ -380,9 +382,10 @@ pub struct Config {
     pub hot_shed: usize,
     /// Payload of one datagram. Keep it below the MTU of the path minus 28 bytes of headers.
     pub datagram_bytes: usize,
-    /// Bytes of updates in one datagram.
+    /// Bytes of updates in one datagram of gossip. The tree fills whole datagrams.
     pub changes_bytes: usize,
-    /// Packets sent to one peer at once when there is a backlog.
+    /// Packets sent to one peer at once when there is a backlog. The tree sends more as
+    /// acknowledgements arrive.
     pub burst_packets: usize,
     /// Updates of one class (suspicions, members, entries, events) that can wait to be sent, some
     /// 60 bytes each. While half of the queue has never been sent, local writes and events are
@@ -536,7 +539,7 @@ impl Config {
         peer_choice: PeerChoice::Uniform,
         zone_crossing: 0.08,
         zones: Zones(Vec::new()),
-        broadcast: Broadcast::Gossip,
+        broadcast: Broadcast::Tree,
         batch: Duration::from_millis(10),
         transmit_factor: 1.8,
         damping: Damping::Sends,

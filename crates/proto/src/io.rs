@@ -380,10 +380,12 @@ pub enum Path {
     Gossip,
     /// By a sync that compared two states.
     Sync,
+    /// Along the broadcast tree.
+    Tree,
 }
 
 impl Path {
-    const ALL: [Path; 3] = [Path::Own, Path::Gossip, Path::Sync];
+    const ALL: [Path; 4] = [Path::Own, Path::Gossip, Path::Sync, Path::Tree];
 
     /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
@@ -391,6 +393,7 @@ impl Path {
             Path::Own => "own",
             Path::Gossip => "gossip",
             Path::Sync => "sync",
+            Path::Tree => "tree",
         }
     }
 

@@ -14,11 +14,17 @@ pub struct Limits {
     pub entries: usize,
     /// [`VECTOR_ORIGINS_MAX`].
     pub writers: usize,
+    /// The version of the protocol that the node announces, [`PROTOCOL`].
+    pub protocol: u8,
 }
 
 impl Limits {
-    pub(crate) const DEFAULT: Limits =
-        Limits { keyspaces: KEYSPACES_MAX, entries: ENTRIES_MAX, writers: VECTOR_ORIGINS_MAX };
+    pub(crate) const DEFAULT: Limits = Limits {
+        keyspaces: KEYSPACES_MAX,
+        entries: ENTRIES_MAX,
+        writers: VECTOR_ORIGINS_MAX,
+        protocol: PROTOCOL,
+    };
 }
 
 impl Default for Limits {
@@ -27,6 +33,9 @@ impl Default for Limits {
     }
 }
 
+/// The newest version of the protocol that this release understands. `docs/compatibility.md` says
+/// when to raise it.
+pub const PROTOCOL: u8 = 3;
 /// Bytes of a key, which is not empty. A write of a longer one is refused.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Bytes of a value. A write of a longer one is refused.
@@ -68,7 +77,8 @@ pub const MEMBERS_MAX: usize = 100_000;
 /// Entries with a value. Beyond it local writes are refused, and a received entry is a hole. As
 /// many deletes again are kept.
 pub const ENTRIES_MAX: usize = 10_000_000;
-/// Members that can be preferred at once. A further one is refused.
+/// Members that can be preferred at once. A further one is refused. As many newcomers get direct
+/// copies of updates; a further one replaces the oldest.
 pub const PREFERRED_MAX: usize = 16;
 /// Keys whose reads a node counts. A further one replaces the key with the fewest reads.
 pub const READS_COUNTED_MAX: usize = 256;
@@ -123,13 +133,17 @@ pub const PENDING_WRITES_MAX: usize = 4096;
 /// Events of one origin that wait for an earlier event. A further one is dropped, and a sync brings
 /// it again.
 pub const EVENTS_WAITING_MAX: usize = 512;
-/// Events sent down the broadcast tree and not yet acknowledged, 120 bytes each. Beyond it events
-/// are sent but not retransmitted. From half of it on, this node refuses its own users' events as
-/// overloaded.
-pub const HANDOVERS_MAX: usize = 4096;
-/// Parts of broadcast trees that a node remembers to have served. A further one replaces the
-/// oldest; a node that is given that part again sends the event again.
-pub const SPANS_TAKEN_MAX: usize = 1024;
+/// Bytes of updates that wait to be sent to one member along the broadcast tree. Further ones are
+/// left to syncs, and the member is bypassed.
+pub const LINK_BYTES_MAX: usize = 1 << 20;
+/// Packets to one member that wait for their acknowledgements. Further updates wait.
+pub const LINK_PACKETS_MAX: usize = 64;
+/// Bytes that wait for all members together. Beyond it a node declines to forward, and its own
+/// updates wait. Beyond twice as many, updates are left to syncs.
+pub const RELAY_BYTES_MAX: usize = 16 << 20;
+/// Updates that a relay remembers to have forwarded, about 60 bytes each. A further one replaces
+/// the oldest.
+pub const FORWARDED_MAX: usize = 32_768;
 /// Identities of departed members that are remembered after their records are deleted, so that a
 /// peer with an old record does not bring them back.
 pub const REMOVED_MEMBERS_MAX: usize = 8192;

@@ -55,6 +55,11 @@ impl World {
         self.trace.note(self.now, format_args!("{} crashes", self.hosts[host].name));
     }
 
+    /// From now on, this host acknowledges the packets of the broadcast tree but sends none.
+    pub fn drop_tree_packets_of(&mut self, host: usize) {
+        self.dropping_relays.push(host);
+    }
+
     /// Destroys the machine with its disk. The next process has a new identity.
     pub fn destroy(&mut self, host: usize) {
         self.crash(host);

@@ -25,6 +25,7 @@ pub struct Traffic {
     pub requests_sent: u64,
     /// The bytes sent to hosts in other places.
     pub bytes_far: u64,
+    pub datagrams_far: u64,
 }
 
 impl Sub for Traffic {
@@ -39,6 +40,7 @@ impl Sub for Traffic {
             stream_bytes_received: self.stream_bytes_received - earlier.stream_bytes_received,
             requests_sent: self.requests_sent - earlier.requests_sent,
             bytes_far: self.bytes_far - earlier.bytes_far,
+            datagrams_far: self.datagrams_far - earlier.datagrams_far,
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::membership::facts::TREE_SINCE;
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet;
 
@@ -13,9 +14,14 @@ use tidings_proto::wire::packet;
 pub enum WireVersion {
     /// The current packet version, with additional unknown frames and longer pings.
     Newer,
+    /// The host skips the frames of the broadcast tree, as releases before it do. Its settings must
+    /// announce [`OLDER_PROTOCOL`].
+    Older,
     /// A different packet version. The host also reads the current one.
     Version(u8),
 }
+
+pub const OLDER_PROTOCOL: u8 = TREE_SINCE - 1;
 
 /// A frame kind that no version uses.
 const UNKNOWN_KIND: u8 = 250;
@@ -42,7 +48,7 @@ impl WireVersions {
     ) -> Arc<[u8]> {
         let key = HashKey::for_cluster(cluster);
         match self.of.get(host).copied().flatten() {
-            None => bytes,
+            None | Some(WireVersion::Older) => bytes,
             Some(WireVersion::Newer) => match extended(&bytes, &key) {
                 Some(longer) if longer.len() <= bytes_max => Arc::from(longer),
                 _ => bytes,
@@ -62,9 +68,25 @@ impl WireVersions {
             Some(WireVersion::Version(version)) if bytes.first() == Some(&version) => {
                 with_version(&bytes, packet::VERSION, &HashKey::for_cluster(cluster))
             }
+            Some(WireVersion::Older) => {
+                without_tree(&bytes, &HashKey::for_cluster(cluster)).unwrap_or(bytes)
+            }
             _ => bytes,
         }
     }
+}
+
+/// The packet without its handovers, if it belongs to the tree.
+fn without_tree(bytes: &[u8], key: &HashKey) -> Option<Arc<[u8]>> {
+    let (sender, body) =
+        packet::open(bytes, key).ok().filter(|it| it.1.first() == Some(&kind::HANDOVER))?;
+    let mut out = Vec::with_capacity(bytes.len());
+    let start = packet::begin(&mut out, key, sender);
+    for (frame, body) in Frames::new(body).flatten().filter(|it| it.0 != kind::HANDOVER) {
+        put_frame(&mut out, frame, |out| out.extend_from_slice(body));
+    }
+    packet::seal(&mut out, start, key);
+    Some(Arc::from(out))
 }
 
 fn with_version(bytes: &[u8], version: u8, key: &HashKey) -> Arc<[u8]> {

@@ -16,6 +16,8 @@ use tidings_proto::io::{
 use tidings_proto::membership::facts::{FactStore, Facts};
 use tidings_proto::membership::known::Known;
 use tidings_proto::node::renewal::{Renewal, Successor};
+use tidings_proto::wire::frame::kind;
+use tidings_proto::wire::packet::HEADER_BYTES;
 use tidings_proto::{Config, Identity, Node, NodeId, Snapshot, Time, Tuner};
 
 use crate::check::{Checker, Grants, IncomingPacket, Joining, Ledger, Reachability};
@@ -108,6 +110,7 @@ pub struct World {
     /// The datagrams of the current call.
     sends: Vec<(SocketAddr, Arc<[u8]>)>,
     wire_versions: Option<WireVersions>,
+    pub(crate) dropping_relays: Vec<usize>,
     /// The first probe or request of a member that a node ignored.
     pub(crate) ignored: Option<String>,
     /// Whether a packet was damaged or forged.
@@ -161,6 +164,7 @@ impl World {
             outbox: Outbox::default(),
             sends: Vec::new(),
             wire_versions: None,
+            dropping_relays: Vec::new(),
             ignored: None,
             damaged: false,
             recorded: Vec::new(),
@@ -623,7 +627,12 @@ impl World {
         let from = self.hosts[host].addr;
         let Some(target) = self.host_at(to) else { return };
         self.hosts[target].first_sent_to.get_or_insert(self.now);
-        self.count_cross_region_bytes(host, target, bytes.len());
+        if self.dropping_relays.contains(&host) && bytes.get(HEADER_BYTES) == Some(&kind::HANDOVER)
+        {
+            return;
+        }
+        let far = self.count_cross_region_bytes(host, target, bytes.len());
+        self.hosts[host].traffic.datagrams_far += u64::from(far);
         let fate = self.net.datagram(host, target, &mut self.net_rng);
         self.damaged |= fate.corrupted;
         let bytes = if fate.corrupted { self.flip_a_bit(&bytes) } else { bytes };
@@ -633,9 +642,16 @@ impl World {
         }
     }
 
-    pub(crate) fn count_cross_region_bytes(&mut self, from: usize, to: usize, bytes: usize) {
+    /// Returns whether the hosts are in different places.
+    pub(crate) fn count_cross_region_bytes(
+        &mut self,
+        from: usize,
+        to: usize,
+        bytes: usize,
+    ) -> bool {
         let far = self.net.regions.as_ref().is_some_and(|r| r.place(from) != r.place(to));
         self.hosts[from].traffic.bytes_far += if far { bytes as u64 } else { 0 };
+        far
     }
 
     fn flip_a_bit(&mut self, bytes: &[u8]) -> Arc<[u8]> {

@@ -552,6 +552,7 @@ impl Driver {
                     self.ask(to, &text, limit, reply);
                 }
                 Some(DriverRequest::Stop) | None => {
+                    self.commit();
                     self.end(None);
                     break;
                 }
@@ -581,6 +582,16 @@ impl Driver {
         let now = self.clock.now();
         self.core.handle(now, input, &mut self.outbox);
         self.tuner.run(&mut self.core, now.mono);
+        self.dispatch_outbox(now);
+    }
+
+    /// Stores what the core has received since its last transaction.
+    fn commit(&mut self) {
+        self.core.commit(&mut self.outbox);
+        self.dispatch_outbox(self.clock.now());
+    }
+
+    fn dispatch_outbox(&mut self, now: Now) {
         let mut outbox = std::mem::take(&mut self.outbox);
         self.mirror.update(&self.core.view(), &outbox.items, self.identity.id);
         self.security.next_outbox();

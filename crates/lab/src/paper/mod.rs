@@ -1,6 +1,7 @@
 //! Reproductions of published results.
 
 pub mod announced;
+mod broadcast;
 pub mod demers;
 pub mod endgame;
 mod false_alarms;
@@ -100,6 +101,12 @@ pub const PAPERS: &[Paper] = &[
         about: "scuttlebutt under overload, and its flow control",
         source: "van Renesse, Dumitriu, Gough, Thomas, LADIS 2008",
         run: scuttlebutt::run,
+    },
+    Paper {
+        name: "broadcast",
+        about: "the broadcast tree: copies, bytes and time of an update, with loss and failures",
+        source: "El-Ansary et al. 2003; Gossip Glomers",
+        run: broadcast::run,
     },
 ];
 

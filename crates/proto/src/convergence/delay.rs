@@ -85,7 +85,7 @@ impl TopicDelays {
                     self.syncs.add(delay);
                 }
             }
-            Path::Gossip => {
+            Path::Gossip | Path::Tree => {
                 if let (Some(hops), Some(delay)) = (way.hops, way.delay) {
                     self.gossip.add(delay);
                     self.hops[usize::from(hops).clamp(1, HOPS_MAX) - 1] += 1;

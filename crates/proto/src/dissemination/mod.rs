@@ -2,7 +2,9 @@
 //! order of user events, and the path that an update has taken.
 
 pub mod events;
+pub mod forwarded;
 pub mod interest;
+pub mod link;
 pub mod pull;
 pub mod queue;
 pub mod rounds;

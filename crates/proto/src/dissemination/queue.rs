@@ -26,7 +26,7 @@ pub enum Topic {
     Event = 3,
 }
 
-const TOPICS: [Topic; 4] = [Topic::Accusation, Topic::Member, Topic::State, Topic::Event];
+pub const TOPICS: [Topic; 4] = [Topic::Accusation, Topic::Member, Topic::State, Topic::Event];
 
 /// Highest number of sends with a list of its own. Updates with more sends share the last list.
 const SENDS_MAX: u32 = 512;

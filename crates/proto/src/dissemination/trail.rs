@@ -27,6 +27,8 @@ const AGE_UNIT_MICROS: u64 = 100;
 const AGE_MAX: u64 = 1_000_000_000;
 
 impl Provenance {
+    pub const BYTES_MAX: usize = 10;
+
     /// An update of this node.
     pub fn here(now: Time) -> Provenance {
         Provenance { hops: 0, duplicates: 0, born: now }
@@ -55,7 +57,7 @@ impl Provenance {
         Provenance { duplicates: 0, ..self }
     }
 
-    /// Appends the path of the frame that follows, at most 10 bytes; nothing if it is unknown.
+    /// Appends the path of the frame that follows; nothing if it is unknown.
     #[inline]
     pub fn put(self, out: &mut Vec<u8>, now: Time) {
         if let Some((hops, age)) = self.hops_and_age(now) {

@@ -93,6 +93,11 @@ impl Budget {
         (self.level - level) as u64
     }
 
+    /// Whether at least half of the bucket is left.
+    pub fn has_reserve(&self) -> bool {
+        !self.is_limited() || self.level >= self.of(BURST) / 2.0
+    }
+
     /// Whether requests of peers about state are answered.
     pub fn allows_answers(&self) -> bool {
         !self.is_limited() || self.level > -self.of(ANSWERS_DEBT)

@@ -8,7 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use crate::base::clocks::Hlc;
 use crate::base::hash::content_address;
 use crate::base::id::NodeId;
+pub use crate::limits::PROTOCOL;
 use crate::limits::{FACTS_BYTES_MAX, NAME_BYTES_MAX, TAGS_MAX};
+use crate::membership::table::name_hash;
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, put_addr, put_bytes, put_id, put_u64, put_varint,
 };
@@ -35,13 +37,16 @@ pub struct Facts {
     pub tags: BTreeMap<Box<str>, Box<str>>,
     /// The newest version of the protocol that the member understands.
     pub protocol: u8,
+    /// Orders the members in the broadcast tree: by zone, and then by identity.
+    pub place: u64,
 }
 
-/// The newest version of the protocol that this release understands. `docs/compatibility.md` says
-/// when to raise it.
-pub const PROTOCOL: u8 = 3;
 /// The first version that understands extended entries, and services under a writer id.
 pub const EXTENDED_SINCE: u8 = 3;
+/// The first version that relays updates along the shared tree.
+pub const TREE_SINCE: u8 = EXTENDED_SINCE;
+/// The bits of [`Facts::place`] that stand for the zone.
+pub const ZONE_OF_PLACE: u64 = !0 << 40;
 
 /// The lowest bit of the flags. The other bits hold the version of the protocol minus 1, because
 /// the first release leaves them 0.
@@ -58,13 +63,27 @@ impl Facts {
         replaces: Option<NodeId>,
         tags: &BTreeMap<Box<str>, Box<str>>,
     ) -> Decoded<Facts> {
+        Facts::of_version(PROTOCOL, id, name, addr, boot, accepted, replaces, tags)
+    }
+
+    /// The same for a node that announces another version of the protocol.
+    pub fn of_version(
+        protocol: u8,
+        id: NodeId,
+        name: &str,
+        addr: SocketAddr,
+        boot: u64,
+        accepted: Hlc,
+        replaces: Option<NodeId>,
+        tags: &BTreeMap<Box<str>, Box<str>>,
+    ) -> Decoded<Facts> {
         let mut out = Vec::with_capacity(64);
         put_id(&mut out, id);
         put_bytes(&mut out, name.as_bytes());
         put_addr(&mut out, addr);
         put_u64(&mut out, boot);
         put_u64(&mut out, accepted.0);
-        out.push((PROTOCOL - 1) << 1 | if replaces.is_some() { HAS_REPLACES } else { 0 });
+        out.push((protocol - 1) << 1 | if replaces.is_some() { HAS_REPLACES } else { 0 });
         if let Some(old) = replaces {
             put_id(&mut out, old);
         }
@@ -102,11 +121,12 @@ impl Facts {
         if replaces == Some(id) {
             return Err(DecodeError::Invalid("replaces"));
         }
-        let mut tags = BTreeMap::new();
+        let mut tags = BTreeMap::<Box<str>, Box<str>>::new();
         for _ in 0..r.count(TAGS_MAX, 2, "tags")? {
             let key = r.text(FACTS_BYTES_MAX, "tag")?;
             tags.insert(key.into(), r.text(FACTS_BYTES_MAX, "tag")?.into());
         }
+        let zone = tags.get("zone").map_or(0, |zone| name_hash(zone) << 40);
         // The remaining bytes are fields of later versions. They stay in `bytes`.
         Ok(Facts {
             bytes: bytes.into(),
@@ -119,6 +139,7 @@ impl Facts {
             replaces,
             tags,
             protocol: (flags >> 1) + 1,
+            place: zone | (id.short() ^ id.short() >> 24) & !ZONE_OF_PLACE,
         })
     }
 }

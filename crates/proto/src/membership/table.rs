@@ -139,6 +139,8 @@ pub struct Table {
     fingerprint: Fingerprint,
     /// Increases with every visible change of the table.
     index: u64,
+    /// Increases when the live members or their places change.
+    layout: u64,
     /// The slots of the latest changes, as a ring.
     changes: [Slot; CHANGES_KEPT],
 }
@@ -166,6 +168,7 @@ impl Table {
             older: Vec::new(),
             fingerprint: Fingerprint::default(),
             index: 1,
+            layout: 0,
             changes: [ME; CHANGES_KEPT],
         };
         table.occupy(me, precedence, Time::ZERO);
@@ -255,6 +258,7 @@ impl Table {
     }
 
     fn replace_facts(&mut self, slot: Slot, facts: Arc<Facts>) {
+        self.layout += u64::from(self.facts(slot).place != facts.place);
         self.older.retain(|&other| other != slot);
         self.older.extend((facts.protocol < EXTENDED_SINCE).then_some(slot));
         let renamed = self.facts(slot).name != facts.name;
@@ -521,6 +525,10 @@ impl Table {
         self.fingerprint
     }
 
+    pub fn layout(&self) -> u64 {
+        self.layout
+    }
+
     pub fn index(&self) -> u64 {
         self.index
     }
@@ -638,6 +646,7 @@ impl Table {
     fn enlist_live(&mut self, slot: Slot, rng: &mut Rng) {
         let at = rng.index(self.live.len() + 1);
         self.live.push(slot);
+        self.layout += 1;
         self.change_state(slot, |state| state.list = MemberList::Live);
         self.set_live(self.live.len() - 1, slot);
         self.swap_live(at, self.live.len() - 1);
@@ -661,6 +670,7 @@ impl Table {
                 }
                 self.swap_live(hole, self.live.len() - 1);
                 self.live.pop();
+                self.layout += 1;
             }
             MemberList::Lost => {
                 self.lost.swap_remove(at);

@@ -51,8 +51,7 @@ impl Alone {
     pub(crate) fn with_identity(config: Config, me: &Identity) -> Alone {
         let (seed, key) = ([7; 32], HashKey::for_cluster(&config.cluster));
         let now = Now { mono: Time::ZERO + Duration::from_secs(1), wall_ms: 1_800_000_000_000 };
-        let (own, precedence) =
-            own_record(&key, &config.zones, me, None, now).expect("a short name");
+        let (own, precedence) = own_record(&key, &config, me, None, now).expect("a short name");
         let own = (FactStore::default(), own, precedence);
         let store = Store::with_limits(key, config.durable, config.limits);
         Alone {
@@ -70,13 +69,8 @@ impl Alone {
 
     /// Adds another live member with changed facts.
     pub(crate) fn add_member_with(&mut self, number: u8, change: impl FnOnce(&mut Facts)) -> Slot {
-        let record = own_record(
-            &self.env.key,
-            &self.env.config.zones,
-            &identity(number),
-            None,
-            self.env.now,
-        );
+        let record =
+            own_record(&self.env.key, &self.env.config, &identity(number), None, self.env.now);
         let (mut facts, precedence) = record.expect("a short name");
         change(&mut facts);
         self.swim.insert(facts, precedence, self.env.now.mono)

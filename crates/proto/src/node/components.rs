@@ -76,26 +76,24 @@ impl Node {
             Phase::Left => return self.replica().cancel_readers(),
             Phase::Running | Phase::Leaving => {}
         }
-        self.lifecycle().run_leaving();
         if self.swim.next_deadline() <= now {
             self.swim().run_timers();
             self.deliver_notices();
         }
-        self.lifecycle().run_joins();
-        self.replica().run_sync_timers();
-        self.swim().run_comparison();
+        self.lifecycle().run_timers();
         self.receipts().run_timers();
         self.replica().run_timers();
         self.aggregates().run_timers();
         if self.housekeeping <= now {
             self.housekeeping = now + housekeeping_interval(&self.env.config);
-            self.swim().remove_departed();
-            self.replica().keep_house();
+            self.gossip.keep_house(now);
             self.swim().keep_house();
+            self.replica().keep_house();
             self.lifecycle().remove_unmet();
             self.deliver_notices();
         }
-        if self.gossip.next_deadline() <= now {
+        self.gossip().run_tree();
+        if self.gossip.is_round_due(now) {
             self.replica().run_gossip_round();
         }
     }

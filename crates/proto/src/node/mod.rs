@@ -18,7 +18,7 @@
 //! |---|---|
 //! | `components` | creates the contexts, runs the timers and delivers the notices |
 //! | `commands`, `settings` | dispatches user commands and new settings |
-//! | `packets`, `probes` | dispatches the frames of datagrams |
+//! | `packets`, `probes`, `tree_packets` | dispatches the frames of datagrams |
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
 //! | `view` | read-only access for the library, HTTP and tests |
 
@@ -39,6 +39,7 @@ mod requests;
 mod serving;
 mod settings;
 mod swim;
+mod tree_packets;
 mod view;
 
 use std::net::SocketAddr;
@@ -48,8 +49,7 @@ use std::time::Duration;
 use crate::base::clocks::Hlc;
 use crate::base::hash::HashKey;
 use crate::base::time::{Now, Time};
-use crate::config::{Config, Zones};
-use crate::dissemination::trail::Provenance;
+use crate::config::Config;
 use crate::io::{Alarm, CommandError, Event, Input, Outbox, Stats};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
@@ -105,7 +105,7 @@ impl Node {
         let key = HashKey::for_cluster(&config.cluster);
         let mut store = Store::with_limits(key, config.durable, config.limits);
         let disk = disk::recover(&recovered.pairs, &mut store, &key, now);
-        let (own, precedence) = own_record(&key, &config.zones, &identity, disk.reserved, now)?;
+        let (own, precedence) = own_record(&key, &config, &identity, disk.reserved, now)?;
         let env = Env::new(config, key, &identity, &seed, &disk, now);
         let config = &env.config;
         let mut node = Node {
@@ -134,10 +134,8 @@ impl Node {
         self.detect_pause();
         self.replica.read_clock(now);
         self.gossip.refill_budget(now.mono);
-        self.gossip.provenance = Provenance::NONE;
-        if matches!(input, Input::Command { .. } | Input::Persisted { .. }) {
-            self.gossip.provenance = Provenance::here(now.mono);
-        }
+        let is_push =
+            matches!(input, Input::Datagram { .. } | Input::Tick | Input::Persisted { .. });
         match input {
             Input::Persisted { upto } => {
                 self.replica().persisted(upto);
@@ -156,12 +154,15 @@ impl Node {
             Input::Command { id, command } => self.on_command(id, command),
         }
         self.deliver_notices();
-        self.gossip.provenance = Provenance::here(now.mono);
-        if self.has_work() {
+        let has_work = self.has_work();
+        if has_work {
             self.run_timers();
+        }
+        let is_urgent = !is_push || !self.receipts.is_idle() || self.env.phase != Phase::Running;
+        self.replica().end_input(is_urgent);
+        if has_work || self.env.config.durable {
             self.deadline = self.compute_deadline();
         }
-        self.replica().end_input();
         self.swim.note_fingerprint(now.mono);
         std::mem::swap(&mut self.env.out, out);
     }
@@ -184,6 +185,14 @@ impl Node {
         let moved = self.swim().set_address(addr);
         std::mem::swap(&mut self.env.out, out);
         moved
+    }
+
+    /// Writes the received entries that wait for the next transaction. Call this before the node
+    /// ends without leaving; otherwise its next start has to fetch them again.
+    pub fn commit(&mut self, out: &mut Outbox) {
+        std::mem::swap(&mut self.env.out, out);
+        self.replica().flush_disk(true);
+        std::mem::swap(&mut self.env.out, out);
     }
 
     /// Sets how many seeds are names without an address. They count as seeds that do not answer.
@@ -235,17 +244,18 @@ impl Node {
 
 fn own_record(
     key: &HashKey,
-    zones: &Zones,
+    config: &Config,
     identity: &Identity,
     reserved: Option<Reserved>,
     now: Now,
 ) -> Result<(Facts, Precedence), CommandError> {
     let incarnation = reserved.unwrap_or_default().incarnation + 1;
-    swim::members::check_tags(&identity.tags, zones)?;
+    swim::members::check_tags(&identity.tags, &config.zones)?;
     let tags = identity.tags.iter().map(|(k, v)| (k.as_str().into(), v.as_str().into())).collect();
     let accepted = Hlc::new(now.wall_ms, 0);
     let Identity { id, ref name, addr, boot, replaces, .. } = *identity;
-    let facts = swim::members::own_facts(id, name, addr, boot, accepted, replaces, &tags)?;
+    let version = config.limits.protocol;
+    let facts = swim::members::own_facts(version, id, name, addr, boot, accepted, replaces, &tags)?;
     let sum = record_checksum(key, incarnation, &facts.bytes);
     Ok((facts, Precedence::new(incarnation, Standing::Alive, sum)))
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::Node;
 use super::env::{Handled, Phase, Source};
 use super::gossip::admission::{RateLimitKey, Usefulness, is_update};
+use super::swim::Replicated;
 use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
 use crate::config::Damping;
@@ -14,14 +15,14 @@ use crate::dissemination::events::StoredEvent;
 use crate::dissemination::interest::Interest;
 use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
-use crate::dissemination::tree::{MemberRange, TreeAck};
+use crate::dissemination::tree::MemberRange;
 use crate::io::Alarm;
 use crate::membership::record::{self, Precedence, Record, RecordHead};
 use crate::membership::table::{ME, Slot};
 use crate::state::delta::EntryDelta;
 use crate::state::entry::{Advert, Entry};
 use crate::state::garbage::{CollectRequest, CollectResponse};
-use crate::wire::codec::DecodeError;
+use crate::wire::codec::{DecodeError, Reader};
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::{self, Unreadable};
 
@@ -55,9 +56,7 @@ impl Node {
             return;
         }
         let usefulness = self.read_datagram(from, sealed_by, bytes);
-        if usefulness == Usefulness::Useful {
-            self.gossip().refund(payer, bytes.len(), terms);
-        }
+        self.gossip().refund(payer, bytes.len(), usefulness, terms);
     }
 
     fn read_datagram(
@@ -77,14 +76,34 @@ impl Node {
             return Usefulness::Nothing;
         }
         self.swim().on_sign_of_life(sender);
-        self.replica.branches.handed = None;
-        match self.on_frames(body, sender, from) {
-            Ok(usefulness) => usefulness,
-            Err(_) => {
-                self.env.stats.drop_malformed += 1;
-                Usefulness::Nothing
-            }
+        let read = match body.first() {
+            Some(&kind::HANDOVER) => self.on_tree_packet(body, sender),
+            Some(&kind::TREE_ACK) => self.on_tree_ack(body, sender),
+            Some(&kind::BRANCH) => self.on_branch(body, sender, from),
+            _ => self.on_frames(body, sender, from),
+        };
+        self.env.stats.drop_malformed += u64::from(read.is_err());
+        read.unwrap_or(Usefulness::Nothing)
+    }
+
+    /// Handles an event that an older release sends along its own tree.
+    fn on_branch(
+        &mut self,
+        body: &[u8],
+        sender: NodeId,
+        from: SocketAddr,
+    ) -> Result<Usefulness, DecodeError> {
+        let find =
+            |wanted| Frames::new(body).flatten().find(|it| it.0 == wanted).unwrap_or_default().1;
+        let range = MemberRange::read(&mut Reader::new(find(kind::BRANCH)))?;
+        let event = StoredEvent::decode(find(kind::EVENT), &self.env.key, self.env.now.mono)?;
+        let before = self.replica.fingerprint();
+        let usefulness = self.on_frames(body, sender, from)?;
+        if let Some((event, to)) = event.zip(self.swim.address_of(sender)) {
+            let is_new = self.replica.fingerprint() != before;
+            self.gossip().take_branch(&event, range, is_new, to);
         }
+        Ok(usefulness)
     }
 
     /// Handles the frames of a datagram. Most updates are duplicates: those end after one table
@@ -119,20 +138,15 @@ impl Node {
             }
             has_updates |= is_update(kind);
             probing |= matches!(kind, kind::PING | kind::SHORT_PING | kind::PING_REQ | kind::ACK);
-            if let Some(trail) = trail.take() {
-                self.gossip.provenance =
-                    Provenance::decode(trail, self.env.now.mono, self.swim.one_way_delay(sender))?;
-            }
-            let via = Source::Gossip(sender);
+            let decode =
+                |it| Provenance::decode(it, self.env.now.mono, self.swim.one_way_delay(sender));
+            let via = Source::Gossip(sender, trail.take().map_or(Ok(Provenance::NONE), decode)?);
             let raise = |(slot, claim)| self.swim().apply_incarnation(slot, claim, via);
             let handled = match about.and_then(raise) {
-                Some(handled) => {
-                    self.gossip.provenance = Provenance::NONE;
-                    handled
-                }
-                None => self.on_frame(kind, body, sender, from)?,
+                Some(handled) => handled,
+                None => self.on_frame(kind, body, via, sender, from)?,
             };
-            new |= is_update(kind) && handled == Handled::Fresh;
+            new |= is_update(kind) && matches!(handled, Handled::Fresh | Handled::Ignored);
             if handled == Handled::Duplicate {
                 self.env.stats.bytes_duplicate += body.len() as u64;
             }
@@ -202,6 +216,7 @@ impl Node {
         &mut self,
         kind: u8,
         body: &[u8],
+        via: Source,
         sender: NodeId,
         from: SocketAddr,
     ) -> Result<Handled, DecodeError> {
@@ -226,13 +241,7 @@ impl Node {
             kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?),
             kind::NACK => self.swim().on_nack(decode_answer(body)?),
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
-            kind::BRANCH => {
-                self.replica.branches.handed = Some((MemberRange::decode(body)?, from));
-                return Ok(Handled::Fresh);
-            }
-            kind::BRANCH_TAKEN => {
-                self.replica().on_tree_ack(TreeAck::decode(body)?, sender);
-            }
+            kind::BRANCH => {} // `on_branch` has read it
             kind::ASK => {
                 self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from)
             }
@@ -254,10 +263,9 @@ impl Node {
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
-            _ => handled = self.on_update_frame(kind, body, Source::Gossip(sender), from)?,
+            _ => handled = self.on_update_frame(kind, body, via, from)?,
         }
         self.deliver_notices();
-        self.gossip.provenance = Provenance::NONE;
         Ok(handled)
     }
 
@@ -282,7 +290,7 @@ impl Node {
             kind::EVENT => StoredEvent::decode(body, &key, now.mono)?
                 .map(|event| self.replica().apply_event(event, via).into()),
             kind::ADVERT => {
-                self.replica().advertised(&Advert::decode(body)?, from);
+                self.replica().advertised(&Advert::decode(body)?, via, from);
                 Some(Handled::Fresh)
             }
             _ => {
@@ -292,7 +300,7 @@ impl Node {
         };
         self.env.stats.entry_checksum += u64::from(handled.is_none());
         self.deliver_notices();
-        Ok(handled.unwrap_or(Handled::Fresh))
+        Ok(handled.unwrap_or(Handled::Ignored))
     }
 }
 
@@ -308,7 +316,7 @@ fn can_amplify(frame: u8) -> bool {
 /// can forge the source address of a datagram.
 fn needs_member(frame: u8) -> bool {
     !matches!(frame, kind::PING | kind::SHORT_PING) && can_amplify(frame)
-        || matches!(frame, kind::AGGREGATE | kind::ADVERT | kind::BRANCH)
+        || matches!(frame, kind::AGGREGATE | kind::ADVERT)
 }
 
 /// Whether a frame can bring in members or data. From an unknown sender it is dropped: it may be

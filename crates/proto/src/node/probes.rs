@@ -65,8 +65,7 @@ impl Node {
     }
 
     pub(super) fn on_unreachable(&mut self, to: SocketAddr) {
-        self.replica().on_tree_refusal(to);
-        self.gossip().replace_refused(to);
+        self.gossip().on_unreachable(to);
         self.swim().on_unreachable(to);
     }
 }

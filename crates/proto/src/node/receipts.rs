@@ -21,7 +21,8 @@ use crate::convergence::receipt::{
 use crate::convergence::survey::{Goal, Own, Survey};
 use crate::detection::message::Fingerprints;
 use crate::io::{
-    Awaited, CommandError, CommandId, Holder, Missing, MissingReason, Receipt, Receipted, Reply,
+    Awaited, CommandError, CommandId, Holder, Missing, MissingReason, Path, Receipt, Receipted,
+    Reply,
 };
 use crate::limits::{PENDING_ANSWERS_MAX, RECEIPT_ANSWERS_MAX, RECEIPTS_MAX};
 use crate::membership::table::{ME, Slot};
@@ -618,7 +619,10 @@ impl ReceiptsCx<'_> {
 
     /// How the last write of the run arrived here, if that is still known.
     fn delivery_of(&self, run: Run) -> Option<Delivery> {
-        self.gossip.delays().way(Dot { origin: run.origin, seq: run.to })
+        let way = self.gossip.delays().way(Dot { origin: run.origin, seq: run.to })?;
+        // Older releases reject an answer with a path that they do not know.
+        let is_unknown = way.path == Path::Tree && self.swim.has_older_member(self.env.now.mono);
+        Some(if is_unknown { Delivery { path: Path::Gossip, ..way } } else { way })
     }
 
     /// Stores the state fingerprint that a peer reported.

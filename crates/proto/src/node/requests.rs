@@ -72,7 +72,7 @@ impl Node {
             RequestKind::StreamProbe => {
                 // The probe is found by the id of this request.
                 self.on_stream_probe_response(id, Ok(body));
-                self.on_stream_frame(body, peer, asked.addr)
+                self.on_stream_frame(body, Source::stream(peer), asked.addr)
             }
             RequestKind::Join { attempt, cursor } => {
                 let result =
@@ -101,8 +101,7 @@ impl Node {
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
-                self.gossip.provenance = trail;
-                self.on_stream_frame(body, peer, asked.addr)
+                self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr)
             }
         }
     }
@@ -110,13 +109,13 @@ impl Node {
     fn on_stream_frame(
         &mut self,
         body: &[u8],
-        peer: NodeId,
+        via: Source,
         addr: SocketAddr,
     ) -> Result<(), DecodeError> {
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             if matches!(kind, kind::MEMBER | kind::ACCUSATION | kind::ENTRY) {
-                self.on_update_frame(kind, body, Source::Gossip(peer), addr)?;
+                self.on_update_frame(kind, body, via, addr)?;
             }
         }
         Ok(())

@@ -129,7 +129,7 @@ impl Node {
             match kind {
                 kind::PING => self.swim().answer_ping(&Ping::decode(body)?, None, sender, response),
                 kind::ACCUSATION | kind::VERDICT => {
-                    self.on_update_frame(kind, body, Source::Gossip(sender), from)?;
+                    self.on_update_frame(kind, body, Source::stream(sender), from)?;
                 }
                 kind::JOIN if body.is_empty() => joining = true,
                 kind::JOIN => {

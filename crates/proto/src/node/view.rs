@@ -8,6 +8,7 @@ use super::Node;
 use super::env::requests::FETCHES_MAX;
 use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
+use super::gossip::relay::uses_tree;
 use super::swim::Replicated;
 use super::swim::report::{Evidence, SuspicionLevel};
 use crate::aggregation::tally::Outcome;
@@ -500,8 +501,14 @@ impl<'a> View<'a> {
         self.node.gossip.delays()
     }
 
+    /// Whether this node sends its writes, events and tags along the broadcast tree. It gossips them
+    /// if the settings say so, or while a live member runs a release without the tree.
+    pub fn uses_tree(&self) -> bool {
+        uses_tree(&self.node.env, self.node.swim.table())
+    }
+
     pub fn queued_updates(&self) -> usize {
-        self.node.gossip.queue().len()
+        self.node.gossip.backlog()
     }
 
     /// The size and limit of every data structure that remote input or users can make grow.
@@ -512,7 +519,7 @@ impl<'a> View<'a> {
             Usage::of("fetches", env.fetches().count(), FETCHES_MAX),
         ];
         let mut usage = swim.usage();
-        usage.extend(gossip.usage(&env.config).into_iter().chain(requests));
+        usage.extend(gossip.usage(&env.config).chain(requests));
         usage.extend(replica.usage(&env.config));
         usage.extend(receipts.usage().into_iter().chain([lifecycle.usage(), aggregates.usage()]));
         usage

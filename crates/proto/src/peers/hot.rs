@@ -144,6 +144,13 @@ impl HotKeys {
         Some(hot.key)
     }
 
+    /// Appends the first `share` readers that wait for this key, and counts all as served.
+    pub fn take_first(&mut self, key: u32, share: usize, out: &mut Vec<Slot>) {
+        let Some(hot) = self.keys.iter_mut().find(|k| k.key == key) else { return };
+        out.extend(hot.readers.iter().filter(|r| !r.served).take(share).map(|r| r.slot));
+        hot.readers.iter_mut().for_each(|reader| reader.served = true);
+    }
+
     pub fn is_waiting(&self) -> bool {
         self.keys.iter().any(|k| k.readers.iter().any(|r| !r.served))
     }

@@ -7,7 +7,7 @@ pub mod hot;
 mod preferred;
 mod refused;
 mod shuffled;
-mod unheard;
+pub mod unheard;
 mod uniform;
 mod zoned;
 
@@ -24,6 +24,9 @@ use shuffled::ShuffledOrder;
 use unheard::UnheardPeers;
 use zoned::Sides;
 
+/// Rounds of gossip per minute for all members at one IP address that were never heard.
+const UNHEARD_ROUNDS_MAX: u8 = 8;
+
 /// The state that choosing needs in addition to the member table.
 #[derive(Debug)]
 pub struct Choice {
@@ -38,6 +41,8 @@ pub struct Choice {
     pass: ShuffledOrder,
     sides: Sides,
     pub preferred: Preferred,
+    /// Members that this node has just admitted. The tree may not know them yet.
+    pub newcomers: Preferred,
 }
 
 /// The parameters of a round of gossip.
@@ -63,12 +68,13 @@ impl Choice {
             rng: Rng::fork(seed, "peers"),
             picked: Vec::new(),
             refused: RefusedPeers::default(),
-            unheard: UnheardPeers::default(),
+            unheard: UnheardPeers::new(UNHEARD_ROUNDS_MAX),
             last: Vec::new(),
             last_update: None,
             pass: ShuffledOrder::default(),
             sides: Sides::default(),
             preferred: Preferred::default(),
+            newcomers: Preferred::default(),
         }
     }
 

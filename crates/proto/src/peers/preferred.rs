@@ -1,8 +1,5 @@
-//! Peers that receive every new update at once for a limited time, because the application asked
-//! for it.
-//!
-//! A sharding layer can name the new owners of ranges that move. Random choice continues as usual
-//! beside it.
+//! Peers that receive every new update at once for a limited time: those that the application has
+//! named, such as the new owners of ranges that move, and members that have just joined.
 
 use crate::base::time::Time;
 use crate::limits::PREFERRED_MAX;
@@ -10,25 +7,28 @@ use crate::membership::table::{Slot, Table};
 
 #[derive(Debug, Default)]
 pub struct Preferred {
-    members: Vec<Slot>,
-    until: Time,
+    members: Vec<(Slot, Time)>,
 }
 
 impl Preferred {
     /// Replaces the previous list.
     pub fn set(&mut self, members: impl Iterator<Item = Slot>, until: Time) {
         self.members.clear();
-        self.members.extend(members.take(PREFERRED_MAX));
-        self.until = until;
+        self.members.extend(members.take(PREFERRED_MAX).map(|slot| (slot, until)));
     }
 
-    /// Adds the preferred members that are not among the peers of the round.
-    pub(super) fn add(&self, table: &Table, now: Time, out: &mut Vec<Slot>) {
-        if self.until <= now {
-            return;
+    /// Adds a member. At the limit, it replaces the oldest.
+    pub fn push(&mut self, slot: Slot, until: Time) {
+        if self.members.len() == PREFERRED_MAX {
+            self.members.remove(0);
         }
-        for &slot in &self.members {
-            if table.in_use(slot) && table.is_live(slot) && !out.contains(&slot) {
+        self.members.push((slot, until));
+    }
+
+    /// Adds the members that are not in `out` yet.
+    pub fn add(&self, table: &Table, now: Time, out: &mut Vec<Slot>) {
+        for &(slot, until) in &self.members {
+            if now < until && table.in_use(slot) && table.is_live(slot) && !out.contains(&slot) {
                 out.push(slot);
             }
         }

@@ -10,19 +10,19 @@ use std::time::Duration;
 use crate::base::time::Time;
 use crate::membership::table::{Slot, Table};
 
-/// Rounds of gossip in an interval for all members at one IP address that were never heard.
-const ROUNDS_MAX: u8 = 8;
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counters of rounds. Few addresses share one, and that only delays updates for a new member that
 /// has not sent anything yet.
 const COUNTERS: usize = 4096;
 
-/// The rounds of gossip in the present interval, by the hash of an address.
-#[derive(Debug, Default)]
-pub(super) struct UnheardPeers {
+/// The sends in the present interval, by the hash of an address.
+#[derive(Debug)]
+pub struct UnheardPeers {
     rounds: Vec<u8>,
     until: Time,
+    /// Sends in an interval for all members at one IP address that were never heard.
+    most: u8,
 }
 
 fn counter_of(addr: IpAddr) -> usize {
@@ -37,8 +37,19 @@ fn counter_of(addr: IpAddr) -> usize {
 }
 
 impl UnheardPeers {
-    /// Counts a round of gossip for these peers.
-    pub(super) fn count(&mut self, table: &Table, peers: &[Slot], now: Time) {
+    pub fn new(most: u8) -> UnheardPeers {
+        UnheardPeers { rounds: Vec::new(), until: Time::ZERO, most }
+    }
+
+    /// Takes back a send that was answered, because many real members may share an address.
+    pub fn on_answer(&mut self, table: &Table, slot: Slot) {
+        if let Some(rounds) = self.rounds.get_mut(counter_of(table.addr(slot).ip())) {
+            *rounds = rounds.saturating_sub(1);
+        }
+    }
+
+    /// Counts a send to these peers.
+    pub fn count(&mut self, table: &Table, peers: &[Slot], now: Time) {
         for &slot in peers.iter().filter(|&&slot| table.last_heard(slot).is_none()) {
             if now >= self.until {
                 self.rounds.clear();
@@ -50,8 +61,8 @@ impl UnheardPeers {
         }
     }
 
-    pub(super) fn reached_limit(&self, table: &Table, slot: Slot, now: Time) -> bool {
-        let reached = || self.rounds[counter_of(table.addr(slot).ip())] >= ROUNDS_MAX;
+    pub fn reached_limit(&self, table: &Table, slot: Slot, now: Time) -> bool {
+        let reached = || self.rounds[counter_of(table.addr(slot).ip())] >= self.most;
         now < self.until && table.last_heard(slot).is_none() && reached()
     }
 }
@@ -63,9 +74,9 @@ mod tests {
 
     #[test]
     fn a_member_gets_more_once_it_was_heard_and_in_the_next_interval() {
-        let (mut table, mut peers) = (table_of(4), UnheardPeers::default());
+        let (mut table, mut peers) = (table_of(4), UnheardPeers::new(8));
         let (now, later) = (Time::from_secs(1), Time::from_secs(1) + INTERVAL);
-        for _ in 0..ROUNDS_MAX {
+        for _ in 0..8 {
             assert!(!peers.reached_limit(&table, 2, now));
             peers.count(&table, &[2], now);
         }

@@ -95,6 +95,12 @@ impl EntryDelta {
         });
     }
 
+    /// The keyspace in the body of a frame, without decoding the rest.
+    pub fn keyspace_in(body: &[u8]) -> Option<&str> {
+        let after_checksum = body.get(4..)?;
+        Reader::new(after_checksum).text(KEYSPACE_BYTES_MAX, "keyspace").ok()
+    }
+
     /// Returns `None` if the checksum is wrong.
     pub fn decode(body: &[u8], key: &HashKey) -> Decoded<Option<EntryDelta>> {
         let mut r = Reader::new(body);

@@ -140,6 +140,11 @@ impl Entry {
         put_frame(out, kind::ENTRY, |out| self.put_body(out, key, now, None));
     }
 
+    /// The keyspace in the body of a frame, without decoding the rest.
+    pub fn keyspace_in(body: &[u8]) -> Option<&str> {
+        Reader::new(body.get(1 + size_of::<u32>()..)?).text(KEYSPACE_BYTES_MAX, "keyspace").ok()
+    }
+
     /// Appends the body of the frame. `wall_ms` is the present wall time; it is added to entries on
     /// disk, so that lifetimes also count while the node is stopped.
     pub fn put_body(&self, out: &mut Vec<u8>, key: &HashKey, now: Time, wall_ms: Option<u64>) {

@@ -431,6 +431,10 @@ impl Store {
         (entries, origins)
     }
 
+    pub fn dirty_entries(&self) -> usize {
+        self.dirty_entries.len()
+    }
+
     pub fn is_dirty(&self) -> bool {
         let dirty = !self.dirty_entries.is_empty() || !self.dirty_origins.is_empty();
         dirty || !self.removed.is_empty()

@@ -15,6 +15,9 @@ pub mod kind {
     pub const COORDINATE: u8 = 7;
     /// Only for members that understand version 2 of the protocol.
     pub const SHORT_PING: u8 = 8;
+    /// Begin the packets of the broadcast tree. Only for version 3 of the protocol.
+    pub const HANDOVER: u8 = 9;
+    pub const TREE_ACK: u8 = 10;
     pub const PULL: u8 = 14;
     pub const INTEREST: u8 = 15;
     pub const AGGREGATE: u8 = 12;
@@ -30,7 +33,7 @@ pub mod kind {
     pub const VERDICT: u8 = 23;
     pub const REFUTATION: u8 = 24;
     pub const ENTRY_DELTA: u8 = 25;
-    /// Names the part of the tree that the receiver of the following event has to serve.
+    /// The tree for events before version 3 of the protocol. It is answered, but never started.
     pub const BRANCH: u8 = 26;
     pub const BRANCH_TAKEN: u8 = 27;
     // Which members have applied a write.

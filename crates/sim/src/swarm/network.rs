@@ -73,6 +73,7 @@ pub(super) fn draw(seed: u64) -> Options {
             socket_buffer_bytes: if rng.chance(0.8) { 212_992 } else { 20_000 },
         },
         mixed: rng.chance(0.1),
+        older: false,
         calm_start: rng.chance(0.8),
         keys: 1 + rng.below(12),
         safety_ms: 0,

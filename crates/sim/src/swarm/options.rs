@@ -13,7 +13,10 @@ use super::action::Action;
 use super::{Workload, network, restarts, settings};
 use crate::network::{Conditions, Latency};
 use crate::region::Regions;
+use crate::wire_version::OLDER_PROTOCOL;
 use crate::world::WorldConfig;
+
+pub(super) const OLDER_NODE: usize = 1;
 
 /// The options of a run, without its actions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct Options {
     /// Nodes with odd numbers use a newer protocol version, whose additional frames and fields the
     /// others skip.
     pub mixed: bool,
+    /// The second node runs a release without the broadcast tree.
+    #[serde(default)]
+    pub older: bool,
     /// Whether all nodes join before the first fault.
     pub calm_start: bool,
     pub keys: u64,
@@ -148,11 +154,17 @@ pub struct Scenario {
 impl Options {
     /// The options of a seed.
     pub fn draw(workload: Workload, seed: u64) -> Options {
-        match workload {
+        let mut options = match workload {
             Workload::Network => network::draw(seed),
             Workload::Restarts => restarts::draw(seed),
             Workload::Overload => restarts::draw_throttled(seed),
+        };
+        // A tenth of the seeds gossip, and another tenth have mixed releases.
+        if seed % 10 == 3 {
+            options.settings.insert("broadcast".to_owned(), "gossip".to_owned());
         }
+        options.older = seed % 10 == 7;
+        options
     }
 
     /// The settings of a node. An error names the invalid setting.
@@ -169,7 +181,10 @@ impl Options {
             Disks::Half => host.is_multiple_of(2),
         };
         if let Some(LoweredLimits { keyspaces, entries, writers }) = self.limits {
-            config.limits = Limits { keyspaces, entries, writers };
+            config.limits = Limits { keyspaces, entries, writers, ..config.limits };
+        }
+        if self.older && host == OLDER_NODE {
+            config.limits.protocol = OLDER_PROTOCOL;
         }
         config.check().map_err(|e| e.to_string())?;
         Ok(config)

@@ -89,6 +89,7 @@ pub(super) fn draw(seed: u64) -> Options {
             socket_buffer_bytes: 212_992,
         },
         mixed: false,
+        older: false,
         calm_start: true,
         keys: 1 + rng.below(12),
         safety_ms: if large { 10_000 } else { 20_000 + rng.below(60_000) },

@@ -14,6 +14,7 @@ use tidings_proto::{Config, Time};
 
 use super::action::{FIRST_ADDED_NODE, FIRST_FOREIGN_NODE};
 use super::clients::{self, Clients};
+use super::options::OLDER_NODE;
 use super::options::{Options, PermanentFault, Scenario, Step};
 use super::processes::Processes;
 use super::{Rule, Violation, Workload, features, network, restarts};
@@ -194,10 +195,11 @@ impl<'a> Run<'a> {
 
     fn assign_versions_and_regions(&mut self) {
         let hosts = self.options.nodes + self.options.strangers + ADDED_NODES_MAX;
-        if self.options.mixed {
-            let newer = |host: usize| (host % 2 == 1).then_some(WireVersion::Newer);
-            self.world.set_wire_versions((0..hosts).map(newer).collect());
-        }
+        let version = |host: usize| match self.options.older && host == OLDER_NODE {
+            true => Some(WireVersion::Older),
+            false => (self.options.mixed && host % 2 == 1).then_some(WireVersion::Newer),
+        };
+        self.world.set_wire_versions((0..hosts).map(version).collect());
         if self.options.network.places > 1 {
             self.world.net.regions = Some(self.options.network.regions(hosts));
         }

@@ -61,7 +61,7 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "peer_choice" => ["shuffled", "zoned"][rng.index(2)].to_owned(),
         "zone_crossing" => hundredths(rng, 0, 100),
         "zones" => "a,b".to_owned(),
-        "broadcast" => "tree".to_owned(),
+        "broadcast" => "gossip".to_owned(),
         "pull_interval" => ms(scaled(rng, 100, 20_000)),
         "datagram_bytes" => whole(rng, 1200, 9000).to_string(),
         "changes_bytes" => whole(rng, 1024, so_far.datagram_bytes as u64 - 100).to_string(),

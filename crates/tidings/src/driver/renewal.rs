@@ -20,6 +20,7 @@ impl Driver {
         for (_, waiting) in std::mem::take(&mut self.replies) {
             let _ = waiting.reply.send(Err(identity_taken()));
         }
+        self.commit();
         self.answers.clear();
         self.requests.abort_all();
         match &mut self.disk {

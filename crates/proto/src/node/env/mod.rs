@@ -56,6 +56,7 @@ pub(crate) enum BytesFor {
     Repeat,
     Heartbeats,
     Gossip,
+    Tree,
     Join,
     Receipts,
     Aggregates,

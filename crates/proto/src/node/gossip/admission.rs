@@ -18,6 +18,9 @@ const PACKET_COST: f32 = 1024.0;
 /// The part of its cost that a useful packet pays. A node that spreads new updates or answers
 /// requests may have a lot to send.
 const USEFUL_PRICE: f32 = 1.0 / 16.0;
+/// A useful packet of the tree is free, because acknowledgements pace it. It also pays for this many
+/// others, which lost acknowledgements make necessary.
+const REPEATS_EARNED: f32 = 2.0;
 /// A bucket holds the allowance of this many seconds.
 const SAVED_SECONDS: f32 = 128.0;
 /// Probes and acks may overdraw the bucket by this part of its capacity, so that failure detection
@@ -78,6 +81,8 @@ impl RateLimitKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Usefulness {
     Useful,
+    /// It brings an update along the tree, or confirms one.
+    Acknowledged,
     /// Garbage, only duplicates, or a bare probe.
     Nothing,
 }
@@ -95,9 +100,20 @@ impl GossipCx<'_> {
         self.gossip.admission.packets.overdraw(payer.0, cost, overdraft, terms, now)
     }
 
-    /// Returns most of what a datagram cost, because it was useful.
-    pub(crate) fn refund(&mut self, payer: RateLimitKey, bytes: usize, terms: Allowance) {
-        let refund = (PACKET_COST + bytes as f32) * (1.0 - USEFUL_PRICE);
+    /// Returns what a datagram cost, as far as it was useful.
+    pub(crate) fn refund(
+        &mut self,
+        payer: RateLimitKey,
+        bytes: usize,
+        usefulness: Usefulness,
+        terms: Allowance,
+    ) {
+        let price = match usefulness {
+            Usefulness::Nothing => return,
+            Usefulness::Useful => USEFUL_PRICE,
+            Usefulness::Acknowledged => -REPEATS_EARNED,
+        };
+        let refund = (PACKET_COST + bytes as f32) * (1.0 - price);
         self.gossip.admission.packets.take(payer.0, -refund, terms, self.env.now.mono);
     }
 

@@ -1,31 +1,35 @@
-//! The queue of updates, and the choice of what is sent next and to which peers. Updates are
-//! piggybacked on probe packets and sent in gossip rounds.
+//! Sends packets, and spreads updates: along the broadcast tree, or by gossip to random peers.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `relay` | sends keys, events and tags along the tree |
+//! | `epidemic` | gossips the other updates, in rounds and piggybacked on probes |
+//! | `older` | serves the tree for events of earlier releases |
+//! | `admission`, `rates`, `pace` | limits what peers may send; the byte budget |
 
 pub(crate) mod admission;
+mod epidemic;
+mod older;
 pub(crate) mod pace;
 pub(crate) mod rates;
+pub(crate) mod relay;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::clocks::Hlc;
-use crate::base::id::NodeId;
 use crate::base::policy::Mode;
 use crate::base::rng::Rng;
 use crate::base::time::{Now, Time};
-use crate::config::{Config, Damping, PeerChoice};
+use crate::config::Config;
 use crate::convergence::delay::{self, Delays};
 use crate::convergence::message::Delivery;
-use crate::detection::message::Refutation;
-use crate::dissemination::queue::{Encoded, Ready, RetransmitPolicy, Topic, UpdateQueue};
+use crate::dissemination::queue::{Encoded, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
 use crate::dissemination::trail::Provenance;
-use crate::flow;
-use crate::flow::budget::Traffic;
-use crate::io::{Output, Path, RequestId};
+use crate::io::{Output, Path, RequestId, Stats};
 use crate::limits::{MEMBERS_MAX, REQUESTS_MAX};
-use crate::membership::record::Precedence;
-use crate::membership::table::{ME, Slot, Table};
+use crate::membership::table::{Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
 use crate::node::env::Source;
@@ -34,7 +38,9 @@ use crate::node::env::requests::PendingRequest;
 use crate::node::gossip::admission::Admission;
 use crate::node::gossip::pace::PaceControl;
 use crate::node::gossip::rates::{Limit, RateLimits};
-use crate::peers::{self, Choice, Round};
+use crate::node::gossip::relay::Relay;
+use crate::peers::Choice;
+use crate::state::entry::Entry;
 use crate::wire::packet;
 
 /// A flag in the queue key of a member update: only the incarnation changed, so a short refutation
@@ -45,12 +51,11 @@ pub(crate) const REFUTATION_FLAG: u64 = 1 << 32;
 pub(crate) struct Gossip {
     queue: UpdateQueue,
     rounds: Rounds,
+    relay: Relay,
     choice: Choice,
     admission: Admission,
     limits: RateLimits,
     pace: PaceControl,
-    /// How the update that is being handled travelled: its hops and age.
-    pub provenance: Provenance,
     /// Chooses the peer to pull from, and decides randomly whether to drop an update
     /// ([`Damping::Coin`]).
     rng: Rng,
@@ -65,6 +70,11 @@ pub(crate) trait Updates {
 
     /// The mode of the keyspace, if the update is an entry.
     fn mode(&self, _update: Update) -> Option<Mode> {
+        None
+    }
+
+    /// The expected round trip to a member, if this component knows it.
+    fn round_trip(&self, _member: Slot) -> Option<Duration> {
         None
     }
 }
@@ -86,7 +96,7 @@ impl Gossip {
             admission: Admission::default(),
             limits: RateLimits::default(),
             pace: PaceControl::new(config, now),
-            provenance: Provenance::NONE,
+            relay: Relay::new(),
             rng: Rng::fork(seed, "pulling"),
             delays: Delays::default(),
         }
@@ -103,7 +113,37 @@ pub(crate) struct GossipCx<'a> {
     pub state: &'a dyn Updates,
 }
 
-impl GossipCx<'_> {
+impl<'a> GossipCx<'a> {
+    /// Passes on an update that is new on this node.
+    pub(crate) fn spread(&mut self, topic: Topic, key: u64, via: Source) {
+        match via {
+            Source::Own => self.publish(topic, key),
+            Source::Tree(..) | Source::Joining => {}
+            Source::Gossip(..) | Source::Sync => {
+                self.broadcast(topic, key, via.trail(self.env.now.mono));
+            }
+        }
+    }
+
+    /// No process listens at this address.
+    pub(crate) fn on_unreachable(&mut self, to: SocketAddr) {
+        self.bypass_refused(to);
+        self.replace_refused(to);
+    }
+
+    fn owner_of(&self, topic: Topic) -> &'a dyn Updates {
+        if topic < Topic::State { self.members } else { self.state }
+    }
+
+    fn count_shed(&mut self, topic: Topic) {
+        *match topic {
+            Topic::Accusation => &mut self.env.stats.shed_accusations,
+            Topic::Member => &mut self.env.stats.shed_members,
+            Topic::State => &mut self.env.stats.shed_state,
+            Topic::Event => &mut self.env.stats.shed_events,
+        } += 1;
+    }
+
     pub(crate) fn count_bytes(&mut self, spent: BytesFor, bytes: usize) {
         *self.bytes_counter(spent) += bytes as u64;
         self.spend(bytes);
@@ -129,7 +169,7 @@ impl GossipCx<'_> {
             BytesFor::Probe => &mut self.env.stats.bytes_probe,
             BytesFor::Repeat => &mut self.env.stats.bytes_repeat,
             BytesFor::Heartbeats => &mut self.env.stats.bytes_heartbeats,
-            BytesFor::Gossip => &mut self.env.stats.bytes_gossip,
+            BytesFor::Gossip | BytesFor::Tree => &mut self.env.stats.bytes_gossip,
             BytesFor::Join => &mut self.env.stats.bytes_join,
             BytesFor::Receipts => &mut self.env.stats.bytes_receipts,
             BytesFor::Aggregates => &mut self.env.stats.bytes_aggregates,
@@ -145,261 +185,6 @@ impl GossipCx<'_> {
         self.env.stats.datagram_bytes_sent += bytes as u64;
     }
 
-    pub(crate) fn transmit_limit(&self) -> u32 {
-        flow::transmit_limit(self.env.config.transmit_factor, self.table.size())
-    }
-
-    /// Appends updates to the packet that starts at `start` and goes to `peers` receivers. Returns
-    /// false if there were none.
-    pub(crate) fn add_updates(&mut self, start: usize, peers: usize) -> bool {
-        let now = self.env.now.mono;
-        if self.gossip.queue.is_empty() {
-            return false;
-        }
-        let end = (self.env.out.bytes.len() + self.env.config.changes_bytes)
-            .min(start + self.env.config.datagram_bytes);
-        let tick = self.env.config.tick;
-        let max_age = match self.env.config.damping {
-            Damping::Age => tick * self.env.config.damping_threshold,
-            _ => Duration::MAX,
-        };
-        let (mut bytes, mut by_mode) = (std::mem::take(&mut self.env.out.bytes), [0; 3]);
-        let before = bytes.len();
-        let policy = RetransmitPolicy { now, max_age, last: self.lowest_topic() };
-        let counts = self.gossip.queue.fill(
-            &mut bytes,
-            end,
-            policy,
-            // Inlined, this would slow down the loop over the updates that are encoded already.
-            #[inline(never)]
-            |topic, key, trail, out| {
-                let owner = if topic < Topic::State { self.members } else { self.state };
-                let update = Update { topic, key, trail };
-                let mode = owner.mode(update);
-                // Peers that did not get this update within a tick will pull it.
-                let max_age =
-                    if mode == Some(Mode::PushPull) { max_age.min(tick) } else { max_age };
-                if trail.hops_and_age(now).is_some_and(|(_, age)| age > max_age) {
-                    return Encoded::Gone;
-                }
-                let before = out.len();
-                let encoded = owner.encode(update, self.env, out);
-                if let (Some(mode), true) = (mode, out.len() <= end) {
-                    by_mode[mode as usize] += out.len() - before;
-                }
-                encoded
-            },
-        );
-        self.env.out.bytes = bytes;
-        for (mode, bytes) in Mode::ALL.into_iter().zip(by_mode) {
-            self.count_mode(mode, bytes, peers as u64);
-        }
-        self.gossip.pace.note_copies(counts.iter().sum(), peers, self.env.out.bytes.len() - before);
-        let [accusations, members, state, events] = counts.map(|c| (c * peers) as u64);
-        self.env.stats.accusations_sent += accusations;
-        self.env.stats.member_updates_sent += members;
-        self.env.stats.entry_updates_sent += state;
-        self.env.stats.event_updates_sent += events;
-        accusations + members + state + events > 0
-    }
-
-    /// The lowest-priority topic that the byte budget allows now.
-    fn lowest_topic(&self) -> Topic {
-        match self.gossip.pace.budget.last_allowed() {
-            None => Topic::Accusation,
-            Some(Traffic::Members | Traffic::Syncs) => Topic::Member,
-            Some(Traffic::State) => Topic::State,
-            Some(Traffic::Events) => Topic::Event,
-        }
-    }
-
-    /// Whether to piggyback updates on a packet to this member, and to repair differences with it.
-    /// Members in other zones are only used now and then, to save traffic between zones.
-    pub(crate) fn crosses(&mut self, id: NodeId) -> bool {
-        let round = Round::by(&self.env.config, 1, self.env.now.mono);
-        let Some(slot) = self.table.find(id) else { return true };
-        self.gossip.choice.crosses(self.table, slot, round)
-    }
-
-    /// Sends queued updates to a few peers, and schedules the next round.
-    pub(crate) fn run_round(&mut self) {
-        let now = self.env.now.mono;
-        if self.table.live().is_empty() && self.env.config.anti_entropy {
-            // Any future peer gets these by a sync. The backlog would flood it with duplicates.
-            self.gossip.queue.clear(Topic::State);
-            self.gossip.queue.clear(Topic::Event);
-        }
-        let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
-        let k = if prompt { self.env.config.eager_fanout } else { self.env.config.fanout };
-        let peers = self.gossip_to(k, prompt);
-        let fresh_left = self.gossip.queue.has_fresh();
-        let left = if self.gossip.queue.is_empty() || peers == 0 {
-            None
-        } else if fresh_left && prompt {
-            Some(self.env.config.batch.max(Duration::from_millis(1)))
-        } else {
-            Some(self.gossip.rounds.interval(now, self.env.config.tick))
-        };
-        self.gossip.rounds.sent(now, left, fresh_left);
-    }
-
-    /// A gossip packet was refused because no process listens at its destination. Sends the round's
-    /// updates to another peer instead.
-    pub(crate) fn replace_refused(&mut self, to: SocketAddr) {
-        let now = self.env.now.mono;
-        let at = |&slot: &Slot| self.table.in_use(slot) && self.table.addr(slot) == to;
-        let Some(place) = self.gossip.choice.last.iter().position(at) else { return };
-        let slot = self.gossip.choice.last.swap_remove(place);
-        // A peer that has refused before is only chosen if there is no better one.
-        let last_resort = self.gossip.choice.refused.contains(slot, now);
-        self.gossip.choice.refused.add(slot, now);
-        let listens = |&slot: &Slot| !self.gossip.choice.refused.contains(slot, now);
-        if last_resort || !self.table.live().iter().any(listens) {
-            return; // no other peer is left; the next round tries them all again
-        }
-        if let Some(first_update) = self.gossip.choice.last_update {
-            let limit = self.transmit_limit();
-            self.gossip.queue.unsend(first_update, limit);
-            self.env.stats.peers_replaced += 1;
-            self.gossip_to(1, false);
-        }
-    }
-
-    /// Sends the same packets to `k` peers and, if the updates are fresh, also to the preferred
-    /// ones. Returns the number of peers.
-    fn gossip_to(&mut self, k: usize, fresh: bool) -> usize {
-        let now = self.env.now.mono;
-        let first_update = self.gossip.queue.first().map(|(topic, key)| (topic as u8, key));
-        let round = Round::by(&self.env.config, k, now);
-        let mut peers = std::mem::take(&mut self.gossip.choice.picked);
-        self.gossip.choice.round(self.table, round, &mut peers);
-        let by_chance = peers.len() as u32;
-        if fresh {
-            self.gossip.choice.add_preferred(self.table, now, &mut peers);
-        }
-        if !peers.is_empty() {
-            for _ in 0..self.env.config.burst_packets {
-                let start = self.env.begin();
-                if !self.add_updates(start, peers.len()) {
-                    self.env.out.bytes.truncate(start);
-                    break;
-                }
-                packet::seal(&mut self.env.out.bytes, start, &self.env.key);
-                for &slot in &peers {
-                    let to = self.table.addr(slot);
-                    self.send_to_peer(start, to);
-                }
-            }
-            let limit = self.transmit_limit();
-            self.gossip.queue.sent(by_chance, limit);
-        }
-        let sent = peers.len();
-        self.gossip.choice.sent_to(self.table, first_update, &peers, now);
-        self.gossip.choice.picked = peers;
-        sent
-    }
-
-    /// Counts a duplicate. With damping by counter or coin, enough duplicates stop this node from
-    /// sending the update, because most members seem to know it.
-    pub(crate) fn on_duplicate(&mut self, topic: Topic, key: u64) {
-        let threshold = self.env.config.damping_threshold;
-        let cold = match self.env.config.damping {
-            Damping::Sends | Damping::Age => return,
-            Damping::Counter => {
-                let theirs = self.gossip.provenance.duplicates();
-                self.gossip.queue.on_duplicate(topic, key, theirs) >= threshold
-            }
-            Damping::Coin => {
-                self.gossip.queue.has(topic, key)
-                    && self.gossip.rng.chance(1.0 / f64::from(threshold))
-            }
-        };
-        if cold {
-            self.env.stats.updates_damped += 1;
-            self.gossip.queue.remove(topic, key);
-        }
-    }
-
-    /// Sends a sealed gossip packet to one more peer.
-    pub(crate) fn send_to_peer(&mut self, start: usize, to: SocketAddr) {
-        let bytes = start..self.env.out.bytes.len();
-        self.count_datagram(bytes.len());
-        self.count_bytes(BytesFor::Gossip, bytes.len());
-        self.env.stats.gossip_packets_sent += 1;
-        self.gossip.admission.on_gossip_sent(0, 1);
-        self.env.out.items.push(Output::Datagram { to, bytes });
-    }
-
-    /// Queues a new update and schedules a gossip round for it at once.
-    pub(crate) fn broadcast(&mut self, topic: Topic, key: u64) {
-        if self.env.config.gossip || topic == Topic::Accusation {
-            self.enqueue(topic, key, self.gossip.provenance.without_duplicates(), Ready::NONE);
-            self.gossip.rounds.fresh(self.env.now.mono, self.env.config.batch);
-        }
-    }
-
-    /// Queues the new incarnation of a member whose facts did not change. The short frame is
-    /// encoded once and stored in the queue.
-    pub(crate) fn broadcast_refutation(&mut self, slot: Slot) {
-        if self.env.config.gossip {
-            let Precedence { incarnation, sum, .. } = self.table.precedence(slot);
-            let subject = self.table.id(slot).short();
-            let (frame, len) = Refutation { subject, incarnation, sum }.frame();
-            let (key, provenance) =
-                (u64::from(slot) | REFUTATION_FLAG, self.gossip.provenance.without_duplicates());
-            self.enqueue(Topic::Member, key, provenance, Ready::new(&frame, len));
-            self.gossip.rounds.fresh(self.env.now.mono, self.env.config.batch);
-        }
-    }
-
-    /// Adds an update to a queue of limited size. If it is full, the update that was sent most
-    /// often is dropped and counted; a sync delivers it where it is missing.
-    fn enqueue(&mut self, topic: Topic, key: u64, provenance: Provenance, ready: Ready) {
-        self.gossip.pace.counted.changes += 1;
-        if self.gossip.queue.push_ready(topic, key, provenance, self.env.config.queue_max, ready) {
-            let shed = match topic {
-                Topic::Accusation => &mut self.env.stats.shed_accusations,
-                Topic::Member => &mut self.env.stats.shed_members,
-                Topic::State => &mut self.env.stats.shed_state,
-                Topic::Event => &mut self.env.stats.shed_events,
-            };
-            *shed += 1;
-        }
-    }
-
-    /// Queues an update that other members send as well: a suspicion, a failure, or a member that
-    /// came back. The round may be delayed if there are many.
-    pub(crate) fn relay(&mut self, topic: Topic, key: u64) {
-        if self.env.config.gossip || topic == Topic::Accusation {
-            self.enqueue(topic, key, Provenance::NONE, Ready::NONE);
-            self.gossip.rounds.relay(
-                self.env.now.mono,
-                self.env.config.batch,
-                self.env.config.tick,
-            );
-        }
-    }
-
-    /// Queues a failure verdict for two rounds only. Nearly all members know the accusers and reach
-    /// the verdict themselves; sending it as often as other updates would dominate the traffic when
-    /// a whole rack dies.
-    pub(crate) fn relay_verdict(&mut self, slot: Slot) {
-        let copies = 2 * self.env.config.fanout as u32;
-        let limit = self.transmit_limit();
-        self.gossip.queue.remove(Topic::Member, u64::from(slot));
-        self.gossip.queue.remind(Topic::Member, u64::from(slot), copies, limit);
-        self.gossip.rounds.at_next_round(self.env.now.mono, self.env.config.tick);
-    }
-
-    /// Queues further accusers for one more round. The first accusation is the important one, and
-    /// it was sent already.
-    pub(crate) fn relay_accusers(&mut self, slot: Slot) {
-        let copies = self.env.config.fanout as u32;
-        let limit = self.transmit_limit();
-        self.gossip.queue.remind(Topic::Accusation, u64::from(slot), copies, limit);
-        self.gossip.rounds.at_next_round(self.env.now.mono, self.env.config.tick);
-    }
-
     /// Seals and sends a datagram without adding updates.
     pub(crate) fn send_bare(&mut self, start: usize, to: SocketAddr) {
         packet::seal(&mut self.env.out.bytes, start, &self.env.key);
@@ -408,49 +193,12 @@ impl GossipCx<'_> {
         self.env.out.items.push(Output::Datagram { to, bytes });
     }
 
-    /// Whether the byte budget allows the next round now. If not, the round is postponed.
-    pub(crate) fn may_run_round(&mut self) -> bool {
-        let class = match self.gossip.queue.first_topic() {
-            None | Some(Topic::Accusation) => return true,
-            Some(Topic::Member) => Traffic::Members,
-            Some(Topic::State) => Traffic::State,
-            Some(Topic::Event) => Traffic::Events,
-        };
-        if self.gossip.budget_allows(class) {
-            return true;
-        }
-        self.env.stats.budget_waits += 1;
-        self.gossip.pace.counted.waits += 1;
-        self.gossip.rounds.wait_until(self.gossip.pace.budget.wait(class));
-        false
-    }
-
-    /// Chooses the peer to pull from.
-    pub(crate) fn peer_to_pull(&mut self) -> Option<SocketAddr> {
-        let Gossip { choice, rng, .. } = self.gossip;
-        let (table, mut peer) = (self.table, std::mem::take(&mut choice.picked));
-        let is_me = |slot| table.addr(slot) == table.addr(ME);
-        match self.env.config.peer_choice {
-            PeerChoice::Zoned => {
-                choice.round(table, Round::by(&self.env.config, 1, self.env.now.mono), &mut peer);
-            }
-            _ => peers::uniform(table, 1, rng, is_me, &mut peer),
-        }
-        choice.picked = peer;
-        choice.picked.first().map(|&slot| table.addr(slot))
-    }
-
     pub(crate) fn spend(&mut self, bytes: usize) {
         self.env.stats.bytes_over_budget += self.gossip.pace.budget.spend(bytes as f64);
     }
 
     pub(crate) fn count_mode(&mut self, mode: Mode, bytes: usize, copies: u64) {
-        let counter = match mode {
-            Mode::Push => &mut self.env.stats.bytes_mode_push,
-            Mode::Pull => &mut self.env.stats.bytes_mode_pull,
-            Mode::PushPull => &mut self.env.stats.bytes_mode_push_pull,
-        };
-        *counter += bytes as u64 * copies;
+        count_mode(&mut self.env.stats, mode, bytes * copies as usize);
     }
 
     /// Sends the request that starts at `start`. Returns `None` if too many requests are pending.
@@ -505,7 +253,31 @@ impl GossipCx<'_> {
 
 impl Gossip {
     pub(crate) fn next_deadline(&self) -> Time {
-        self.rounds.next_deadline()
+        self.rounds.next_deadline().min(self.relay.next_deadline())
+    }
+
+    pub(crate) fn is_round_due(&self, now: Time) -> bool {
+        self.rounds.is_due(now)
+    }
+
+    /// Does what needs no exact time.
+    pub(crate) fn keep_house(&mut self, now: Time) {
+        self.relay.keep_house(now);
+    }
+
+    /// The updates that wait to be sent.
+    pub(crate) fn backlog(&self) -> usize {
+        self.queue.len() + self.relay.unsent()
+    }
+
+    /// The updates that were never sent: those of this topic, and all that wait for the tree.
+    pub(crate) fn never_sent(&self, topic: Topic) -> usize {
+        self.queue.never_sent(topic) + self.relay.unsent()
+    }
+
+    /// Copies new updates to a member that this node has admitted, until the tree knows it.
+    pub(crate) fn on_admitted(&mut self, slot: Slot, until: Time) {
+        self.choice.newcomers.push(slot, until);
     }
 
     /// Schedules a round for updates that their owner sends itself.
@@ -513,13 +285,13 @@ impl Gossip {
         self.rounds.fresh(now, batch);
     }
 
-    /// The updates that wait to be sent.
+    /// The updates that gossip still sends.
     pub(crate) fn queue(&self) -> &UpdateQueue {
         &self.queue
     }
 
     pub(crate) fn is_queued(&self, topic: Topic, key: u64) -> bool {
-        self.queue.has(topic, key)
+        self.queue.has(topic, key) || self.relay.is_queued(topic, key)
     }
 
     /// Stops sending an update.
@@ -529,6 +301,7 @@ impl Gossip {
 
     pub(crate) fn withdraw_all(&mut self, topic: Topic) {
         self.queue.clear(topic);
+        self.relay.drop_unsent(topic);
     }
 
     pub(crate) fn limits(&mut self) -> &mut RateLimits {
@@ -562,93 +335,66 @@ impl Gossip {
         self.choice.refused.remove(slot);
     }
 
-    pub(crate) fn is_refusing(&self, slot: Slot, now: Time) -> bool {
-        self.choice.refused.contains(slot, now)
-    }
-
     pub(crate) fn delays(&self) -> &Delays {
         &self.delays
     }
 
-    pub(crate) fn delays_mut(&mut self) -> &mut Delays {
-        &mut self.delays
-    }
-
-    pub(crate) fn usage(&self, config: &Config) -> [Usage; 3] {
-        [
-            Usage::of("queued updates", self.queue.len(), config.queue_max * 4 + MEMBERS_MAX),
+    pub(crate) fn usage(&self, config: &Config) -> impl Iterator<Item = Usage> {
+        let own = [
+            Usage::of("queued updates", self.backlog(), config.queue_max * 5 + MEMBERS_MAX),
             Usage::of("delay topics", self.delays.counts().0, delay::TOPICS_MAX + 1),
             Usage::of("write deliveries", self.delays.counts().1, delay::WAYS_MAX),
-        ]
+        ];
+        own.into_iter().chain(self.relay.usage())
     }
 
-    /// How the update that is being handled arrived, for receipts and statistics.
-    pub(crate) fn delivery_path(
-        &self,
-        me: NodeId,
-        via: Source,
-        timestamp: Option<Hlc>,
-        now: Now,
-    ) -> Delivery {
-        let sent = self.provenance.hops_and_age(now.mono);
-        let (hops, delay) = sent.map_or((None, None), |(hops, age)| (Some(hops), Some(age)));
+    /// Records that a member record or an event was new on this node.
+    pub(crate) fn on_learned(&mut self, topic: Topic, via: Source, now: Now) {
+        let way = self.delivery(via, None, now);
+        match topic {
+            Topic::Event => self.delays.events.add(way),
+            _ => self.delays.members.add(way),
+        }
+    }
+
+    /// Records that an entry has won on this node.
+    pub(crate) fn on_entry_learned(&mut self, entry: &Entry, via: Source, now: Now) {
+        let way = self.delivery(via, Some(entry.timestamp), now);
+        if via != Source::Joining {
+            self.delays.entry(&entry.keyspace, entry.dot, way);
+        }
+    }
+
+    /// How an update has arrived, for receipts and statistics.
+    fn delivery(&mut self, via: Source, timestamp: Option<Hlc>, now: Now) -> Delivery {
+        self.relay.forwarded.earn(now.mono);
+        let (hops, delay) = via.trail(now.mono).hops_and_age(now.mono).unzip();
         match via {
-            Source::Gossip(from) if from == me => {
-                Delivery { path: Path::Own, hops: Some(0), delay: Some(Duration::ZERO) }
-            }
-            Source::Gossip(_) => Delivery { path: Path::Gossip, hops, delay },
+            Source::Own => Delivery { path: Path::Own, hops, delay },
+            Source::Gossip(..) => Delivery { path: Path::Gossip, hops, delay },
+            Source::Tree(..) => Delivery { path: Path::Tree, hops, delay },
             Source::Sync | Source::Joining => {
                 let since = |timestamp: Hlc| now.wall_ms.saturating_sub(timestamp.wall_ms());
                 let delay = timestamp.map(|timestamp| Duration::from_millis(since(timestamp)));
-                Delivery { path: Path::Sync, hops: None, delay }
+                Delivery { path: Path::Sync, hops, delay }
             }
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::alone::{Alone, addr};
-
-    fn with_peers(peers: u8) -> Alone {
-        let mut node = Alone::new(Config::lan());
-        for number in 2..2 + peers {
-            node.add_member(number);
-        }
-        node.set("k");
-        node
+fn count_copies(stats: &mut Stats, topic: Topic, copies: usize) {
+    match topic {
+        Topic::Accusation => stats.accusations_sent += copies as u64,
+        Topic::Member => stats.member_updates_sent += copies as u64,
+        Topic::State => stats.entry_updates_sent += copies as u64,
+        Topic::Event => stats.event_updates_sent += copies as u64,
     }
+}
 
-    /// Sends a packet, and returns how many entries were piggybacked on it.
-    fn piggybacked(node: &mut Alone) -> u64 {
-        let (start, before) = (node.env.begin(), node.env.stats.entry_updates_sent);
-        node.gossip().send(BytesFor::Probe, start, addr(2));
-        node.env.stats.entry_updates_sent - before
-    }
-
-    #[test]
-    fn an_update_is_retransmitted_up_to_the_limit() {
-        let mut node = with_peers(20);
-        let copies: u64 = (0..100).map(|_| piggybacked(&mut node)).sum();
-        assert_eq!(copies, u64::from(node.gossip().transmit_limit()));
-        assert!(node.gossip.queue.is_empty());
-    }
-
-    #[test]
-    fn a_node_without_peers_keeps_no_backlog() {
-        let mut node = with_peers(0);
-        node.gossip().run_round();
-        assert_eq!(piggybacked(&mut node), 0);
-    }
-
-    #[test]
-    fn a_peer_with_a_closed_port_is_replaced_at_once() {
-        let mut node = with_peers(20);
-        node.gossip().run_round();
-        let first = node.sent_to();
-        assert_eq!(first.len(), node.env.config.eager_fanout);
-        node.gossip().replace_refused(first[0]);
-        assert!(matches!(node.sent_to()[..], [other] if other != first[0]));
+fn count_mode(stats: &mut Stats, mode: Mode, bytes: usize) {
+    match mode {
+        Mode::Push => stats.bytes_mode_push += bytes as u64,
+        Mode::Pull => stats.bytes_mode_pull += bytes as u64,
+        Mode::PushPull => stats.bytes_mode_push_pull += bytes as u64,
     }
 }

@@ -156,7 +156,6 @@ impl LifecycleCx<'_> {
         while let Some(id) = self.lifecycle.joins.attempts.iter().find(late).map(|a| a.id) {
             self.give_up(id);
         }
-        self.run_arrival();
     }
 
     /// Deletes members from the disk that this process has not met within `member_retention`, so that
@@ -321,7 +320,7 @@ impl LifecycleCx<'_> {
             // Announce that this node replaces the old identity, then retry with the new
             // incarnation.
             let first = self.lifecycle.joins.may_replace_old(attempt);
-            if first && self.swim().change_own_facts(&me.tags, Some(holder)).is_ok() {
+            if first && self.swim().replace_identity(holder).is_ok() {
                 if let Some(a) = self.lifecycle.joins.get(attempt) {
                     a.pending = a.pending.saturating_sub(1);
                 }

@@ -105,6 +105,12 @@ impl LifecycleCx<'_> {
         }
     }
 
+    pub(crate) fn run_timers(&mut self) {
+        self.run_leaving();
+        self.run_joins();
+        self.run_arrival();
+    }
+
     fn gossip(&mut self) -> GossipCx<'_> {
         self.swim.gossip(self.env, self.gossip, self.replica)
     }

@@ -56,7 +56,8 @@ impl From<Applied> for Handled {
         match applied {
             Applied::Stale => Handled::Duplicate,
             Applied::Limited | Applied::Future => Handled::Refused,
-            _ => Handled::Fresh,
+            Applied::Ignored => Handled::Ignored,
+            Applied::New | Applied::Held | Applied::Staged | Applied::Full => Handled::Fresh,
         }
     }
 }
@@ -69,7 +70,7 @@ impl ReplicaCx<'_> {
         if self.is_cloned(replaced.chain([entry.dot]), context) {
             return Applied::Ignored;
         }
-        let by_gossip = matches!(via, Source::Gossip(_));
+        let by_gossip = via.is_pushed();
         // The writer may have been dropped, or the sender may have missed a garbage collection.
         // Only a sync compares the GC epochs, so it has to deliver such entries.
         let outdated = || self.replica.store.without_collected(&entry).is_some();
@@ -99,14 +100,14 @@ impl ReplicaCx<'_> {
         let known =
             if by_gossip { self.known_write(&entry.keyspace, &entry.key, entry.dot) } else { None };
         self.check_for_two_values(&entry);
-        let mut won = Vec::new();
+        let (mut won, merges) = (Vec::new(), entry.merged.is_some());
         let applied = self.replica.store.receive(entry, force, &mut |slot| won.push(slot));
         self.notify_conflicts();
         match applied {
             MergeResult::Stale => {
                 self.env.stats.entries_stale += 1;
                 if let Some(slot) = known {
-                    self.gossip().on_duplicate(Topic::State, u64::from(slot));
+                    self.gossip().on_duplicate(Topic::State, u64::from(slot), via);
                 }
             }
             MergeResult::Full => self.on_entry_refused(by_gossip),
@@ -119,6 +120,9 @@ impl ReplicaCx<'_> {
         }
         for slot in won {
             self.entry_won(slot, None, via);
+        }
+        if merges && matches!(applied, MergeResult::Won(_)) {
+            self.apply_early_deltas();
         }
         match applied {
             MergeResult::Won(_) | MergeResult::Lost { .. } => Applied::New,
@@ -205,15 +209,11 @@ impl ReplicaCx<'_> {
             self.read_modes();
         }
         self.keep_delta(slot, delta);
-        if via != Source::Joining {
-            let entry = &self.replica.store.kept(slot).entry;
-            let way =
-                self.gossip.delivery_path(self.env.id, via, Some(entry.timestamp), self.env.now);
-            self.gossip.delays_mut().entry(&entry.keyspace, entry.dot, way);
-            let writer = entry.dot.origin;
-            if via != Source::Sync || self.may_broadcast_from_sync(writer) {
-                self.broadcast_entry(slot);
-            }
+        let entry = &self.replica.store.kept(slot).entry;
+        self.gossip.on_entry_learned(entry, via, self.env.now);
+        let writer = entry.dot.origin;
+        if via.is_pushed() || via == Source::Sync && self.may_broadcast_from_sync(writer) {
+            self.broadcast_entry(slot, via);
         }
     }
 

@@ -228,7 +228,7 @@ impl ReplicaCx<'_> {
                 dot.seq += 1;
                 self.env.stats.entries_adopted += u64::from(adopted.is_some());
                 self.env.stats.values_folded += u64::from(adopted.is_none());
-                self.entry_won(slot, None, Source::Gossip(self.env.id));
+                self.entry_won(slot, None, Source::Own);
             }
         }
         dot.seq > 1

@@ -1,5 +1,7 @@
 //! Writes changes to the disk. If the disk fails, the node refuses writes but stays a member.
 
+use std::time::Duration;
+
 use crate::base::clocks::Dot;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -17,6 +19,10 @@ use crate::state::entry::Entry;
 /// so a transaction needs as much free room.
 const REWRITTEN_BYTES: usize = 256 * 1024;
 const ENTRY_HEAD_BYTES: usize = 64;
+
+/// Received entries are committed after this time, or when there are this many.
+const COMMIT_DELAY: Duration = Duration::from_millis(500);
+const COMMIT_ENTRIES: usize = 1024;
 
 /// How far the node has come after a disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,17 +158,33 @@ impl ReplicaCx<'_> {
         places.map(|place| (place, None)).chain(others).for_each(|it| journal.unsaved.postpone(it));
     }
 
-    /// Writes all changes of this step in one transaction: the entries together with the version
-    /// vectors that cover them.
+    /// Writes the changes in one transaction: the entries together with the version vectors that
+    /// cover them. Updates that others have pushed are collected for a while, unless something
+    /// waits for the disk. If a crash loses them, a sync brings them again.
     #[inline]
-    pub(crate) fn flush_disk(&mut self) {
+    pub(crate) fn flush_disk(&mut self, is_urgent: bool) {
         if !self.env.config.durable || self.env.phase == Phase::Starting {
             return;
         }
-        if !self.replica.writes.failed {
+        let (now, writes) = (self.env.now.mono, &mut self.replica.writes);
+        if writes.failed {
+            writes.commit_at = Time::NEVER;
+            if writes.recovery != Recovery::Ending {
+                self.postpone_changes();
+            }
+            return;
+        }
+        let is_urgent = is_urgent || !self.env.journal.member_changes.is_empty();
+        if is_urgent
+            || writes.commit_at <= now
+            || self.replica.store.dirty_entries() >= COMMIT_ENTRIES
+        {
+            writes.commit_at = Time::NEVER;
             self.persist_changes();
-        } else if self.replica.writes.recovery != Recovery::Ending {
-            self.postpone_changes();
+        } else if self.replica.store.is_dirty() {
+            writes.commit_at = writes.commit_at.min(now + COMMIT_DELAY);
+        } else {
+            self.persist_changes(); // the format may have changed
         }
     }
 

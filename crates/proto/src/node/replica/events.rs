@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::base::clocks::Hlc;
 use crate::dissemination::events::{Received, StoredEvent};
 use crate::dissemination::queue::Topic;
-use crate::dissemination::tree::MemberRange;
 use crate::io::{CommandError, Event, Reply, UserEvent};
 use crate::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX};
 use crate::node::env::Source;
@@ -43,7 +42,7 @@ impl ReplicaCx<'_> {
         self.replica.writes.next_event += 1;
         self.replica.writes.last_event = seq;
         self.env.stats.events_sent += 1;
-        self.apply_event(event, Source::Gossip(self.env.id));
+        self.apply_event(event, Source::Own);
         self.env.reserve_events(self.replica.writes.next_event);
         Ok(Reply::Sent { seq })
     }
@@ -60,9 +59,8 @@ impl ReplicaCx<'_> {
 
     pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) -> Applied {
         let now = self.env.now;
-        let complete = !matches!(via, Source::Gossip(_));
+        let complete = !via.is_pushed();
         let written = (event.origin, event.seq);
-        let handed = self.replica.branches.handed.take();
         if event.timestamp.is_too_far_ahead(now.wall_ms) {
             self.env.stats.entry_future += 1;
             return Applied::Future;
@@ -79,13 +77,8 @@ impl ReplicaCx<'_> {
         let due = match self.replica.events.receive(event, complete) {
             Received::Duplicate => {
                 self.env.stats.events_duplicate += 1;
-                if let Some(handed) = handed {
-                    let number = self.replica.events.number_of(written);
-                    self.on_tree_event(written, number, handed);
-                } else if let (false, Some(number)) =
-                    (complete, self.replica.events.number_of(written))
-                {
-                    self.gossip().on_duplicate(Topic::Event, number);
+                if let (false, Some(number)) = (complete, self.replica.events.number_of(written)) {
+                    self.gossip().on_duplicate(Topic::Event, number, via);
                 }
                 return Applied::Stale;
             }
@@ -100,23 +93,8 @@ impl ReplicaCx<'_> {
             self.count_write(written.0);
         }
         let number = self.replica.events.newest_number();
-        let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays_mut().events.add(way);
-        match handed {
-            Some(handed) => self.on_tree_event(written, Some(number), handed),
-            None if !self.uses_tree() && via != Source::Joining => {
-                self.gossip().broadcast(Topic::Event, number);
-            }
-            None if via == Source::Gossip(self.env.id) => {
-                self.send_along_tree(written, number, MemberRange::ALL);
-            }
-            // This event came by gossip instead of the tree, so gossip passes it on. The tree has
-            // delivered events from syncs to the others already.
-            None if matches!(via, Source::Gossip(_)) => {
-                self.gossip().broadcast(Topic::Event, number);
-            }
-            None => {}
-        }
+        self.gossip.on_learned(Topic::Event, via, now);
+        self.gossip().spread(Topic::Event, number, via);
         let applied = if due.is_empty() { Applied::Held } else { Applied::New };
         self.deliver(due);
         applied

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::dissemination::interest::Interest;
+use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::flow::budget::Traffic;
 use crate::io::{CommandError, Reply};
 use crate::limits::PREFERRED_MAX;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
+use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::updates::put_entry;
 use crate::peers::hot::{self, HotKeys, Reads};
@@ -70,7 +72,7 @@ impl ReplicaCx<'_> {
             return;
         }
         let Some(slot) = self.replica.store.slot(keyspace, key) else { return };
-        let (depth, config) = (self.gossip.queue().len(), &self.env.config);
+        let (depth, config) = (self.gossip.backlog(), &self.env.config);
         let (threshold, window) = (f64::from(config.hot_threshold), config.hot_window);
         let busy = depth > config.hot_shed;
         if !self.replica.interests.reads.read(slot, busy, threshold, window, self.env.now.mono) {
@@ -100,13 +102,20 @@ impl ReplicaCx<'_> {
         }
     }
 
-    /// Schedules a round that sends a hot key to its readers.
-    pub(crate) fn on_hot_write(&mut self, slot: EntrySlot) {
-        let now = self.env.now.mono;
-        let window = self.env.config.hot_window;
-        let on = self.env.config.gossip && self.env.config.hot_bias > 0.0;
-        if on && self.replica.interests.hot.written(slot, window, now) {
-            self.gossip.schedule_round(now, self.env.config.batch);
+    /// Sends a hot key to its readers: together with the tree, or in the next rounds of gossip.
+    pub(crate) fn on_hot_write(&mut self, slot: EntrySlot, via: Source) {
+        let (config, now, hot) =
+            (&self.env.config, self.env.now.mono, &mut self.replica.interests.hot);
+        let on = config.gossip && config.hot_bias > 0.0 && !matches!(via, Source::Tree(..));
+        if !on || !hot.written(slot, config.hot_window, now) {
+            return;
+        }
+        match self.gossip.readers_of(Topic::State, u64::from(slot)) {
+            // The tree has reached the other readers before a second group could leave.
+            Some(readers) => {
+                hot.take_first(slot, hot::share(config.hot_bias, config.eager_fanout), readers)
+            }
+            None => self.gossip.schedule_round(now, config.batch),
         }
     }
 

@@ -23,6 +23,8 @@ use crate::state::store::{EntrySlot, Kept, MergeResult};
 /// A missing base is forgotten after this many ticks. The next change may just arrive out of order
 /// again.
 const GAP_TICKS: u32 = 10;
+/// Changes that wait for their base. A further one replaces the newest.
+const EARLY_MAX: usize = 32;
 
 /// The changes that gossip sends instead of complete values, by entry.
 #[derive(Debug, Default)]
@@ -31,6 +33,8 @@ pub(crate) struct Deltas {
     /// Entries for which a change arrived without its base, each with the time from which another
     /// one makes this node fetch the complete value.
     gaps: BTreeMap<EntrySlot, Time>,
+    /// Changes from the tree that came before their base, each with the time of its arrival.
+    early: Vec<(Time, Source, EntryDelta)>,
 }
 
 /// Recent changes of one entry.
@@ -164,12 +168,35 @@ impl ReplicaCx<'_> {
         self.replica.writes.deltas.keep(slot, delta, since, now);
     }
 
+    /// Applies a change, and then those that have overtaken it on the way.
     pub(crate) fn apply_delta(
         &mut self,
         delta: EntryDelta,
         via: Source,
         from: SocketAddr,
     ) -> Applied {
+        let applied = self.apply_one_delta(delta, via, from);
+        if applied == Applied::New {
+            self.apply_early_deltas();
+        }
+        applied
+    }
+
+    /// The tree sends each change once, so one that lacks its base has to be tried again.
+    pub(super) fn apply_early_deltas(&mut self) {
+        let (now, longest) = (self.env.now.mono, self.env.config.tick * GAP_TICKS);
+        let mut early = std::mem::take(&mut self.replica.writes.deltas.early);
+        early.retain(|(at, _, delta)| {
+            now.since(*at) < longest && !self.is_unknown_writer(delta.dot.origin)
+        });
+        let mut before = usize::MAX;
+        while std::mem::replace(&mut before, early.len()) > early.len() {
+            early.retain(|(_, via, delta)| self.merge_delta(delta, *via).is_none());
+        }
+        self.replica.writes.deltas.early = early;
+    }
+
+    fn apply_one_delta(&mut self, delta: EntryDelta, via: Source, from: SocketAddr) -> Applied {
         if self.is_cloned(std::iter::empty(), Some(delta.change.upto())) {
             return Applied::Ignored;
         }
@@ -185,43 +212,50 @@ impl ReplicaCx<'_> {
         if !self.follow_clock(delta.timestamp, delta.dot.origin) {
             return Applied::Future;
         }
+        if let Some(applied) = self.merge_delta(&delta, via) {
+            return applied;
+        }
+        self.on_missing_base(&delta, via, from);
+        if matches!(via, Source::Tree(..)) {
+            let early = &mut self.replica.writes.deltas.early;
+            early.truncate(EARLY_MAX - 1);
+            early.push((self.env.now.mono, via, delta));
+        }
+        Applied::Ignored
+    }
+
+    /// Returns `None` if the base of the change is missing.
+    fn merge_delta(&mut self, delta: &EntryDelta, via: Source) -> Option<Applied> {
         let mut won = Vec::new();
-        let applied = match self.replica.store.receive_delta(&delta, &mut |slot| won.push(slot)) {
-            None => {
-                self.on_missing_base(&delta, via, from);
-                Applied::Ignored
-            }
-            Some(MergeResult::Won(_)) => {
-                self.count_write(writer);
+        let applied = match self.replica.store.receive_delta(delta, &mut |slot| won.push(slot))? {
+            MergeResult::Won(_) => {
+                self.count_write(delta.dot.origin);
                 self.env.stats.entries_applied += 1;
                 self.env.stats.deltas_applied += 1;
                 Applied::New
             }
-            Some(_) => {
+            _ => {
                 self.env.stats.entries_stale += 1;
                 if let Some(slot) = self.known_write(&delta.keyspace, &delta.key, delta.dot) {
-                    self.gossip().on_duplicate(Topic::State, u64::from(slot));
+                    self.gossip().on_duplicate(Topic::State, u64::from(slot), via);
                 }
                 Applied::Stale
             }
         };
-        let mut delta = Some(delta);
+        let mut delta = Some(delta.clone());
         for slot in won {
             // The first is the entry itself. Entries that were held back for it are sent
             // completely.
             self.entry_won(slot, delta.take(), via);
         }
-        applied
+        Some(applied)
     }
 
     /// Handles a change whose base is missing. Usually the base is on its way. If it does not
     /// arrive soon, the complete value is fetched like an announced one.
     fn on_missing_base(&mut self, delta: &EntryDelta, via: Source, from: SocketAddr) {
         self.env.stats.deltas_gapped += 1;
-        let from = match via {
-            Source::Gossip(sender) => self.swim.address_of(sender),
-            Source::Sync | Source::Joining => Some(from),
-        };
+        let from = via.sender().map_or(Some(from), |sender| self.swim.address_of(sender));
         let Some(from) = from else { return };
         let slot = self.replica.store.slot(&delta.keyspace, &delta.key);
         let tick = self.env.config.tick;
@@ -229,7 +263,7 @@ impl ReplicaCx<'_> {
             .is_none_or(|slot| self.replica.writes.deltas.is_lacking(slot, tick, self.env.now.mono))
         {
             let EntryDelta { keyspace, key, dot, .. } = delta;
-            self.advertised(&Advert { keyspace, key, dot: *dot }, from);
+            self.advertised(&Advert { keyspace, key, dot: *dot }, via, from);
         }
     }
 }

@@ -5,7 +5,7 @@
 //! | `writes`, `applying`, `events` | own writes; entries from other members; user events |
 //! | `merging`, `flags`, `policies` | values that merge; feature flags; declared policies of keyspaces |
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
-//! | `pulling`, `interest`, `tree` | keyspaces that are pulled; hot keys; events broadcast along a tree |
+//! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
 //! | `sync`, `sync_state` | decides when to sync; what a sync is waiting for |
 //! | `requests` | sends the requests of a sync and dispatches their responses |
 //! | `reconciling`, `answering` | finds the differences; answers the syncs of peers |
@@ -36,7 +36,6 @@ mod retention;
 mod scrub;
 pub(crate) mod sync;
 mod sync_state;
-mod tree;
 mod updates;
 mod writes;
 
@@ -55,7 +54,7 @@ use crate::dissemination::events::EventLog;
 use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::io::{CommandError, Conflict};
-use crate::limits::{HANDOVERS_MAX, LIVE_CHANGES_MAX};
+use crate::limits::LIVE_CHANGES_MAX;
 use crate::node::env::Env;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::collecting::GarbageCollection;
@@ -65,7 +64,6 @@ use crate::node::replica::pulling::Pulling;
 use crate::node::replica::readers::Readers;
 use crate::node::replica::scrub::Scrub;
 use crate::node::replica::sync::Syncs;
-use crate::node::replica::tree::Branches;
 use crate::node::replica::writes::Writes;
 use crate::node::swim::{Replicated, Swim};
 use crate::state::disk::{self, Recovered};
@@ -92,9 +90,8 @@ pub(crate) struct Replica {
     state_mismatch: Mismatch,
     /// Notices for the router.
     taken: Vec<(NodeId, InSync)>,
-    /// User events, and the tree along which they are broadcast.
+    /// User events.
     events: EventLog,
-    pub branches: Branches,
 }
 
 impl Replica {
@@ -131,14 +128,16 @@ impl Replica {
                 config.event_window,
                 config.events_per_origin,
             ),
-            branches: Branches::new(seed),
             store,
         }
     }
 
     #[inline]
     pub(crate) fn next_deadline(&self) -> Time {
-        self.next_timer().min(self.readers.next_deadline()).min(self.gc.next_deadline())
+        self.next_timer()
+            .min(self.readers.next_deadline())
+            .min(self.gc.next_deadline())
+            .min(self.writes.commit_at)
     }
 
     /// The earliest timer of those that do not follow changes of the state.
@@ -149,7 +148,6 @@ impl Replica {
             .min(self.flags.next_deadline())
             .min(self.store.next_expiry())
             .min(self.pulling.next_deadline())
-            .min(self.branches.tree.next_deadline())
             .min(self.writes.retry_at)
     }
 
@@ -254,7 +252,7 @@ fn quota(config: &Config) -> Quota {
 pub(crate) struct ReplicaCx<'a> {
     pub env: &'a mut Env,
     pub gossip: &'a mut Gossip,
-    pub swim: &'a mut Swim,
+    pub swim: &'a Swim,
     pub replica: &'a mut Replica,
 }
 
@@ -267,6 +265,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn run_timers(&mut self) {
         let due = self.replica.next_timer() <= self.env.now.mono;
         if due {
+            self.run_sync_timers();
             self.run_flags();
             self.expire_entries();
         }
@@ -274,7 +273,6 @@ impl ReplicaCx<'_> {
         self.run_readers();
         if due {
             self.run_pulls();
-            self.run_branches();
         }
         self.run_scrub();
         self.run_garbage_collection();
@@ -289,10 +287,10 @@ impl ReplicaCx<'_> {
         self.find_departed_writers();
     }
 
-    /// Stores what an input has changed.
+    /// Stores what an input has changed. `is_urgent` means that something may wait for the disk.
     #[inline]
-    pub(crate) fn end_input(&mut self) {
-        self.flush_disk();
+    pub(crate) fn end_input(&mut self, is_urgent: bool) {
+        self.flush_disk(is_urgent);
         if self.replica.store.live_changes().len() >= LIVE_CHANGES_MAX {
             self.update_live_set();
         }
@@ -314,12 +312,8 @@ impl ReplicaCx<'_> {
     /// never sent, so that updates from others need not be dropped. Without live peers there is no
     /// limit.
     pub(crate) fn check_backlog(&self, topic: Topic) -> Result<(), CommandError> {
-        let waiting = self.gossip.queue().never_sent(topic);
-        let handed = self.replica.branches.tree.waiting();
-        let most = if topic == Topic::Event { HANDOVERS_MAX / 2 } else { usize::MAX };
-        if waiting <= self.env.config.queue_max / 2 && handed <= most
-            || self.swim.table().live().is_empty()
-        {
+        let waiting = self.gossip.never_sent(topic);
+        if waiting <= self.env.config.queue_max / 2 || self.swim.table().live().is_empty() {
             return Ok(());
         }
         let retry_after =

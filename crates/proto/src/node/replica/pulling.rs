@@ -14,10 +14,14 @@ use crate::dissemination::queue::Topic;
 use crate::flow;
 use crate::flow::budget::Traffic;
 use crate::node::env::BytesFor;
+use crate::node::env::Source;
 use crate::node::replica::updates::put_entry;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::Replicated;
+use crate::state::delta::EntryDelta;
+use crate::state::entry::Entry;
 use crate::state::store::{EntrySlot, Store};
+use crate::wire::frame::kind;
 
 #[derive(Debug)]
 pub(crate) struct Pulling {
@@ -64,6 +68,16 @@ fn recent_dot(store: &Store, update: RecentUpdate) -> Option<Dot> {
 }
 
 impl Replica {
+    /// The mode of the keyspace, if this frame is an entry or a change of one.
+    pub(crate) fn mode_of(&self, frame: u8, body: &[u8]) -> Option<Mode> {
+        let keyspace = match frame {
+            kind::ENTRY => Entry::keyspace_in(body),
+            kind::ENTRY_DELTA => EntryDelta::keyspace_in(body),
+            _ => None,
+        };
+        keyspace.map(|keyspace| self.pulling.mode(keyspace))
+    }
+
     fn mode_of_slot(&self, key: u64) -> Mode {
         let kept = self.store.get(key as EntrySlot);
         kept.map_or(Mode::Push, |kept| self.pulling.mode(&kept.entry.keyspace))
@@ -72,21 +86,21 @@ impl Replica {
 
 impl ReplicaCx<'_> {
     /// Spreads an entry that is new on this node.
-    pub(crate) fn broadcast_entry(&mut self, slot: EntrySlot) {
+    pub(crate) fn broadcast_entry(&mut self, slot: EntrySlot, via: Source) {
         let mode = self.replica.pulling.mode(&self.replica.store.kept(slot).entry.keyspace);
         if mode.pulls() && self.env.config.gossip {
             let asked_for = flow::pull_time(&self.env.config, self.swim.table().size());
             self.replica.pulling.recent.put(
                 u64::from(slot),
-                self.gossip.provenance.without_duplicates(),
+                via.trail(self.env.now.mono).without_duplicates(),
                 self.env.now.mono + asked_for,
             );
         }
-        if self.replica.pulling.is_hot(&self.replica.store.kept(slot).entry.keyspace) {
-            self.on_hot_write(slot);
-        }
         if mode.pushes() {
-            self.gossip().broadcast(Topic::State, u64::from(slot));
+            self.gossip().spread(Topic::State, u64::from(slot), via);
+        }
+        if self.replica.pulling.is_hot(&self.replica.store.kept(slot).entry.keyspace) {
+            self.on_hot_write(slot, via);
         }
     }
 
@@ -109,7 +123,7 @@ impl ReplicaCx<'_> {
         let recent = std::mem::take(&mut self.replica.pulling.recent);
         for RecentUpdate { key, .. } in recent.iter() {
             if self.replica.store.get(key as EntrySlot).is_some() {
-                self.broadcast_entry(key as EntrySlot);
+                self.broadcast_entry(key as EntrySlot, Source::Sync);
             }
         }
         let interval = self.env.config.pull_interval;

@@ -132,8 +132,7 @@ impl ReplicaCx<'_> {
         match self.compare_state(theirs.state, summary.is_some()) {
             FingerprintState::Equal => {
                 self.replica.sync.on_equal(peer);
-                if self.gossip.queue().waiting(Topic::State) > LONG_BACKLOG && !self.is_gossip_due()
-                {
+                if self.gossip.backlog() > LONG_BACKLOG && !self.is_gossip_due() {
                     self.gossip.withdraw_all(Topic::State);
                 }
             }
@@ -530,7 +529,7 @@ impl ReplicaCx<'_> {
     }
 
     /// Fetches an entry that a peer announced because it is too large for a packet.
-    pub(crate) fn advertised(&mut self, advert: &Advert<'_>, from: SocketAddr) {
+    pub(crate) fn advertised(&mut self, advert: &Advert<'_>, via: Source, from: SocketAddr) {
         let known = self.replica.store.vector().covers(advert.dot)
             || self.env.fetches().any(|dot| dot == advert.dot);
         if known || self.env.fetches().count() >= FETCHES_MAX {
@@ -539,7 +538,7 @@ impl ReplicaCx<'_> {
         let start = self.env.begin();
         advert.put(&mut self.env.out.bytes, kind::FETCH);
         let asked = PendingRequest {
-            ask: RequestKind::Fetch { dot: advert.dot, trail: self.gossip.provenance },
+            ask: RequestKind::Fetch { dot: advert.dot, trail: via.trail(self.env.now.mono) },
             peer: None,
             addr: from,
         };

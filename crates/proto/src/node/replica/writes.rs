@@ -43,6 +43,8 @@ pub(crate) struct Writes {
     /// When to write to the disk: for the first reservation, or to retry after a failure.
     pub retry_at: Time,
     pub retry_seq: u64,
+    /// When the received entries are committed.
+    pub commit_at: Time,
     pub recovery: Recovery,
     /// The dots of failed writes. No entry has them, but other nodes may only treat them as
     /// applied after the disk has recorded that they are used.
@@ -75,6 +77,7 @@ impl Writes {
             failed: false,
             retry_at: Time::NEVER,
             retry_seq: 0,
+            commit_at: Time::NEVER,
             recovery: Recovery::Probing,
             refused: Vec::new(),
             last_causal: None,
@@ -229,6 +232,7 @@ impl ReplicaCx<'_> {
         if !self.env.config.durable {
             return self.publish(command, entries, change);
         }
+        self.flush_disk(true); // the write may build on received entries
         let mut changes: Vec<DiskChange> =
             entries.iter().map(|e| disk::entry_change(e, &self.env.key, self.env.now)).collect();
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
@@ -490,7 +494,7 @@ impl ReplicaCx<'_> {
         for entry in entries {
             let delta = change.take().and_then(|change| EntryDelta::of_write(&entry, change));
             if let MergeResult::Won(slot) = self.replica.store.apply_durable(entry) {
-                self.entry_won(slot, delta, Source::Gossip(self.env.id));
+                self.entry_won(slot, delta, Source::Own);
             }
         }
         self.notify_conflicts();

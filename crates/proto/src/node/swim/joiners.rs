@@ -66,7 +66,11 @@ impl SwimCx<'_> {
             return Ok(Some(refusal));
         }
         let is_new = !self.swim.knows(joiner);
-        self.apply_record(record, Source::Gossip(joiner));
+        self.apply_record(record, Source::stream(joiner));
+        if let Some(slot) = self.swim.table.find(joiner) {
+            let known_at = self.env.now.mono + self.swim.spread_time(&self.env.config) * 2;
+            self.gossip.on_admitted(slot, known_at);
+        }
         if is_new && self.swim.synced {
             self.list_unmet(); // the joiner has no disk that names them
         }

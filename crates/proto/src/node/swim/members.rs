@@ -13,6 +13,7 @@ use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::Zones;
 use crate::detection::message::put_accusation;
 use crate::dissemination::queue::Topic;
+use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
 use crate::limits::{
     FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX, TAGS_MAX,
@@ -143,8 +144,8 @@ impl SwimCx<'_> {
             self.swim.on_disputed_member(self.env.now.mono);
         }
         self.env.stats.updates_duplicate += 1;
-        if precedence == known && matches!(via, Source::Gossip(_)) {
-            self.gossip().on_duplicate(Topic::Member, u64::from(slot));
+        if precedence == known && via.is_pushed() {
+            self.gossip().on_duplicate(Topic::Member, u64::from(slot), via);
         }
         true
     }
@@ -189,8 +190,7 @@ impl SwimCx<'_> {
             if record.standing.is_live() && !named && self.env.phase == Phase::Running {
                 // Other members still consider the old identity alive. Announce that this one
                 // replaces it.
-                let tags = self.swim.me().tags.clone();
-                let restated = self.change_own_facts(&tags, Some(record.id));
+                let restated = self.replace_identity(record.id);
                 // If that fails, the others find out by probing: this node answers "not me" for the
                 // old identity.
                 self.env.stats.record_limit += u64::from(restated.is_err());
@@ -204,8 +204,7 @@ impl SwimCx<'_> {
             self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
         }
-        let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays_mut().members.add(way);
+        self.gossip.on_learned(Topic::Member, via, now);
         if record.standing.is_live() {
             self.env.stats.joins += 1;
             let writer = self.swim.table.id(slot);
@@ -218,7 +217,7 @@ impl SwimCx<'_> {
             }
         }
         if self.swim.broadcasts_newcomer(via) && self.may_broadcast(slot, Topic::Member) {
-            self.gossip().broadcast(Topic::Member, u64::from(slot));
+            self.gossip().broadcast(Topic::Member, u64::from(slot), via.trail(now.mono));
         }
         self.retire_superseded(slot);
     }
@@ -265,18 +264,18 @@ impl SwimCx<'_> {
                 if record.incarnation > self.swim.table.incarnation(slot) {
                     // The record may still contain newer facts of the member.
                     let alive = Precedence::new(record.incarnation, Standing::Alive, record.sum);
-                    self.install(slot, facts, alive, false);
+                    self.install(slot, facts, alive, None);
                 }
-                let fresh = matches!(via, Source::Gossip(_));
+                let fresh = via.is_pushed();
                 self.suspect_as_reported(slot, record, fresh);
                 return Handled::Fresh;
             }
             self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
         }
-        let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays_mut().members.add(way);
+        self.gossip.on_learned(Topic::Member, via, now);
         let broadcast = via != Source::Joining && self.should_broadcast(slot, precedence);
-        self.install(slot, facts, precedence, broadcast);
+        let gossips = broadcast && !matches!(via, Source::Tree(..));
+        self.install(slot, facts, precedence, gossips.then(|| via.trail(now.mono)));
         if broadcast { Handled::Fresh } else { Handled::Refused }
     }
 
@@ -298,13 +297,12 @@ impl SwimCx<'_> {
         {
             return None;
         }
-        let way = self.gossip.delivery_path(self.env.id, via, None, now);
-        self.gossip.delays_mut().members.add(way);
+        self.gossip.on_learned(Topic::Member, via, now);
         self.swim.table.raise(slot, precedence);
         if !self.may_broadcast_incarnation(slot) {
             return Some(Handled::Refused);
         }
-        self.gossip().broadcast_refutation(slot);
+        self.gossip().broadcast_refutation(slot, via.trail(now.mono));
         Some(Handled::Fresh)
     }
 
@@ -316,14 +314,14 @@ impl SwimCx<'_> {
         !rises || suspected || self.may_broadcast_incarnation(slot)
     }
 
-    /// Applies a record that has won: updates the table, notifies watchers and broadcasts it.
-    /// `facts` is `None` if they did not change.
+    /// Applies a record that has won: updates the table, and notifies watchers. With a `trail`, it
+    /// is gossiped on. `facts` is `None` if they did not change.
     pub(crate) fn install(
         &mut self,
         slot: Slot,
         facts: Option<Arc<Facts>>,
         precedence: Precedence,
-        broadcast: bool,
+        trail: Option<Provenance>,
     ) {
         let now = self.env.now.mono;
         let was = self.swim.state_before(slot);
@@ -378,11 +376,12 @@ impl SwimCx<'_> {
         if !rebutted {
             self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         }
-        match precedence.standing {
-            _ if !broadcast || damped && !self.may_broadcast(slot, Topic::Member) => {}
-            Standing::Failed => self.gossip().relay_verdict(slot),
-            _ if rebutted => self.gossip().broadcast_refutation(slot),
-            _ => self.gossip().broadcast(Topic::Member, u64::from(slot)),
+        match trail {
+            None => {}
+            _ if damped && !self.may_broadcast(slot, Topic::Member) => {}
+            _ if precedence.standing == Standing::Failed => self.gossip().relay_verdict(slot),
+            Some(trail) if rebutted => self.gossip().broadcast_refutation(slot, trail),
+            Some(trail) => self.gossip().broadcast(Topic::Member, u64::from(slot), trail),
         }
         self.retire_superseded(slot);
     }
@@ -435,10 +434,11 @@ impl SwimCx<'_> {
         self.refute(record.incarnation);
     }
 
-    /// Publishes this node's record at its current incarnation.
+    /// Gossips this node's record at its current incarnation.
     pub(crate) fn announce(&mut self, standing: Standing) {
         self.update_own_record(standing);
-        self.gossip().broadcast(Topic::Member, u64::from(ME));
+        let trail = Provenance::here(self.env.now.mono);
+        self.gossip().broadcast(Topic::Member, u64::from(ME), trail);
         self.env.reserve(self.swim.incarnation);
     }
 
@@ -449,29 +449,29 @@ impl SwimCx<'_> {
         self.swim.table.update(ME, None, precedence, self.env.now.mono, &mut self.swim.rng_probe);
     }
 
-    /// Changes this node's own facts and announces them with the next incarnation.
-    pub(crate) fn change_own_facts(
-        &mut self,
-        tags: &BTreeMap<Box<str>, Box<str>>,
-        replaces: Option<NodeId>,
-    ) -> Result<(), CommandError> {
-        let me = self.swim.me().clone();
-        let facts = own_facts(me.id, &me.name, me.addr, me.boot, me.accepted, replaces, tags)?;
-        self.announce_facts(facts)
+    /// Announces that this node replaces an older identity.
+    pub(crate) fn replace_identity(&mut self, old: NodeId) -> Result<(), CommandError> {
+        self.change_own_facts(|facts| facts.replaces = Some(old))?;
+        self.announce(Standing::Alive);
+        Ok(())
     }
 
     pub(crate) fn set_address(&mut self, addr: SocketAddr) -> Result<(), CommandError> {
-        let me = self.swim.me().clone();
-        if addr == me.addr {
+        if addr == self.swim.me().addr {
             return Ok(());
         }
-        let facts = own_facts(me.id, &me.name, addr, me.boot, me.accepted, me.replaces, &me.tags)?;
-        self.announce_facts(facts)?;
+        self.change_own_facts(|facts| facts.addr = addr)?;
+        self.announce(Standing::Alive);
         self.member_event(MemberChange::Update, ME);
         Ok(())
     }
 
-    fn announce_facts(&mut self, facts: Facts) -> Result<(), CommandError> {
+    /// Changes this node's own facts and raises its incarnation.
+    fn change_own_facts(&mut self, change: impl FnOnce(&mut Facts)) -> Result<(), CommandError> {
+        let mut me = Facts::clone(self.swim.me());
+        change(&mut me);
+        let Facts { protocol, id, addr, boot, accepted, replaces, .. } = me;
+        let facts = own_facts(protocol, id, &me.name, addr, boot, accepted, replaces, &me.tags)?;
         if self.env.incarnations_after(self.swim.incarnation) == 0 {
             return Err(CommandError::DiskFailed);
         }
@@ -486,7 +486,6 @@ impl SwimCx<'_> {
             self.env.now.mono,
             &mut self.swim.rng_probe,
         );
-        self.announce(Standing::Alive);
         Ok(())
     }
 
@@ -669,7 +668,10 @@ impl SwimCx<'_> {
         if left <= SPARE_INCARNATIONS && !corrects {
             return Err(CommandError::DiskFailed);
         }
-        self.change_own_facts(&tags, me.replaces)?;
+        self.change_own_facts(|facts| facts.tags = tags)?;
+        self.update_own_record(Standing::Alive);
+        self.gossip().publish(Topic::Member, u64::from(ME));
+        self.env.reserve(self.swim.incarnation);
         self.member_event(MemberChange::Update, ME);
         Ok(true)
     }
@@ -697,6 +699,7 @@ fn change_of(standing: Standing, was: Before, renewed: bool) -> Option<MemberCha
 }
 
 pub(crate) fn own_facts(
+    protocol: u8,
     id: NodeId,
     name: &str,
     addr: SocketAddr,
@@ -713,7 +716,8 @@ pub(crate) fn own_facts(
     if name.is_empty() || name.len() > NAME_BYTES_MAX || bytes > FACTS_BYTES_MAX {
         return Err(too_long());
     }
-    Facts::new(id, name, addr, boot, accepted, replaces, tags).map_err(|_| too_long())
+    Facts::of_version(protocol, id, name, addr, boot, accepted, replaces, tags)
+        .map_err(|_| too_long())
 }
 
 pub(crate) fn check_tags(tags: &[(String, String)], zones: &Zones) -> Result<(), CommandError> {

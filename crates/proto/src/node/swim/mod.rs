@@ -272,7 +272,7 @@ impl Swim {
         Fingerprints { members: self.table.fingerprint().low(), state: state.fingerprint() }
     }
 
-    pub(crate) fn decode_facts(&mut self, bytes: &[u8]) -> Decoded<Arc<Facts>> {
+    pub(crate) fn decode_facts(&self, bytes: &[u8]) -> Decoded<Arc<Facts>> {
         self.facts.decode(bytes)
     }
 
@@ -414,9 +414,9 @@ impl Swim {
     /// announced it, because nodes that joined there fetch such records themselves.
     pub(crate) fn broadcasts_newcomer(&self, via: Source) -> bool {
         match via {
-            Source::Joining => false,
-            Source::Gossip(from) => self.joining.admitted_by != Some(from),
-            Source::Sync => true,
+            Source::Joining | Source::Tree(..) => false,
+            Source::Gossip(from, _) => self.joining.admitted_by != Some(from),
+            Source::Sync | Source::Own => true,
         }
     }
 }
@@ -427,6 +427,7 @@ impl SwimCx<'_> {
         self.run_heartbeats();
         self.run_suspicions();
         self.run_partitions();
+        self.run_comparison();
     }
 
     pub(crate) fn fingerprints(&self) -> Fingerprints {

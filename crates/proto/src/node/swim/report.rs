@@ -78,10 +78,6 @@ impl Swim {
         self.mean_rtt
     }
 
-    pub(crate) fn measured(&mut self, slot: u32, rtt: Duration) {
-        self.table.measured(slot, rtt);
-    }
-
     pub(crate) fn local_health(&self) -> u32 {
         self.health.score()
     }

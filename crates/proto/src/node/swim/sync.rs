@@ -79,7 +79,7 @@ impl SwimCx<'_> {
     }
 
     /// Makes the comparison that `schedule_comparison` has planned.
-    pub(crate) fn run_comparison(&mut self) {
+    pub(super) fn run_comparison(&mut self) {
         if self.swim.next_comparison > self.env.now.mono {
             return;
         }

@@ -46,6 +46,7 @@ impl SwimCx<'_> {
 
     /// Does what needs no exact time.
     pub(crate) fn keep_house(&mut self) {
+        self.remove_departed();
         if self.swim.synced {
             self.list_unmet();
         }

@@ -1,4 +1,6 @@
-//! Encodes accusations and member records when gossip fills a packet.
+//! Encodes accusations and member records for gossip, and tells it the round trips.
+
+use std::time::Duration;
 
 use crate::detection::message::{Refutation, put_accusation, put_verdict};
 use crate::dissemination::queue::{Encoded, Topic};
@@ -32,5 +34,14 @@ impl Updates for Swim {
             put_record(out, precedence, &self.table.facts(slot).bytes, &none);
         }
         Encoded::Yes
+    }
+
+    /// The measured round trip or, without one, the best guess.
+    fn round_trip(&self, member: Slot) -> Option<Duration> {
+        let is_near = self.table.facts(member).zone() == self.me().zone();
+        let usual = Some(self.mean_rtt).filter(|usual| is_near && !usual.is_zero());
+        let located = || Some(self.coordinates.own()?.round_trip(&self.coordinates.of(member)?));
+        let guess = || located().map(|it| it.estimate).max(usual);
+        self.table.rtt(member).map(|(mean, _)| mean).or_else(guess)
     }
 }

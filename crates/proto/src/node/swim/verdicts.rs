@@ -224,11 +224,11 @@ impl SwimCx<'_> {
         } else if refusals > 0 && !storm {
             // This leads to a verdict within a second, and happens once per failure, because a
             // process that is gone does not refute.
-            self.gossip().broadcast(Topic::Accusation, key);
+            self.gossip().broadcast(Topic::Accusation, key, Provenance::NONE);
         } else if opened && storm {
             self.gossip().relay_accusers(slot);
         } else if refusals > 0 || opened {
-            self.gossip().relay(Topic::Accusation, key);
+            self.gossip().repeat(Topic::Accusation, key);
         } else if accusers.len() <= (self.env.config.suspicion_confirmations + 1).max(required) {
             self.gossip().relay_accusers(slot);
         }
@@ -494,7 +494,12 @@ impl SwimCx<'_> {
     pub(crate) fn refute(&mut self, incarnation: u64) {
         if self.raise_incarnation(incarnation) {
             self.update_own_record(Standing::Alive);
-            self.gossip().broadcast(Topic::Member, u64::from(ME) | REFUTATION_FLAG);
+            // Refutations do not carry their hops and age, to keep them short when there are many.
+            self.gossip().broadcast(
+                Topic::Member,
+                u64::from(ME) | REFUTATION_FLAG,
+                Provenance::NONE,
+            );
             self.env.reserve(self.swim.incarnation);
         }
     }
@@ -522,9 +527,6 @@ impl SwimCx<'_> {
         self.env.stats.refutations_own += 1;
         self.swim.health.on_suspected();
         self.swim.incarnation = next;
-        // Suspicions and refutations do not carry their hops and age, to keep them short when there
-        // are many.
-        self.gossip.provenance = Provenance::NONE;
         true
     }
 
@@ -587,7 +589,7 @@ impl SwimCx<'_> {
         assert!(slot != ME, "a node does not judge itself");
         let old = self.swim.table.precedence(slot);
         let precedence = Precedence::new(old.incarnation, standing, old.sum);
-        self.install(slot, None, precedence, true);
+        self.install(slot, None, precedence, Some(Provenance::here(self.env.now.mono)));
     }
 
     /// Other members consider this live member retired, because an operator removed it or another

@@ -1,0 +1,109 @@
+//! Dispatches the packets of the broadcast tree: their updates go to `swim` and `replica`, and then
+//! to `gossip`, which forwards them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::Node;
+use super::env::{Handled, Source};
+use super::gossip::admission::Usefulness;
+use crate::base::id::NodeId;
+use crate::dissemination::forwarded::Forwarding;
+use crate::dissemination::link::Parcel;
+use crate::dissemination::queue::Topic;
+use crate::dissemination::trail::Provenance;
+use crate::dissemination::tree::{Handover, TreeAck};
+use crate::membership::table::ME;
+use crate::wire::codec::DecodeError;
+use crate::wire::frame::{Frames, kind, put_frame};
+
+impl Node {
+    /// Handles a packet that begins with a handover, and acknowledges it.
+    pub(super) fn on_tree_packet(
+        &mut self,
+        body: &[u8],
+        sender: NodeId,
+    ) -> Result<Usefulness, DecodeError> {
+        let Some(from) = self.swim.address_of(sender) else {
+            self.env.stats.drop_unproven += 1;
+            return Ok(Usefulness::Nothing);
+        };
+        // A node that is still joining does not know all members.
+        let can_forward = self.swim.is_synced() && self.gossip().can_forward();
+        let (now, transit) = (self.env.now.mono, self.swim.one_way_delay(sender));
+        let (mut handover, mut trail, mut frame) = (None, Provenance::NONE, Vec::new());
+        let (mut usefulness, mut declined) = (Usefulness::Nothing, false);
+        for next in Frames::new(body) {
+            let (kind, body) = next?;
+            match kind {
+                kind::HANDOVER => handover = Some(Handover::decode(body)?),
+                kind::TRAIL => trail = Provenance::decode(body, now, transit)?,
+                kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT => {
+                    let trail = std::mem::replace(&mut trail, Provenance::NONE);
+                    let handled =
+                        self.apply_relayed(kind, body, Source::Tree(sender, trail), from)?;
+                    frame.clear();
+                    put_frame(&mut frame, kind, |out| out.extend_from_slice(body));
+                    let range = handover.and_then(|handover| handover.range);
+                    let forwarding = match handled {
+                        Handled::Refused => Forwarding::Declined,
+                        _ if frame.len() > Parcel::FRAME_BYTES_MAX => Forwarding::Declined,
+                        _ => {
+                            let (topic, mode) = (topic_of(kind), self.replica.mode_of(kind, body));
+                            let (frame, range) =
+                                (Arc::from(&*frame), range.filter(|_| can_forward));
+                            let parcel = Parcel { frame, trail, topic, mode, range, since: now };
+                            self.gossip().forward(parcel, handled == Handled::Fresh)
+                        }
+                    };
+                    declined |=
+                        range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
+                    if forwarding == Forwarding::Due {
+                        usefulness = Usefulness::Acknowledged;
+                    }
+                }
+                _ => self.env.stats.frame_unknown += 1,
+            }
+        }
+        if let Some(Handover { packet, .. }) = handover {
+            self.gossip().acknowledge(TreeAck { packet, declined }, from);
+        }
+        Ok(usefulness)
+    }
+
+    pub(super) fn on_tree_ack(
+        &mut self,
+        body: &[u8],
+        sender: NodeId,
+    ) -> Result<Usefulness, DecodeError> {
+        let (_, body) = Frames::new(body).next().ok_or(DecodeError::Truncated("frame"))??;
+        let ack = TreeAck::decode(body)?;
+        let slot = self.swim.slot_of(sender).filter(|&slot| slot != ME);
+        let was_expected = slot.is_some_and(|slot| self.gossip().on_tree_ack(ack, slot));
+        Ok(if was_expected { Usefulness::Acknowledged } else { Usefulness::Nothing })
+    }
+
+    fn apply_relayed(
+        &mut self,
+        kind: u8,
+        body: &[u8],
+        via: Source,
+        from: SocketAddr,
+    ) -> Result<Handled, DecodeError> {
+        let members = self.swim.table().index();
+        let handled = self.on_update_frame(kind, body, via, from)?;
+        if handled == Handled::Duplicate {
+            self.env.stats.bytes_duplicate += body.len() as u64;
+        }
+        let is_unused = kind == kind::MEMBER && self.swim.table().index() == members;
+        Ok(if is_unused && handled == Handled::Fresh { Handled::Ignored } else { handled })
+    }
+}
+
+fn topic_of(frame: u8) -> Topic {
+    match frame {
+        kind::MEMBER => Topic::Member,
+        kind::EVENT => Topic::Event,
+        _ => Topic::State,
+    }
+}
