@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Gossip, GossipCx, Update};
+use crate::base::clocks::Hlc;
 use crate::base::hash::domain;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -20,7 +21,7 @@ use crate::limits::{FORWARDED_MAX, LINK_BYTES_MAX, RELAY_BYTES_MAX};
 use crate::membership::facts::TREE_SINCE;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, Table};
-use crate::node::env::{BytesFor, Env, Usage};
+use crate::node::env::{BytesFor, Env, Source, Usage};
 use crate::peers::unheard::UnheardPeers;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::HEADER_BYTES;
@@ -201,6 +202,12 @@ impl GossipCx<'_> {
             relay.own_details.remove(&oldest);
             self.count_shed(oldest.0);
         }
+    }
+
+    /// Whether a sync has overtaken the tree, which still delivers this update to the others.
+    pub(crate) fn has_overtaken(&self, via: Source, written: Hlc) -> bool {
+        let age = || Duration::from_millis(self.env.now.wall_ms.abs_diff(written.wall_ms()));
+        via == Source::Sync && age() < self.env.config.tick && uses_tree(self.env, self.table)
     }
 
     /// Whether this node has the means to forward updates now.

@@ -211,8 +211,9 @@ impl ReplicaCx<'_> {
         self.keep_delta(slot, delta);
         let entry = &self.replica.store.kept(slot).entry;
         self.gossip.on_entry_learned(entry, via, self.env.now);
-        let writer = entry.dot.origin;
-        if via.is_pushed() || via == Source::Sync && self.may_broadcast_from_sync(writer) {
+        let (writer, written) = (entry.dot.origin, entry.timestamp);
+        let is_missed = via == Source::Sync && !self.gossip().has_overtaken(via, written);
+        if via.is_pushed() || is_missed && self.may_broadcast_from_sync(writer) {
             self.broadcast_entry(slot, via);
         }
     }

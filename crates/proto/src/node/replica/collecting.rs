@@ -516,7 +516,9 @@ impl ReplicaCx<'_> {
             return answer;
         }
         let persist = self.env.journal.persist_seq + u64::from(self.replica.store.is_dirty());
-        self.replica.writes.commit_at = self.env.now.mono;
+        if self.env.config.durable {
+            self.replica.writes.commit_at = self.env.now.mono;
+        }
         let confirmed = self.replica.gc.confirmed.iter().position(|n| n.pass == request.pass);
         let at = match confirmed {
             Some(at) => at,

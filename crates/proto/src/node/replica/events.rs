@@ -60,7 +60,7 @@ impl ReplicaCx<'_> {
     pub(crate) fn apply_event(&mut self, event: StoredEvent, via: Source) -> Applied {
         let now = self.env.now;
         let complete = !via.is_pushed();
-        let written = (event.origin, event.seq);
+        let (written, timestamp) = ((event.origin, event.seq), event.timestamp);
         if event.timestamp.is_too_far_ahead(now.wall_ms) {
             self.env.stats.entry_future += 1;
             return Applied::Future;
@@ -94,7 +94,9 @@ impl ReplicaCx<'_> {
         }
         let number = self.replica.events.newest_number();
         self.gossip.on_learned(Topic::Event, via, now);
-        self.gossip().spread(Topic::Event, number, via);
+        if !self.gossip().has_overtaken(via, timestamp) {
+            self.gossip().spread(Topic::Event, number, via);
+        }
         let applied = if due.is_empty() { Applied::Held } else { Applied::New };
         self.deliver(due);
         applied
