@@ -1,11 +1,11 @@
 //! Experiments on the virtual network and on models of gossip: scenario files, published results,
 //! questions, forecasts and reports.
-//! nothing but what is public.
 //!
 //! | module | contains |
 //! |---|---|
 //! | [`scenario`] | scenario files: reading and running them |
 //! | [`epidemic`] | models of epidemics without packets, for 10^3 to 10^8 nodes |
+//! | [`tree`] | a model of the broadcast tree, without packets |
 //! | [`paper`] | published results, reproduced |
 //! | [`question`] | experiments that answer common questions about gossip |
 //! | [`reconcile`] | the cost of syncing two replicas |
@@ -19,3 +19,4 @@ pub mod question;
 pub mod reconcile;
 pub mod report;
 pub mod scenario;
+pub mod tree;

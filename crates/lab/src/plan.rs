@@ -3,7 +3,7 @@
 //! estimate ceil(log_k N).
 //!
 //! A round depends on the timers: synchronous rounds use the chain model, jittered periods the
-//! node-by-node model, and the ticks of an agent the eager model.
+//! node-by-node model, and the ticks of an agent the model of the tree or the eager one.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tidings_sim::work::Work;
 
 use crate::epidemic::eager::Cluster;
 use crate::epidemic::{Mode, Setting, chain, jittered, stream};
+use crate::tree::{Load, Tree};
 
 /// When nodes send.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +23,7 @@ pub enum Timers<'a> {
     Synchronous(Gossip),
     /// Each node at its own time, once per interval.
     Jittered(Gossip),
-    /// Like an agent with its settings.
+    /// Like an agent with its settings: along the tree, or by gossip.
     Agent(Cluster<'a>),
 }
 
@@ -53,6 +54,8 @@ pub struct Plan {
     /// The rounds of each run, ascending.
     rounds: Vec<f64>,
     pub messages_per_node: f64,
+    /// What the nodes send, if the update goes along the tree.
+    pub tree: Option<Load>,
     round_seconds: f64,
     /// The time that the network adds to the rounds.
     extra_seconds: f64,
@@ -84,6 +87,15 @@ pub fn plan(timers: &Timers<'_>, work: &Work<'_>) -> Option<Plan> {
         .map(|sample| gossip.plan(sample, gossip.hops())),
         Timers::Agent(cluster) => {
             let tick = cluster.config.tick.as_secs_f64();
+            if let Some(tree) = Tree::of(cluster) {
+                let (rounds, loads) = sample(runs(cluster.nodes.into()), work, |rng| {
+                    let run = tree.run(rng);
+                    (run.seconds() / tick, run.load)
+                })?;
+                let load = Load::mean(&loads);
+                let plan = Plan::new(rounds, &[load.per_node.messages], tick, 0.0);
+                return Some(Plan { tree: Some(load), ..plan });
+            }
             let (rounds, messages) = sample(runs(cluster.nodes.into()), work, |rng| {
                 let run = cluster.run(rng);
                 (run.seconds / tick, run.messages_per_node)
@@ -126,12 +138,12 @@ fn runs(nodes: u64) -> usize {
     ((EFFORT / nodes.max(1)) as usize).clamp(RUNS_MIN, RUNS)
 }
 
-/// Independent runs in batches: (rounds, messages per node) of each.
-fn sample(
+/// Independent runs in batches: the rounds and the cost of each.
+fn sample<Cost: Send>(
     runs: usize,
     work: &Work<'_>,
-    run: impl Fn(&mut Rng) -> (f64, f64) + Sync,
-) -> Option<(Vec<f64>, Vec<f64>)> {
+    run: impl Fn(&mut Rng) -> (f64, Cost) + Sync,
+) -> Option<(Vec<f64>, Vec<Cost>)> {
     let batches: Vec<_> = (0..runs).step_by(64).map(|at| at..runs.min(at + 64)).collect();
     let done = work.map("planning", &batches, |batch| {
         batch.clone().map(|number| run(&mut stream(work.seed, number))).collect::<Vec<_>>()
@@ -174,6 +186,12 @@ impl Timers<'_> {
                 Bound::Typical(rounds_at(1 + 2 * u64::from(setting.fanout), setting.nodes))
             }
         }
+    }
+
+    /// The tree, if updates go along it.
+    pub fn tree(&self) -> Option<Tree<'_>> {
+        let Timers::Agent(cluster) = self else { return None };
+        Tree::of(*cluster)
     }
 
     /// The formula that the core uses too, for synchronous rounds.
@@ -233,7 +251,12 @@ impl Gossip {
 impl Plan {
     fn new(mut rounds: Vec<f64>, messages: &[f64], round_seconds: f64, extra_seconds: f64) -> Plan {
         rounds.sort_by(f64::total_cmp);
-        Plan { rounds, messages_per_node: mean(messages), round_seconds, extra_seconds }
+        Plan { rounds, messages_per_node: mean(messages), tree: None, round_seconds, extra_seconds }
+    }
+
+    /// The same plan if every run takes this much longer.
+    pub fn delayed(self, by: Duration) -> Plan {
+        Plan { extra_seconds: self.extra_seconds + by.as_secs_f64(), ..self }
     }
 
     pub fn runs(&self) -> usize {
@@ -300,6 +323,7 @@ pub fn article_verdict(fanout: u32, error: f64) -> &'static str {
 mod tests {
     use super::*;
     use tidings_proto::Config;
+    use tidings_proto::config::Broadcast;
 
     fn push(nodes: u64, fanout: u32) -> Gossip {
         let setting = Setting { mode: Mode::Push, nodes, fanout, loss: 0.0 };
@@ -333,7 +357,8 @@ mod tests {
     /// Runs with another seed exceed a stated time in at most 1 - p of the cases.
     #[test]
     fn stated_probabilities_match_observed_miss_rates() {
-        let config = Config::lan();
+        let (tree, config) =
+            (Config::lan(), Config { broadcast: Broadcast::Gossip, ..Config::lan() });
         let latency = tidings_sim::Conditions::lan().latency;
         let cluster = Cluster { nodes: 50, config: &config, latency, loss: 0.05 };
         for timers in [
@@ -341,6 +366,7 @@ mod tests {
             Timers::Synchronous(Gossip { rtt: Duration::from_millis(40), ..push(50, 1) }),
             Timers::Jittered(push(100, 3)),
             Timers::Agent(cluster),
+            Timers::Agent(Cluster { config: &tree, ..cluster }),
         ] {
             let (stated, again) = (planned(&timers, 1), planned(&timers, 2));
             for p in [0.5, 0.9, 0.99, 0.999] {
@@ -379,7 +405,7 @@ mod tests {
             plan.seconds(plan.within(0.99))
         };
         let gossip = Gossip { interval: Duration::from_millis(200), ..push(1000, 3) };
-        let config = Config::lan();
+        let config = Config { broadcast: Broadcast::Gossip, ..Config::lan() };
         let latency = tidings_sim::Conditions::lan().latency;
         let cluster = Cluster { nodes: 1000, config: &config, latency, loss: 0.0 };
         let synchronous = p99(&Timers::Synchronous(gossip));

@@ -1,4 +1,4 @@
-//! Compares the model of an agent's timers with the packet simulator at the same settings: the mean
+//! Compares the model of an agent's gossip with the packet simulator at the same settings: the mean
 //! and the 99th percentile must agree within a tenth.
 
 use std::time::Duration;
@@ -6,11 +6,16 @@ use std::time::Duration;
 use tidings_lab::epidemic::eager::Cluster;
 use tidings_lab::epidemic::stream;
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_proto::convergence::delay::{BOUNDS, HOPS_MAX, bound};
 use tidings_sim::observe::Topic;
 use tidings_sim::setup::soak;
 use tidings_sim::statistics::{Summary, quantile};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
+
+fn gossiping(profile: Config) -> Config {
+    Config { broadcast: Broadcast::Gossip, ..profile }
+}
 
 /// Seconds until all nodes of the packet simulator have a key, for keys written one at a time.
 fn packets(nodes: usize, config: &Config, loss: f64, writes: usize) -> Summary {
@@ -50,8 +55,8 @@ fn model(nodes: usize, config: &Config, loss: f64, runs: usize) -> Vec<f64> {
 #[test]
 fn means_and_tails_are_those_of_the_packet_simulator() {
     let repeats = if soak() { 10 } else { 1 };
-    let local = Config::local();
-    let lan = Config::lan();
+    let local = gossiping(Config::local());
+    let lan = gossiping(Config::lan());
     let cases: [(usize, &Config, f64, usize); 5] = [
         (50, &lan, 0.0, 2000),
         (50, &lan, 0.1, 1000),
@@ -82,7 +87,7 @@ fn means_and_tails_are_those_of_the_packet_simulator() {
 #[test]
 fn the_live_infection_curve_is_that_of_the_model() {
     let (n, writes) = (200, if soak() { 400 } else { 60 });
-    let config = Config::lan();
+    let config = gossiping(Config::lan());
     // Every way takes the same: what a single one took is not measured, only the mean of a pair.
     let latency = Latency::Constant(Duration::from_micros(700));
     let conditions = Conditions { latency, ..Conditions::lan() };

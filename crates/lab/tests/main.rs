@@ -7,3 +7,4 @@ mod questions;
 mod scenario;
 mod scuttlebutt;
 mod swim_papers;
+mod tree;

@@ -438,7 +438,11 @@ fn versions_with_the_same_packet_format_interoperate() {
     };
     let newer = mixed("\"newer\"");
     assert_eq!((newer.updates.reached, newer.groups_at_end, newer.alive_at_end), (1, 1, (12, 12)));
-    assert_ne!(newer.trace_hash, mixed("1").trace_hash);
+    let (current, older) = (mixed("1"), mixed("\"older\""));
+    assert_ne!(newer.trace_hash, current.trace_hash);
+    assert_eq!((older.updates.reached, older.groups_at_end, older.alive_at_end), (1, 1, (12, 12)));
+    let copies = (current.traffic.updates_sent, older.traffic.updates_sent);
+    assert!(copies.1 > copies.0 + 40, "a cluster with older nodes gossips: {copies:?}");
     let other = mixed("2");
     assert_eq!((other.groups_at_end, other.violations.len()), (2, 0), "{other:?}");
 }

@@ -429,8 +429,8 @@ impl Node {
         self.shared.driver_requests.send(request).await.map_err(|_| Stopped)
     }
 
-    /// Stops the node without leaving the cluster. Afterwards, its sockets are closed and its data
-    /// directory is free.
+    /// Stops the node without leaving the cluster. Afterwards, its sockets are closed, and its data
+    /// directory is free and holds what the node had received.
     pub async fn stop(&self) {
         let _ = self.shared.driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
         self.stopped().await;

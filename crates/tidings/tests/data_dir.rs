@@ -39,6 +39,31 @@ async fn a_restart_keeps_identity_and_entries_and_raises_the_incarnation() {
     }
 }
 
+/// Received writes are committed in batches, so this one is still only in memory at the stop.
+#[tokio::test]
+async fn a_stop_right_after_a_received_write_keeps_it_on_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = started(node("writer")).await;
+    let a = started(node("a").data_dir(dir.path()).join([writer.addr().to_string()])).await;
+    a.joined_within(LIMIT).await.unwrap();
+    // A write that a sync has brought is committed at once, so it would prove nothing.
+    let mut keys = (0..100).map(|number| format!("k{number}"));
+    let key = loop {
+        let key = keys.next().expect("some write arrives along the tree");
+        let dot = writer.keyspace("kv").set(&key, "v").await.unwrap().dots[0];
+        until("it arrives", || async { a.query(move |view, _| view.covers(dot)).await.unwrap() })
+            .await;
+        let way = a.query(move |view, _| view.delays().way(dot)).await.unwrap();
+        if way.is_some_and(|way| way.path == tidings::receipt::Path::Tree) {
+            break key;
+        }
+    };
+    a.stop().await;
+    writer.stop().await;
+    let stored = tidings::kv::read_directory(dir.path(), None).unwrap();
+    assert!(stored.view().entry("kv", key.as_bytes()).is_some(), "{key} is not on disk");
+}
+
 /// A node without peers cannot rule out that its directory is an older copy.
 #[tokio::test]
 async fn a_lone_node_keeps_its_identity_and_writes_under_a_new_writer() {

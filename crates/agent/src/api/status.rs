@@ -30,7 +30,10 @@ pub(crate) struct Status {
     pub(crate) tombstones: Tombstones,
     pub(crate) keyspaces: Vec<String>,
     pub(crate) fingerprints: Fingerprints,
+    /// The normal time for gossip to reach all members. The tree is faster.
     pub(crate) spread_ms: f64,
+    /// An agent of 0.2 or older reports none, and gossips.
+    pub(crate) broadcast: Option<Broadcast>,
     pub(crate) timers: Option<Timers>,
     /// `null`: the rate of gossip is as configured.
     pub(crate) pace: Option<Pace>,
@@ -98,6 +101,18 @@ pub(crate) struct Fingerprints {
     pub(crate) state: String,
 }
 
+/// How this node sends its keys, services, events and tags now.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Broadcast {
+    /// `tree`, `gossip` or `sync`, as in a trace.
+    pub(crate) path: String,
+    /// `setting`, `older_member`, `byte_budget` or `gossip_off`.
+    pub(crate) why: String,
+    /// The branches of the tree at each step, which no target for gossip changes.
+    pub(crate) branches: usize,
+}
+
 /// The timers that `tidings plan --agent` needs.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Timers {
@@ -119,7 +134,7 @@ pub(crate) struct Timers {
     pub(crate) detector: String,
 }
 
-/// The adaptive gossip rate: the target, the chosen values, and the expected result.
+/// The adaptive rate of what is gossiped: the target, the chosen values, and the expected result.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pace {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::client::Client;
 use super::flags::timeout;
 use super::{block_on, counted, plain, print_json, print_line, read_json, receipt, timestamp};
-use crate::api::status::{Pace, Protocol, Quiet, StateGroups, Status, Tombstones};
+use crate::api::status::{Broadcast, Pace, Protocol, Quiet, StateGroups, Status, Tombstones};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -54,8 +54,9 @@ fn screen(status: &Status) -> String {
         ("fingerprints", format!("members {}  state {}", fingerprints.members, fingerprints.state)),
         ("in sync", in_sync(&status.state_groups)),
         ("converged", converged(status)),
-        ("spread", format!("updates reach all nodes in about {:.0} ms", status.spread_ms)),
-        ("gossip", status.pace.as_ref().map_or("rate as configured".to_owned(), pace)),
+        ("broadcast", status.broadcast.as_ref().map_or("by gossip".to_owned(), broadcast)),
+        ("spread", spread(status)),
+        ("gossip", gossip(status)),
         ("partition", partition(status)),
         ("health", health(status)),
         ("datagrams/s", format!("{:.1} sent  {:.1} received", rates.sent, rates.received)),
@@ -89,6 +90,35 @@ fn encryption(status: &Status) -> String {
     match status.encryption.as_deref() {
         Some("plain") | None => "off".to_owned(),
         Some(key) => format!("key {key}"),
+    }
+}
+
+/// How keys, services, events and tags travel, and why.
+fn broadcast(Broadcast { path, why, branches }: &Broadcast) -> String {
+    match (path.as_str(), why.as_str()) {
+        ("tree", _) => format!("along the tree, as configured: {branches} branches at each step"),
+        (_, "setting") => format!("by {path}, as configured"),
+        (_, "older_member") => "by gossip, until no live member runs an older release".to_owned(),
+        (_, "byte_budget") => "by gossip, while bytes_per_second is running short".to_owned(),
+        (_, "gossip_off") => "only by syncs, because the setting gossip is off".to_owned(),
+        _ => format!("by {path}: {why}"),
+    }
+}
+
+fn spread(status: &Status) -> String {
+    let ms = status.spread_ms;
+    match status.broadcast.as_ref().map(|it| it.path.as_str()) {
+        Some("tree") => format!("the tree takes a few network delays, and gossip about {ms:.0} ms"),
+        Some("sync") => "syncs take several probe periods".to_owned(),
+        _ => format!("updates reach all nodes in about {ms:.0} ms"),
+    }
+}
+
+fn gossip(status: &Status) -> String {
+    let rate = status.pace.as_ref().map_or("rate as configured".to_owned(), pace);
+    match status.broadcast.as_ref().is_some_and(|it| it.path == "tree") {
+        true => format!("for membership and large values: {rate}"),
+        false => rate,
     }
 }
 
@@ -138,7 +168,8 @@ fn in_sync(StateGroups { groups, more, unheard }: &StateGroups) -> String {
     format!("{}{more}{unknown}", counted(sizes, "member"))
 }
 
-/// The probability that all nodes have all changes, from the rounds without a change.
+/// The probability that all nodes have all changes, from the rounds without a change. It is
+/// calculated for gossip, which needs more rounds than the tree.
 fn converged(status: &Status) -> String {
     let Quiet { rounds, rounds_needed, probability, likely_converged, .. } = status.quiet;
     let percent = probability * 100.0;

@@ -17,20 +17,26 @@ fn advise(flags: &[&str]) -> Value {
 fn gossip_advice_includes_a_profile_and_spread_times() {
     let advice = advise(&["--need", "membership", "--need", "config", "--nodes", "50"]);
     assert_eq!((&advice["recommendation"], &advice["profile"]), (&"gossip".into(), &"lan".into()));
-    let p99 = advice["plan"]["seconds_p99"].as_f64().unwrap();
-    assert!((0.15..0.25).contains(&p99), "a tick of the lan profile: {advice}");
+    let p99 = |advice: &Value| advice["plan"]["seconds_p99"].as_f64().unwrap();
+    assert!((0.001..0.003).contains(&p99(&advice)), "three hops along the tree: {advice}");
+    let members = advise(&["--need", "membership", "--nodes", "50"]);
+    assert!((0.15..0.25).contains(&p99(&members)), "gossip waits for a tick: {members}");
     for need in advice["needs"].as_array().unwrap() {
         assert_eq!((&need["use"], &need["refused_by_gossip"]), (&"gossip".into(), &false.into()));
         assert!(need["why"].as_str().unwrap().len() > 30 && need["see"].is_string());
     }
-    let quick = advise(&["--need", "flags", "--nodes", "50", "--staleness", "150ms"]);
+    let quick = advise(&["--need", "membership", "--nodes", "50", "--staleness", "150ms"]);
     assert_eq!(quick["profile"], "local", "where lan is too slow: {quick}");
+    let fresh = advise(&["--need", "flags", "--nodes", "50", "--staleness", "10ms"]);
+    assert_eq!(fresh["profile"], "lan", "the tree waits for no tick: {fresh}");
     let far = advise(&["--need", "flags", "--rtt", "80ms"]);
     assert_eq!(far["profile"], "wan");
     let never = advise(&["--need", "flags", "--staleness", "10ms", "--rtt", "80ms"]);
     assert_eq!((&never["recommendation"], &never["profile"]), (&"neither".into(), &Value::Null));
     let great = advise(&["--need", "membership", "--nodes", "1000000"]);
     assert!(great["plan"]["seconds_p99"].as_f64().unwrap() > 1.0, "{great}");
+    let great = advise(&["--need", "flags", "--nodes", "1000000"]);
+    assert!((0.004..0.006).contains(&p99(&great)), "eight hops: {great}");
 }
 
 #[test]

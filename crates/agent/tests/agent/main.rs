@@ -8,6 +8,7 @@ mod backup;
 mod blocking;
 #[cfg(target_os = "linux")]
 mod bounds;
+mod broadcast;
 mod catalog;
 #[cfg(target_os = "linux")]
 mod chaos;

@@ -83,6 +83,24 @@ fn timers_matter_and_are_named() {
 }
 
 #[test]
+fn agents_use_the_tree_unless_settings_or_a_large_value_rule_it_out() {
+    let of = |flags: &[&str]| plan(&[&["--nodes", "100", "--profile", "lan"], flags].concat());
+    let (tree, gossip) = (of(&[]), of(&["--broadcast", "gossip"]));
+    assert_eq!((&tree["broadcast"], &gossip["broadcast"]), (&"tree".into(), &"gossip".into()));
+    assert!(gossip.as_object().unwrap().keys().all(|key| tree.get(key).is_some()), "{tree}");
+    assert!(number(&tree, "seconds_p99") < 0.003 && number(&gossip, "seconds_p99") > 0.2);
+    assert_eq!([number(&tree, "hops"), number(&tree, "messages_per_node").round()], [3.0, 1.0]);
+    assert!((400.0..450.0).contains(&number(&tree, "bytes_per_node")), "{tree}");
+    assert_eq!(number(&tree["busiest_relay"], "messages").round(), 6.0);
+    assert!(number(&of(&["--payload", "1000"]), "bytes_per_node") > 1050.0, "with an ack");
+    assert_eq!(of(&["--payload", "5000"])["seconds_p99"], gossip["seconds_p99"]);
+    let text = String::from_utf8(run(&["plan", "--nodes", "100", "--broadcast", "tree"]).stdout);
+    let text = text.unwrap();
+    assert!(text.contains("(3 hops)") && text.contains("busiest relay sends 6."), "{text}");
+    assert!(!text.contains("rounds"), "{text}");
+}
+
+#[test]
 fn plan_uses_the_settings_of_a_running_agent() {
     let first = Agent::start("p1", &[]);
     let second = Agent::start("p2", &["--join", &first.gossip]);
@@ -97,6 +115,7 @@ fn plan_uses_the_settings_of_a_running_agent() {
     assert_eq!((&timers["gossip"], &timers["anti_entropy"]), (&true.into(), &true.into()));
     let planned = plan(&["--agent", "--http-addr", &format!("http://{}", second.http)]);
     assert_eq!([number(&planned, "nodes"), number(&planned, "seconds_interval")], [2.0, 0.1]);
+    assert_eq!(planned["broadcast"], "tree");
     let (rtt, p99) = (number(&planned, "seconds_rtt"), number(&planned, "seconds_p99"));
     assert!(rtt > 0.0 && p99 > 0.0 && p99 <= rtt, "one way: {planned}");
 }
@@ -130,10 +149,13 @@ fn the_documented_tables_match_the_output() {
             assert_eq!(cells.join(" "), printed.join(" "), "fanout {fanout}");
             held += 1;
         } else if let [profile @ ("local" | "lan" | "wan"), nodes, cells @ ..] = &cells[..] {
-            let plan = plan(&["--profile", profile, "--nodes", nodes]);
-            let keys = ["seconds_expected", "seconds_p99", "seconds_p999"];
-            let printed = keys.map(|key| format!("{:.1}", number(&plan, key) * 1e3));
-            assert_eq!(*cells, printed, "{profile} {nodes}");
+            let of = |flags: &[&str]| {
+                let plan = plan(&[&["--profile", profile, "--nodes", nodes], flags].concat());
+                ["seconds_expected", "seconds_p99"]
+                    .map(|key| format!("{:.1}", number(&plan, key) * 1e3))
+            };
+            let printed = [of(&[]), of(&["--loss", "0.05"]), of(&["--broadcast", "gossip"])];
+            assert_eq!(*cells, printed.concat(), "{profile} {nodes}");
             held += 1;
         }
     }
@@ -155,6 +177,7 @@ fn invalid_arguments_give_a_helpful_one_line_error() {
         (&["--nodes", "9", "--probability", "1"], "expected above 0, to 0.999"),
         (&["--nodes", "9", "--profile", "fast"], "expected local, lan or wan"),
         (&["--nodes", "9", "--profile", "lan", "--mode", "pull"], "--mode pull: expected push"),
+        (&["--nodes", "9", "--broadcast", "tree", "--timers", "jittered"], "--timers agent"),
         (&["--nodes", "9", "--fanout", "auto"], "expected --target DURATION with it"),
         (&["--nodes", "9", "--target", "1s"], "--target 1s: expected --fanout auto with it"),
         (

@@ -1,7 +1,7 @@
-//! Simulates how one update spreads with the timers of a real agent: it is sent to a few peers at
-//! once, then per tick until it was sent often enough, and also with every ping and ack. Later,
-//! nodes find it by comparing fingerprints. This simulates nodes and events, but no packets or
-//! state, so it is a hundred times faster than the packet simulator with the same settings.
+//! Simulates how an agent gossips one update, whatever `broadcast` says: it sends it to a few peers
+//! at once, then per tick until it was sent often enough, and also with every ping and ack.
+//! Later, nodes find it by comparing fingerprints. This simulates nodes and events, but no packets
+//! or state, so it is a hundred times faster than the packet simulator with the same settings.
 //!
 //! The cluster is idle: no node fails, and there are no other updates. Only timers and the network
 //! cause delays; a busy machine is slower. The effects of lost probes are left out (helpers, second

@@ -1,6 +1,7 @@
 //! Question 2: push, pull and push-pull compared by rounds, messages and late joiners.
 
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
@@ -80,8 +81,8 @@ fn run(work: &Work<'_>) -> Table {
             "1,000 nodes, each with one peer per round, no loss. Messages: push counts contacts \
              of informed nodes, pull those of uninformed nodes and the replies, push-pull those \
              of all nodes and the replies.",
-            "Late joiner: the core with 20 members and 20 keys. One member is cut off before the \
-             keys are written and returns long afterwards.",
+            "Late joiner: the core with broadcast = gossip, 20 members and 20 keys. One member is \
+             cut off before the keys are written and returns long afterwards.",
         ],
         rows,
     )
@@ -102,7 +103,7 @@ fn last_tenth(mode: Mode, seed: u64) -> f64 {
 
 /// How many old keys a member has that joins after gossip about them has ended.
 fn late(seed: u64, pulls: bool) -> f64 {
-    let config = Config { anti_entropy: pulls, ..Config::lan() };
+    let config = Config { broadcast: Broadcast::Gossip, anti_entropy: pulls, ..Config::lan() };
     let mut world = idle_cluster(seed, WorldConfig::default(), 20, &config);
     let late = 13;
     world.split_off([late]);

@@ -1,6 +1,7 @@
 //! Question 7: rounds and seconds for 1,000 nodes with three peers per round and 500 ms.
 
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
 
@@ -18,8 +19,8 @@ pub(super) const QUESTION: Question = Question {
     true_answer: "Push takes 8.17 rounds on average, and 9 to 10 at p99, which is up to 5 s. Only \
                   2 % of all runs are complete within 7 rounds. Push-pull takes 5.06 rounds, and 6 \
                   at p99, which is 3 s. That holds for the model: real machines lose packets and \
-                  are busy, so allow twice the p99. The core sends updates on at once and reached \
-                  1,000 members in under 1 s.",
+                  are busy, so allow twice the p99. The core sends updates on at once: it reached \
+                  1,000 members in under 1 s by gossip, and in under 0.01 s along its tree.",
     run,
 };
 
@@ -46,18 +47,19 @@ fn run(work: &Work<'_>) -> Table {
         |run: &usize| chain::run(&push, &mut stream(work.seed, *run), &mut |_| ()).rounds <= 7.0;
     let share = (0..runs).filter(in_seven).count() as f64 / runs as f64;
     rows.push(row("push: share of runs complete within 7 rounds", share, Tolerance::AtMost(0.05)));
-    let mut world = idle_cluster(work.seed, WorldConfig::default(), NODES as usize, &Config::lan());
-    let took = spread(&mut world, 0, "news", secs(10));
-    rows.push(row(
-        "the core on a LAN: seconds until all 1,000 members know",
-        took[took.len() - 1],
-        Tolerance::AtMost(1.0),
-    ));
+    for (broadcast, limit) in [(Broadcast::Gossip, 1.0), (Broadcast::Tree, 0.01)] {
+        let config = Config { broadcast, ..Config::lan() };
+        let mut world = idle_cluster(work.seed, WorldConfig::default(), NODES as usize, &config);
+        let took = spread(&mut world, 0, "news", secs(10));
+        let what = format!("the core, broadcast = {broadcast}: seconds until all 1,000 know");
+        rows.push(row(what, took[took.len() - 1], Tolerance::AtMost(limit)));
+    }
     table(
         "A thousand nodes",
-        &["Synchronous rounds, calculated by a Markov chain; and the unmodified core with its \
-           defaults on a LAN of 0.2 to 0.8 ms: every node that receives the update sends it to \
-           six peers at once, then to three per 200 ms until it was sent often enough."],
+        &["Synchronous rounds, calculated by a Markov chain; and the unmodified core on a LAN of \
+           0.2 to 0.8 ms. With gossip, every node that receives the update sends it to six peers \
+           at once, then to three per 200 ms until it was sent often enough. Along the tree, \
+           which is the default, each relay sends it once to at most six members."],
         rows,
     )
 }

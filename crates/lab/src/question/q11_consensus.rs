@@ -1,6 +1,7 @@
 //! Question 11: gossip and consensus compared: messages, busiest member, minority, locks.
 
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_proto::io::Reply;
 use tidings_sim::work::Work;
 use tidings_sim::world::WorldConfig;
@@ -32,7 +33,6 @@ fn run(work: &Work<'_>) -> Table {
     let leader = 0;
     let appended = log.append(0, leader, 1).is_ok();
     assert!(appended, "nobody is cut off");
-    let busiest = gossip_busiest(work.seed);
     let all = 2.0 * (NODES - 1) as f64;
     let mut rows = vec![
         row(
@@ -42,8 +42,13 @@ fn run(work: &Work<'_>) -> Table {
         ),
         row(
             "gossip, 500 members: messages at the busiest member per update",
-            busiest,
+            busiest(work.seed, Broadcast::Gossip),
             Tolerance::AtMost(all / 4.0),
+        ),
+        row(
+            "the same along the broadcast tree, which is the default",
+            busiest(work.seed, Broadcast::Tree),
+            Tolerance::AtMost(all / 20.0),
         ),
         row("consensus: message delays until decided, stable leader", 2.0, Tolerance::None),
     ];
@@ -64,8 +69,8 @@ fn run(work: &Work<'_>) -> Table {
         &[
             "Consensus: a Paxos log. A stable leader sends each update to all members and \
              receives an answer from each; a majority has answered after two message delays. \
-             Gossip: the core on a LAN; messages for one update, without those of an idle \
-             cluster.",
+             Gossip: the core on a LAN with broadcast = gossip; messages for one update, without \
+             those of an idle cluster.",
             "A lock needs one winner among all candidates, which only a majority can decide. So \
              the core refuses compare-and-set and locks.",
         ],
@@ -74,8 +79,9 @@ fn run(work: &Work<'_>) -> Table {
 }
 
 /// Datagrams that the busiest member sends and receives for one update, minus those while idle.
-fn gossip_busiest(seed: u64) -> f64 {
-    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &Config::lan());
+fn busiest(seed: u64, broadcast: Broadcast) -> f64 {
+    let config = Config { broadcast, ..Config::lan() };
+    let mut world = idle_cluster(seed, WorldConfig::default(), NODES, &config);
     let span = secs(2);
     let mut measure = |update: bool| -> Vec<u64> {
         let before: Vec<_> = (0..NODES).map(|h| world.traffic(h)).collect();

@@ -1,6 +1,7 @@
 //! Question 13: the benefit and the cost of a shorter gossip interval.
 
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_sim::setup::load;
 use tidings_sim::statistics::mean;
 use tidings_sim::work::Work;
@@ -19,10 +20,10 @@ pub(super) const QUESTION: Question = Question {
     true_answer: "If all nodes send in rounds, time is rounds times interval: 6 rounds (p99 of \
                   1,000 members, push-pull, 3 peers) are 3 s at 500 ms and 12 s at 2 s. A member \
                   that sends updates on at once depends less on the interval: with 4 times the \
-                  interval, the core takes under 3.5 times as long. The load per member is the \
-                  same among 30 and 300, and a cluster that is ten times larger takes less than \
-                  twice as long, so size is no reason for a longer interval. An idle core sends \
-                  only probes, so its gossip interval costs nothing.",
+                  interval, the gossip of the core takes under 3.5 times as long. The load per \
+                  member is the same among 30 and 300, and a cluster that is ten times larger \
+                  takes less than twice as long, so size is no reason for a longer interval. An \
+                  idle core sends only probes, so its gossip interval costs nothing.",
     run,
 };
 
@@ -84,9 +85,9 @@ fn run(work: &Work<'_>) -> Table {
     ];
     table(
         "The gossip interval",
-        &["The core on a LAN, which sends to one peer at once and to one per gossip interval. \
-           (With its defaults it sends to six at once, and finishes before the first interval is \
-           over.) Seconds are the mean of 12 updates."],
+        &["The core on a LAN with broadcast = gossip, which sends to one peer at once and to one \
+           per gossip interval. (By default it sends along a tree, and waits for no interval.) \
+           Seconds are the mean of 12 updates."],
         rows,
     )
 }
@@ -101,6 +102,7 @@ fn measure(seed: u64, n: usize, tick: u64, probe: u64) -> IntervalResult {
     let config = Config {
         tick: super::cluster::ms(tick),
         probe_period: super::cluster::ms(probe),
+        broadcast: Broadcast::Gossip,
         fanout: 1,
         eager_fanout: 1,
         ..Config::lan()

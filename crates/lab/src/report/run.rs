@@ -12,6 +12,7 @@ use super::number::{brief, show};
 use crate::epidemic::eager::Cluster;
 use crate::scenario::Scenario;
 use crate::scenario::outcome::{Outcome, Quantiles, Sample, UpdateSpread};
+use crate::tree::Tree;
 
 /// Updates shown in one chart.
 const CURVES_MAX: usize = 6;
@@ -141,7 +142,7 @@ fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<PageSection> {
     let model = model(scenario, outcome);
     let note = match &model {
         Some(_) => "Dashed: a model of the same timers in an idle cluster.",
-        None => "There is no model for scenarios with regions, high loss or different settings.",
+        None => "There is no model for scenarios with regions, zones or different settings.",
     };
     series.extend(model);
     let infection = Chart {
@@ -180,7 +181,8 @@ fn spreads(scenario: &Scenario, outcome: &Outcome) -> Option<PageSection> {
 fn model(scenario: &Scenario, outcome: &Outcome) -> Option<Series> {
     let members = &scenario.node_specs.members;
     let config = &members[0].config;
-    if scenario.map.is_some() || members.iter().any(|m| m.config != *config) {
+    let has_zones = members.iter().flat_map(|m| &m.tags).any(|(key, _)| key == "zone");
+    if scenario.map.is_some() || has_zones || members.iter().any(|m| m.config != *config) {
         return None;
     }
     let cluster = Cluster {
@@ -191,7 +193,10 @@ fn model(scenario: &Scenario, outcome: &Outcome) -> Option<Series> {
     };
     cluster.check().ok()?;
     let mut rng = Rng::fork(&Rng::from_u64(outcome.summary.seed).bytes32(), "report model");
-    let times = cluster.infection(MODEL_RUNS, &mut rng);
+    let times = match Tree::of(cluster) {
+        Some(tree) => tree.infection(MODEL_RUNS, &mut rng),
+        None => cluster.infection(MODEL_RUNS, &mut rng),
+    };
     let share = |known: usize| known as f64 / times.len() as f64;
     let step = times.len().div_ceil(200).max(1);
     let shown = (0..times.len()).filter(|i| i % step == 0 || i + 1 == times.len());

@@ -507,6 +507,11 @@ impl<'a> View<'a> {
         uses_tree(&self.node.env, self.node.swim.table())
     }
 
+    /// Whether the byte budget is so low that this node gossips its updates and relays none.
+    pub fn is_budget_short(&self) -> bool {
+        self.node.gossip.is_budget_short()
+    }
+
     pub fn queued_updates(&self) -> usize {
         self.node.gossip.backlog()
     }

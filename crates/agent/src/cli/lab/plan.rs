@@ -10,8 +10,9 @@ use tidings_lab::epidemic::{FANOUT_MAX, LOSS_MAX, Mode, NODES_MAX, Setting};
 use tidings_lab::plan::{
     self, Bound, FANOUT_PROPOSED_MAX, Gossip, Plan, Timers, article_rounds, article_verdict,
 };
+use tidings_lab::tree::{Load, MESSAGE_BYTES_MAX, Sent, Tree, USUAL_MESSAGE_BYTES};
 use tidings_proto::Config;
-use tidings_proto::config::Detector;
+use tidings_proto::config::{Broadcast, Detector};
 use tidings_proto::flow::Healing;
 use tidings_settings::duration;
 use tidings_sim::Latency;
@@ -19,7 +20,7 @@ use tidings_sim::work::Work;
 
 use crate::api::status::Status;
 use crate::cli::client::Client;
-use crate::cli::{block_on, print_line, read_json, table};
+use crate::cli::{block_on, counted, print_line, read_json, table};
 use crate::config;
 use crate::config::flags::Agent;
 use crate::failure::Failure;
@@ -48,9 +49,13 @@ pub(crate) struct Flags {
     /// push, pull or push-pull [default: push-pull; an agent pushes].
     #[arg(long, value_name = "MODE")]
     mode: Option<Mode>,
-    /// When nodes send [default: synchronous; agent with --profile, --config or --agent].
+    /// When nodes send [default: synchronous; agent with --broadcast, --profile, --config or
+    /// --agent].
     #[arg(long, value_name = "TIMERS")]
     timers: Option<Kind>,
+    /// How agents send the update: tree or gossip [default: the agent's setting].
+    #[arg(long, value_name = "WAY", value_parser = broadcast)]
+    broadcast: Option<Broadcast>,
     /// Round-trip time of the network [default: 0; for an agent: the time that it measured, or
     /// 200us, 1ms or 100ms by profile].
     #[arg(long, value_name = "DURATION", value_parser = any_duration)]
@@ -58,7 +63,8 @@ pub(crate) struct Flags {
     /// Safety margin: multiply the 99th percentile by this factor.
     #[arg(long, value_name = "FACTOR", default_value = "2", value_parser = margin)]
     margin: f64,
-    /// Size of a message with headers; adds the bytes per node to the output.
+    /// Size of a message with headers; adds the bytes per node to the output [default for the
+    /// tree: a message with a value of 200 bytes].
     #[arg(long, value_name = "BYTES")]
     payload: Option<u32>,
     /// Also print the time in which all nodes know the update with this probability.
@@ -93,7 +99,7 @@ enum Kind {
     Synchronous,
     /// Each node once per interval, at its own time.
     Jittered,
-    /// Like a Tidings agent: at once to a few peers, then per tick.
+    /// Like a Tidings agent: along the tree, or at once to a few peers and then per tick.
     Agent,
 }
 
@@ -154,7 +160,9 @@ fn source(agent: Result<Client, Failure>, flags: &Flags) -> Result<Option<Source
         let json = block_on(async { agent?.get("/v1/tidings/status").await })?;
         return reported(&read_json(&json)?).map(Some);
     }
-    if flags.profile.is_none() && flags.config.is_none() && flags.timers != Some(Kind::Agent) {
+    let names_agents =
+        flags.profile.is_some() || flags.config.is_some() || flags.broadcast.is_some();
+    if !names_agents && flags.timers != Some(Kind::Agent) {
         return Ok(None);
     }
     let agent =
@@ -182,11 +190,13 @@ fn reported(status: &Status) -> Result<Source, Failure> {
         Duration::try_from_secs_f64(ms / 1000.0)
             .map_err(|_| Failure::Failed(format!("the agent reports {ms} ms: expected a time")))
     };
+    let tree = status.broadcast.as_ref().filter(|it| it.path == "tree");
     let config = Config {
+        broadcast: if tree.is_some() { Broadcast::Tree } else { Broadcast::Gossip },
         tick: millis(timers.tick_ms)?,
         batch: millis(timers.batch_ms)?,
         fanout: timers.fanout,
-        eager_fanout: timers.eager_fanout,
+        eager_fanout: tree.map_or(timers.eager_fanout, |tree| tree.branches),
         transmit_factor: timers.transmit_factor,
         probe_period: millis(timers.probe_period_ms)?,
         probe_timeout: millis(timers.probe_timeout_ms)?,
@@ -213,6 +223,9 @@ fn ask(flags: &Flags, source: Option<Source>) -> Result<Parameters, Failure> {
         }
         (mode, _) => mode.unwrap_or(Mode::PushPull),
     };
+    if let Some(broadcast) = flags.broadcast.filter(|_| kind != Kind::Agent) {
+        return Err(Failure::Misuse(format!("--broadcast {broadcast}: expected --timers agent")));
+    }
     match (flags.fanout, flags.target) {
         (Some(Fanout::Auto), None) => {
             let text = "--fanout auto: expected --target DURATION with it".to_owned();
@@ -238,6 +251,10 @@ fn ask(flags: &Flags, source: Option<Source>) -> Result<Parameters, Failure> {
     if let Some(Fanout::Fixed(fanout)) = flags.fanout {
         config.fanout = fanout as usize;
     }
+    config.broadcast = match flags.payload {
+        Some(bytes) if bytes > MESSAGE_BYTES_MAX => Broadcast::Gossip,
+        _ => flags.broadcast.unwrap_or(config.broadcast),
+    };
     config.tick = flags.interval.unwrap_or(config.tick);
     let nodes = flags.nodes.or(nodes).unwrap_or(1);
     Ok(Parameters { kind, mode, nodes, rtt: flags.rtt.unwrap_or(rtt), config })
@@ -300,7 +317,7 @@ fn as_json(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &P
         "fanout": parameters.fanout(),
         "loss": flags.loss,
         "timers": parameters.kind.as_str(),
-        "model": model(parameters, plan),
+        "model": model(parameters, timers, plan),
         "runs": plan.runs(),
         "seconds_interval": parameters.config.tick.as_secs_f64(),
         "seconds_rtt": parameters.rtt.as_secs_f64(),
@@ -324,11 +341,24 @@ fn as_json(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &P
     });
     if parameters.kind == Kind::Agent {
         json["eager_fanout"] = json!(parameters.config.eager_fanout);
+        json["broadcast"] = json!(if plan.tree.is_some() { "tree" } else { "gossip" });
         let healing = parameters.healing();
         json["seconds_equal_within"] = json!(healing.map(|h| h.total().as_secs_f64()));
         let part = |(name, time): (&str, Duration)| (name.to_owned(), json!(time.as_secs_f64()));
         json["seconds_equal_parts"] =
             healing.map_or(Value::Null, |h| h.parts().into_iter().map(part).collect());
+    }
+    if let Some((tree, Load { per_node, busiest_relay })) = timers.tree().zip(plan.tree) {
+        let payload = flags.payload.unwrap_or(USUAL_MESSAGE_BYTES);
+        json["hops"] = json!(tree.hops());
+        json["payload"] = json!(payload);
+        json["acks_per_node"] = json!(per_node.acks);
+        json["bytes_per_node"] = json!(per_node.bytes(payload));
+        json["busiest_relay"] = json!({
+            "messages": busiest_relay.messages,
+            "acks": busiest_relay.acks,
+            "bytes": busiest_relay.bytes(payload),
+        });
     }
     if let Some(forecast) = timers.mean_field() {
         json["mean_field"] = json!({
@@ -352,7 +382,7 @@ fn as_text(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &P
         vec![what.to_owned(), figure(rounds), show(plan.seconds(rounds)), note]
     };
     let mut rows = Vec::new();
-    if let (Some(rounds), is) = bound(timers) {
+    if let ((Some(rounds), is), None) = (bound(timers), plan.tree) {
         rows.push(line("lower bound", f64::from(rounds), is.to_owned()));
     }
     rows.push(line("mean", plan.expected(), String::new()));
@@ -374,24 +404,47 @@ fn as_text(flags: &Flags, parameters: &Parameters, timers: &Timers<'_>, plan: &P
         let note = format!("the mean by a formula; its p99 is {}", forecast.quantile(0.99));
         rows.push(line("mean field", forecast.expected(), note));
     }
-    let article = article_rounds(parameters.nodes, parameters.fanout());
-    let error = article as f64 - plan.expected();
-    let formula = if parameters.fanout() <= 1 { "N - 1" } else { "ceil(log_k N)" };
-    let verdict = article_verdict(parameters.fanout(), error);
-    let note = format!("{formula}: {verdict}, off by {}", figure(error));
-    rows.push(line("estimate", article as f64, note));
-    let bytes = flags.payload.map_or_else(String::new, |bytes| {
-        format!(", {:.0} bytes", plan.messages_per_node * f64::from(bytes))
-    });
+    let times = if plan.tree.is_some() {
+        rows.iter_mut().for_each(|row| _ = row.remove(1)); // the tree has no rounds
+        table(&["", "time", ""], rows)
+    } else {
+        let article = article_rounds(parameters.nodes, parameters.fanout());
+        let error = article as f64 - plan.expected();
+        let formula = if parameters.fanout() <= 1 { "N - 1" } else { "ceil(log_k N)" };
+        let verdict = article_verdict(parameters.fanout(), error);
+        let note = format!("{formula}: {verdict}, off by {}", figure(error));
+        rows.push(line("estimate", article as f64, note));
+        table(&["", "rounds", "time", ""], rows)
+    };
     format!(
-        "{}\n\n{}\n\nWait {} before you rely on an update ({} times p99). No time is guaranteed.\n\
-         Cost until then: {:.1} messages{bytes} per node.",
-        model(parameters, plan),
-        table(&["", "rounds", "time", ""], rows),
+        "{}\n\n{times}\n\nWait {} before you rely on an update ({} times p99). No time is guaranteed.\n\
+         {}",
+        model(parameters, timers, plan),
         show(flags.margin * plan.seconds(plan.within(0.99))),
         flags.margin,
-        plan.messages_per_node,
+        cost(flags.payload, plan),
     ) + &after_faults(parameters)
+}
+
+fn cost(payload: Option<u32>, plan: &Plan) -> String {
+    let Some(Load { per_node, busiest_relay }) = plan.tree else {
+        let messages = plan.messages_per_node;
+        let bytes = payload.map(|bytes| format!(", {:.0} bytes", messages * f64::from(bytes)));
+        let bytes = bytes.unwrap_or_default();
+        return format!("Cost until then: {messages:.1} messages{bytes} per node.");
+    };
+    let size = payload.map_or("a value of 200".to_owned(), |it| format!("a message of {it}"));
+    let sent = |sent: Sent| {
+        let (Sent { messages, acks }, bytes) =
+            (sent, sent.bytes(payload.unwrap_or(USUAL_MESSAGE_BYTES)));
+        format!("{messages:.1} messages and {acks:.1} acknowledgements, {bytes:.0} bytes")
+    };
+    format!(
+        "For {size} bytes, the average node sends {}.\nThe busiest relay sends {}.\n\
+         Joins, failures and large values are gossiped: see --broadcast gossip.",
+        sent(per_node),
+        sent(busiest_relay)
+    )
 }
 
 /// The longest time to repair all differences after faults, which depends on the agent's settings.
@@ -410,10 +463,14 @@ fn after_faults(parameters: &Parameters) -> String {
 }
 
 /// Describes the simulation in one line.
-fn model(parameters: &Parameters, plan: &Plan) -> String {
+fn model(parameters: &Parameters, timers: &Timers<'_>, plan: &Plan) -> String {
     let (nodes, fanout) = (parameters.nodes, parameters.fanout());
     let (mode, interval) = (parameters.mode.as_str(), duration::show(parameters.config.tick));
-    let how = match parameters.kind {
+    let along = |tree: Tree<'_>| {
+        let hops = counted(tree.hops(), "hop");
+        format!("agents that send along a tree with {} branches at each step ({hops})", tree.ways())
+    };
+    let how = timers.tree().map(along).unwrap_or_else(|| match parameters.kind {
         Kind::Synchronous => {
             format!("{mode} with fanout {fanout} in synchronous rounds of {interval}")
         }
@@ -421,11 +478,11 @@ fn model(parameters: &Parameters, plan: &Plan) -> String {
             format!("{mode} with fanout {fanout} every {interval}, each node at its own time")
         }
         Kind::Agent => format!(
-            "agents that send to {} peers at once and to {fanout} per tick of {interval} \
+            "agents that gossip to {} peers at once and to {fanout} per tick of {interval} \
              (1 round = 1 tick)",
             parameters.config.eager_fanout
         ),
-    };
+    });
     let rtt = duration::show(parameters.rtt);
     format!("{nodes} nodes, {how}; round trip {rtt}; {} runs", plan.runs())
 }
@@ -467,6 +524,10 @@ fn fanout(text: &str) -> Result<Fanout, String> {
     let fits = |k: &u32| (1..=FANOUT_MAX).contains(k);
     let fixed = text.parse().ok().filter(fits).map(Fanout::Fixed);
     fixed.ok_or_else(|| format!("expected 1 to {FANOUT_MAX}, or auto"))
+}
+
+fn broadcast(text: &str) -> Result<Broadcast, String> {
+    text.parse().map_err(|()| "expected tree or gossip".to_owned())
 }
 
 fn loss(text: &str) -> Result<f64, String> {

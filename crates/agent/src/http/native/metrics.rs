@@ -69,7 +69,7 @@ fn gauges(view: &View<'_>) -> Vec<Gauge> {
         ),
         (
             "tidings_spread_seconds",
-            "Time in which an update should reach every member.",
+            "Time in which an update should reach every member, even by gossip.",
             view.spread_time().as_secs_f64(),
         ),
         ("tidings_synced", "1 while this node is synced with its cluster.", yes(view.synced())),
@@ -201,7 +201,7 @@ impl Page {
     /// Delays from a write to its arrival here, and the number of members that forwarded it.
     fn histograms(&mut self, topics: &[(String, TopicDelays)]) {
         let name = "tidings_convergence_seconds";
-        let help = "Time from a write to its arrival here, by gossip or by a sync.";
+        let help = "Time from a write to its arrival here; path gossip includes the tree.";
         self.header(name, "histogram", help);
         for (topic, known) in topics {
             for (path, histogram) in [("gossip", &known.gossip), ("sync", &known.syncs)] {

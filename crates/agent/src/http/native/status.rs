@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use tidings::config::Broadcast;
+use tidings::receipt::Path;
 use tidings::stats::Stats;
 use tidings::{Config, Members, Status};
 use tidings_proto::View;
@@ -85,6 +87,7 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
             state: format!("{state:032x}"),
         },
         spread_ms: millis(view.spread_time()),
+        broadcast: Some(broadcast(view)),
         timers: Some(timers(view.config())),
         pace: view.pace_status().map(|paced| pace(&paced, view.settings())),
         rtt: round_trips(view.round_trips().collect()),
@@ -108,6 +111,19 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
 fn protocol(members: &Members) -> api::Protocol {
     let older = members.iter().filter(|m| m.status != Status::Left && m.protocol < PROTOCOL);
     api::Protocol { cluster: members.protocol(), own: PROTOCOL, older_members: older.count() }
+}
+
+fn broadcast(view: &View<'_>) -> api::Broadcast {
+    let settings = view.settings();
+    let (path, why) = match settings.broadcast {
+        _ if !settings.gossip => (Path::Sync, "gossip_off"),
+        Broadcast::Gossip => (Path::Gossip, "setting"),
+        _ if !view.uses_tree() => (Path::Gossip, "older_member"),
+        _ if view.is_budget_short() => (Path::Gossip, "byte_budget"),
+        _ => (Path::Tree, "setting"),
+    };
+    let branches = settings.eager_fanout.max(2);
+    api::Broadcast { path: path.as_str().to_owned(), why: why.to_owned(), branches }
 }
 
 fn pace(PaceStatus { pace, load, outlook }: &PaceStatus, wanted: &Config) -> api::Pace {

@@ -45,6 +45,10 @@ impl Gossip {
         self.pace.budget.refill(now);
     }
 
+    pub(crate) fn is_budget_short(&self) -> bool {
+        !self.pace.budget.has_reserve()
+    }
+
     pub(crate) fn budget_allows(&self, class: Traffic) -> bool {
         self.pace.budget.allows(class)
     }

@@ -9,8 +9,10 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde_json::json;
 use tidings_lab::epidemic::{Mode, NODES_MAX, Setting};
-use tidings_lab::plan::{Gossip, NODE_BY_NODE_MAX, Plan, Timers};
+use tidings_lab::plan::{Gossip, NODE_BY_NODE_MAX, Plan, Timers, plan};
+use tidings_lab::tree::Tree;
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_settings::duration;
 use tidings_sim::work::Work;
 
@@ -20,6 +22,9 @@ use self::rules::{
 use super::plan::cluster;
 use crate::cli::{print, print_line};
 use crate::failure::Failure;
+
+/// From this round trip on, a network spans several data centres.
+const FAR: Duration = Duration::from_millis(20);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -60,6 +65,7 @@ pub(crate) struct Flags {
 /// A profile and its calculated spread times.
 struct ProfileEstimate {
     profile: &'static str,
+    broadcast: Broadcast,
     plan: Plan,
 }
 
@@ -85,12 +91,16 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     requirements.needs.dedup();
     let mut advice = rules::advise(&requirements);
     let gossips = |advice: &Advice| advice.needs.iter().any(|v| v.means == Mechanism::Gossip);
-    let mut offer = gossips(&advice).then(|| offer(flags));
+    let mut offer = gossips(&advice).then(|| offer(flags, broadcast(&advice)));
     if let (Some(offer), Some(most)) = (&offer, flags.staleness) {
         requirements.staleness = Some((most.as_secs_f64(), offer.p99()));
         advice = rules::advise(&requirements);
     }
     offer = offer.filter(|_| gossips(&advice));
+    // If the data would be too old, only the needs for membership remain.
+    if offer.as_ref().is_some_and(|it| it.broadcast != broadcast(&advice)) {
+        offer = Some(self::offer(flags, broadcast(&advice)));
+    }
     match flags.json {
         true => print_line(&as_json(flags, &advice, offer.as_ref()).to_string()),
         false => print_line(&as_text(flags, &advice, offer.as_ref())),
@@ -103,16 +113,21 @@ impl ProfileEstimate {
     }
 }
 
+/// Data goes along the tree. Changes of membership are always gossiped.
+fn broadcast(advice: &Advice) -> Broadcast {
+    let mut served = advice.needs.iter().filter(|it| it.means == Mechanism::Gossip);
+    if served.any(|it| rules::is_data(it.need)) { Broadcast::Tree } else { Broadcast::Gossip }
+}
+
 /// The profile for this network, or a faster one if its spread time is too long.
-fn offer(flags: &Flags) -> ProfileEstimate {
-    let far = flags.rtt >= Duration::from_millis(20);
-    let profiles: &[(&'static str, Config)] = match far {
+fn offer(flags: &Flags, broadcast: Broadcast) -> ProfileEstimate {
+    let profiles: &[(&'static str, Config)] = match flags.rtt >= FAR {
         true => &[("wan", Config::wan())],
         false => &[("lan", Config::lan()), ("local", Config::local())],
     };
     let offers = profiles.iter().map(|(profile, config)| {
-        let plan = tidings_lab::plan::plan(&timers(flags, config), &Work::quiet(1));
-        ProfileEstimate { profile, plan: plan.expect("nothing stops this work") }
+        let plan = estimate(flags, &Config { broadcast, ..config.clone() });
+        ProfileEstimate { profile, broadcast, plan }
     });
     let enough =
         |offer: &ProfileEstimate| flags.staleness.is_none_or(|s| offer.p99() <= s.as_secs_f64());
@@ -127,22 +142,29 @@ fn offer(flags: &Flags) -> ProfileEstimate {
     best.expect("there is a profile for every network")
 }
 
-/// The timers of an agent. For clusters that are too large for this simulation, synchronous rounds,
-/// which are slower.
-fn timers<'a>(flags: &Flags, config: &'a Config) -> Timers<'a> {
+/// Simulates agents. For clusters that are too large for that, the tree gets further hops of the
+/// longest delay, and gossip gets synchronous rounds. Both are slower than agents.
+fn estimate(flags: &Flags, config: &Config) -> Plan {
     let Flags { nodes, rtt, .. } = *flags;
+    let plan = |timers| plan(&timers, &Work::quiet(1)).expect("nothing stops this work");
+    let agents = |nodes| cluster(nodes, config, rtt, 0.0);
     if nodes <= NODE_BY_NODE_MAX {
-        return Timers::Agent(cluster(nodes, config, rtt, 0.0));
+        return plan(Timers::Agent(agents(nodes)));
+    }
+    if let Some((whole, part)) = Tree::of(agents(nodes)).zip(Tree::of(agents(NODE_BY_NODE_MAX))) {
+        let further = rtt * 3 / 4 * (whole.hops() - part.hops());
+        return plan(Timers::Agent(agents(NODE_BY_NODE_MAX))).delayed(further);
     }
     let setting = Setting { mode: Mode::Push, nodes, fanout: config.fanout as u32, loss: 0.0 };
-    Timers::Synchronous(Gossip { setting, interval: config.tick, rtt })
+    plan(Timers::Synchronous(Gossip { setting, interval: config.tick, rtt }))
 }
 
 fn as_json(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> serde_json::Value {
     let mut json = json!(advice);
     json["nodes"] = json!(flags.nodes);
     json["profile"] = json!(offer.map(|o| o.profile));
-    json["plan"] = json!(offer.map(|ProfileEstimate { plan, .. }| json!({
+    json["plan"] = json!(offer.map(|ProfileEstimate { plan, broadcast, .. }| json!({
+        "broadcast": broadcast.to_string(),
         "seconds_expected": plan.seconds(plan.expected()),
         "seconds_p50": plan.seconds(plan.median()),
         "seconds_p99": plan.seconds(plan.within(0.99)),
@@ -177,12 +199,16 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         lines.push(String::new());
         lines.extend(advice.reasons.iter().cloned());
     }
-    if let Some(ProfileEstimate { profile, plan }) = offer {
+    if let Some(ProfileEstimate { profile, broadcast, plan }) = offer {
+        let update = match broadcast {
+            Broadcast::Tree => "a write or an event",
+            _ => "a change of membership",
+        };
         let rtt = duration::show(flags.rtt);
         lines.push(String::new());
         lines.push(format!(
             "Start agents with --profile {profile} (see docs/operating/tuning.md). With {} \
-             nodes and {rtt} round trip, an update reaches all nodes within",
+             nodes and {rtt} round trip, {update} reaches all nodes within",
             flags.nodes
         ));
         for (share, rounds) in [
@@ -192,8 +218,14 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         ] {
             lines.push(format!("  {:>8.1} ms  {share}", plan.seconds(rounds) * 1e3));
         }
+        if flags.rtt >= FAR && *broadcast == Broadcast::Tree {
+            let zones = "Give each agent a tag zone, so that an update enters each region once.";
+            let loss = "If these links lose packets, broadcast = \"gossip\" can be faster.";
+            lines.extend([zones, loss].map(str::to_owned));
+        }
         lines.push(format!(
-            "Details: tidings plan --nodes {} --profile {profile} --rtt {rtt}",
+            "Details: tidings plan --nodes {} --profile {profile} --rtt {rtt} --broadcast \
+             {broadcast}",
             flags.nodes
         ));
     }

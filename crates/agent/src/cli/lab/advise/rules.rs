@@ -298,7 +298,7 @@ fn decide(need: Need, asked: &Requirements) -> Verdict {
 
 /// Whether a need is about data. Membership and failure detection depend on timeouts, even with
 /// consensus, so they are never linearizable.
-fn is_data(need: Need) -> bool {
+pub(super) fn is_data(need: Need) -> bool {
     !matches!(need, Need::Membership | Need::FailureDetection)
 }
 
