@@ -415,12 +415,20 @@ fn network_faults_affect_the_results() {
 fn distance_adds_latency_and_nodes_can_be_selected_by_region() {
     let map = "[[network.region]]\nname = \"eu\"\nat = [50.1, 8.7]\n[[network.region]]\nname = \"us\"\nat = [39.0, -77.5]\n";
     let write = "[[at]]\nt = \"5s\"\nwrite = \"k\"\nby = \"region eu\"\n";
-    let light = twelve(&format!("{map}{write}"));
+    let light = twelve(&format!("[settings]\nbroadcast = \"gossip\"\n{map}{write}"));
     let spread = &light.spreads[0];
     // 46 ms of fibre between the two: half of the nodes know at once, the rest after one or two
     // ways over the sea.
     assert!(spread.curve[4].0 < 0.02 && spread.curve[6].0 > 0.046, "{spread:?}");
     assert!(spread.seconds.is_some_and(|s| (0.046..0.15).contains(&s)), "{spread:?}");
+    // With zones, the tree crosses the sea once.
+    let group =
+        |it| format!("[[nodes]]\nname = {it}\ncount = 6\nregion = {it}\ntags.zone = {it}\n");
+    let groups = ["\"eu\"", "\"us\""].map(group).concat();
+    let zoned = run(&format!("duration = \"10s\"\n{groups}{map}{write}"));
+    let spread = &zoned.spreads[0];
+    assert!(spread.curve[5].0 < 0.02 && spread.curve[6].0 > 0.046, "{spread:?}");
+    assert!(spread.seconds.is_some_and(|s| s < 0.06), "{spread:?}");
     let given = format!("[network.one_way]\n\"us eu\" = \"300ms\"\n{map}{write}");
     assert!(twelve(&given).spreads[0].seconds.is_some_and(|s| s > 0.3));
     let apart = twelve(&format!("{map}[[at]]\nt = \"5s\"\nsplit = \"region us\"\n")).summary;
