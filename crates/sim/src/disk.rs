@@ -14,6 +14,7 @@ pub struct Disk {
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
     queue: VecDeque<Persist>,
     last_done: Time,
+    transactions: u64,
     /// While this is set, all writes fail.
     pub failing: bool,
     pub latency: Duration,
@@ -34,8 +35,14 @@ impl Disk {
     /// Queues a transaction and returns when it will complete.
     pub fn submit(&mut self, now: Time, persist: Persist) -> Time {
         self.queue.push_back(persist);
+        self.transactions += 1;
         self.last_done = (now + self.latency).max(self.last_done);
         self.last_done
+    }
+
+    /// The number of transactions so far.
+    pub fn transactions(&self) -> u64 {
+        self.transactions
     }
 
     /// Completes the oldest transaction. If it fails, all later ones are dropped.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidings_proto::Config;
+use tidings_proto::config::Broadcast;
 use tidings_proto::io::{Awaited, Command, Contribution, Receipt};
 
 use crate::network::Conditions;
@@ -106,6 +107,11 @@ pub fn load(world: &mut World, span: Duration) -> (f64, f64) {
     }
     let per = world.len() as f64 * span.as_secs_f64();
     (datagrams as f64 / per, bytes as f64 / per)
+}
+
+/// The default settings, but with gossip instead of the broadcast tree.
+pub fn gossiping() -> Config {
+    Config { broadcast: Broadcast::Gossip, ..Config::lan() }
 }
 
 /// Whether the long versions of the tests were requested.

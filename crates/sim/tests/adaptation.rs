@@ -7,6 +7,7 @@ use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::config::{Detector, PhiForm};
 use tidings_proto::io::CommandError;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, soak};
 use tidings_sim::swarm::{Options, Workload};
 use tidings_sim::{Topic, World, WorldConfig};
@@ -114,7 +115,7 @@ fn sent(world: &World) -> u64 {
 
 /// The settings for every cluster size and load.
 fn aimed() -> Config {
-    Config { spread_target: secs(2), bytes_per_second: BUDGET as usize, ..Config::lan() }
+    Config { spread_target: secs(2), bytes_per_second: BUDGET as usize, ..gossiping() }
 }
 
 const BUDGET: f64 = 60_000.0;
@@ -137,7 +138,7 @@ fn one_target_is_met_at_every_size_and_load() {
             assert!(found.meets, "the nodes say so too");
         }
     }
-    let found = measured(1000, &Config::lan(), 5.0, secs(5));
+    let found = measured(1000, &gossiping(), 5.0, secs(5));
     println!("1000 nodes, 5 hot changes/s, as set: {found:.2?}");
     assert!(found.p99 > 2.0 || found.bytes > BUDGET, "{found:?}");
 }
@@ -196,7 +197,7 @@ fn the_budget_wins_and_the_node_reports_it() {
 /// the documented time, even if some keys change often.
 #[test]
 fn the_pace_settles_and_does_not_swing() {
-    let config = Config { spread_target: secs(1), bytes_per_second: 4000, ..Config::lan() };
+    let config = Config { spread_target: secs(1), bytes_per_second: 4000, ..gossiping() };
     let mut world = unchecked(3, 40, &config);
     for per_second in [2.0, 30.0, 4.0] {
         let mut writers = Writers::new(per_second, 60, 20);
@@ -220,7 +221,7 @@ fn the_pace_settles_and_does_not_swing() {
 /// A node applies new settings at once, and refuses those that need a restart.
 #[test]
 fn settings_change_while_a_node_runs() {
-    let lan = Config::lan();
+    let lan = gossiping();
     let mut world = checked(4, 10, &lan);
     world.run_for(secs(5));
     let sent = |w: &World| (0..10).map(|h| w.traffic(h).datagrams_sent).sum::<u64>();
@@ -315,13 +316,13 @@ fn peaks(world: &mut World, span: Duration) -> (f64, f64) {
 #[test]
 fn a_common_start_or_reload_does_not_synchronize_timers() {
     let n = 1000;
-    let mut world = unchecked(6, n, &Config::lan());
+    let mut world = unchecked(6, n, &gossiping());
     let started = peaks(&mut world, secs(10));
     (0..n).for_each(|host| world.crash(host));
     world.start_converged(&(0..n).collect::<Vec<_>>());
     let restarted = peaks(&mut world, secs(10));
     let newer =
-        Config { probe_period: ms(700), tick: ms(100), spread_target: secs(1), ..Config::lan() };
+        Config { probe_period: ms(700), tick: ms(100), spread_target: secs(1), ..gossiping() };
     (0..n).for_each(|host| world.configure(host, newer.clone()).expect("it fits"));
     let reloaded = peaks(&mut world, secs(10));
     println!(

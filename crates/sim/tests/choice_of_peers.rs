@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::config::PeerChoice;
 use tidings_proto::io::{Command, CommandError};
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::spread;
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Topic, World, WorldConfig};
@@ -37,7 +38,7 @@ fn mean(of: impl Iterator<Item = f64> + Clone) -> f64 {
 
 /// Settings that are slow enough to count rounds, without immediate sending.
 fn by_rounds(fanout: usize) -> Config {
-    Config { fanout, eager_fanout: fanout, batch: ms(200), ..Config::lan() }
+    Config { fanout, eager_fanout: fanout, batch: ms(200), ..gossiping() }
 }
 
 /// Updates spread as fast as with a uniform choice. The maximum gap is measured next to the code,
@@ -63,7 +64,7 @@ fn shuffled_choice_is_as_fast_as_uniform_chance() {
 fn a_peer_that_refuses_is_replaced_in_the_same_round() {
     let mut slowest = Duration::ZERO;
     for seed in 0..20 {
-        let config = Config { eager_fanout: 1, fanout: 1, ..Config::lan() };
+        let config = Config { eager_fanout: 1, fanout: 1, ..gossiping() };
         let mut world = World::converged(seed, WorldConfig::default(), 12, &config);
         world.run_for(secs(1));
         for host in 2..12 {

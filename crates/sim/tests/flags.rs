@@ -231,6 +231,7 @@ fn flags_survive_a_restart() {
     world.run_for(Duration::from_secs(1));
     done(&mut world, 0, stage("2", 10_000, None));
     settle(&mut world, SETTLED);
+    world.run_for(Duration::from_secs(1)); // until the stage is on disk
     let before = reported(&world, 3).len();
     world.crash(3);
     world.restart(3);

@@ -8,6 +8,7 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::Command;
 use tidings_proto::wire::packet;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{counts, spread};
 use tidings_sim::{Topic, World, WorldConfig};
 
@@ -63,9 +64,10 @@ fn work(world: &World) -> [u64; 4] {
 }
 
 /// Each member writes once per second. One of them may flood in addition.
-fn run(flood: Flood) -> Felt {
-    let config = Config { peer_writes: 2, ..Config::lan() };
+fn run(flood: Flood, config: Config) -> Felt {
+    let config = Config { peer_writes: 2, ..config };
     let mut world = World::converged(11, WorldConfig::default(), NODES, &config);
+    world.configure(FLOODER, Config { peer_writes: 10_000, ..config }).expect("valid settings");
     world.record_packets_at((0..NODES).filter(|&host| host != FLOODER).collect());
     let mut life = Life { rng: Rng::from_u64(3), written: 0, flood };
     life.go_on(&mut world, secs(20));
@@ -171,10 +173,10 @@ impl Life {
 /// before.
 #[test]
 fn a_flood_makes_the_others_examine_a_tenth_more_at_most() {
-    let calm = run(Flood::default());
+    let calm = run(Flood::default(), gossiping());
     let each = calm.looked_at as usize / (NODES - 1);
     let flood = Flood { writes: 100, tags: 100, replays: 50 * each, garbage: 50 * each };
-    let flooded = run(flood);
+    let flooded = run(flood, gossiping());
     println!("{flood:?}\n{calm:?}\n{flooded:?}");
     let within = |flooded: f64, calm: f64| flooded <= 1.1 * calm;
     assert!(within(flooded.looked_at, calm.looked_at));
@@ -184,4 +186,13 @@ fn a_flood_makes_the_others_examine_a_tenth_more_at_most() {
     assert!(within(flooded.found, calm.found) && flooded.learnt <= 0.5);
     assert_eq!(calm.refused, 0, "nobody else is refused anything");
     assert!(flooded.refused > 0);
+
+    // What the tree refuses travels by syncs and gossip. Even so, the others have half as much to do
+    // as gossip has without a flood.
+    let [quiet, noisy] = [Flood::default(), flood].map(|flood| run(flood, Config::lan()));
+    println!("{quiet:?}\n{noisy:?}");
+    assert!(noisy.looked_at <= 0.5 * calm.looked_at && noisy.read <= 0.5 * calm.read);
+    assert!(noisy.sent <= 0.5 * calm.sent);
+    assert!(within(noisy.found, quiet.found) && noisy.learnt <= 0.5);
+    assert_eq!(quiet.refused, 0);
 }

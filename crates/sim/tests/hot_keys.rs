@@ -8,6 +8,7 @@ use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
 use tidings_proto::io::Command;
 use tidings_proto::limits::{HOT_KEYS_MAX, HOT_READERS_MAX};
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::settle;
 use tidings_sim::{Topic, World, WorldConfig};
 
@@ -63,7 +64,7 @@ struct Delays {
 
 /// Measures this many writes, each for this long.
 fn run(hot: bool, mode: Mode, writes: u32, watched: Duration) -> Delays {
-    let mut world = World::converged(1, WorldConfig::default(), NODES, &Config::lan());
+    let mut world = World::converged(1, WorldConfig::default(), NODES, &gossiping());
     world.run_for(ms(1000));
     let policy = Policy { hot, mode, ..Policy::default() };
     world.command(0, Command::Declare { keyspace: "kv".to_owned(), policy });
@@ -139,7 +140,7 @@ fn active_readers_get_updates_first_and_no_other_node_later() {
 /// A busy reader gets no priority, and still gets every update.
 #[test]
 fn a_busy_reader_gets_no_priority() {
-    let mut world = World::converged(2, WorldConfig::default(), 40, &Config::lan());
+    let mut world = World::converged(2, WorldConfig::default(), 40, &gossiping());
     world.run_for(ms(1000));
     let policy = Policy { hot: true, ..Policy::default() };
     world.command(0, Command::Declare { keyspace: "kv".to_owned(), policy });

@@ -33,6 +33,7 @@ mod reach;
 mod receipts;
 mod reconcile;
 mod recovery;
+mod relays;
 mod schedules;
 mod scripts;
 mod sessions;

@@ -6,6 +6,7 @@ use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
 use tidings_proto::config::Damping;
 use tidings_proto::io::{Command, Stats};
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::{BytesSent, Topic, World, WorldConfig};
 
@@ -46,7 +47,7 @@ fn arrival_times(world: &mut World, host: usize, keyspace: &str, key: &str) -> (
 #[test]
 fn each_mode_trades_time_for_copies_and_the_bytes_add_up() {
     let n = 300;
-    let mut world = World::converged(1, WorldConfig::default(), n, &Config::lan());
+    let mut world = World::converged(1, WorldConfig::default(), n, &gossiping());
     world.run_for(secs(2));
     let mut rows = Vec::new();
     for mode in Mode::ALL {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::io::CommandError;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{counts, load, settle, soak, spread};
 use tidings_sim::{Topic, World, WorldConfig};
 
@@ -146,7 +147,7 @@ fn members_without_cpu_cause_no_failure() {
 /// Ten updates fit into a packet, each of three peers gets five packets per second, and each update
 /// is sent twice. That limits the rate of updates.
 fn narrow() -> Config {
-    Config { batch: ms(200), eager_fanout: 3, burst_packets: 1, queue_max: 200, ..Config::lan() }
+    Config { batch: ms(200), eager_fanout: 3, burst_packets: 1, queue_max: 200, ..gossiping() }
 }
 
 /// Writes to 2,000 keys from all nodes at this rate. Returns how many writes were refused.

@@ -9,6 +9,7 @@ use tidings_proto::io::{
 };
 use tidings_proto::{Config, NodeId};
 use tidings_sim::observe::Topic;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{joined, settle, soak};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Conditions, World, WorldConfig};
@@ -71,12 +72,16 @@ fn receipt_datagrams(world: &World) -> u64 {
         .sum()
 }
 
-/// A certificate is ready within twice the time that the write takes to reach all members, for two
-/// datagrams per member.
+/// A certificate is ready within twice the time that gossip takes to reach all members, for two
+/// datagrams per member. With the tree, it is ready no later.
 #[test]
 fn a_certificate_is_ready_within_twice_the_dissemination_time() {
-    for (n, writes) in [(100, 40), (1000, 8)] {
-        let mut world = World::converged(1, WorldConfig::default(), n, &Config::lan());
+    let mut by_gossip = 0.0;
+    for (n, writes, config) in [(100, 40), (1000, 8)]
+        .into_iter()
+        .flat_map(|(n, writes)| [gossiping(), Config::lan()].map(|it| (n, writes, it)))
+    {
+        let mut world = World::converged(1, WorldConfig::default(), n, &config);
         world.run_for(secs(3));
         let before = receipt_datagrams(&world);
         let (mut reached, mut ready) = (Vec::new(), Vec::new());
@@ -103,7 +108,11 @@ fn a_certificate_is_ready_within_twice_the_dissemination_time() {
             mean(&ready) * 1e3,
             percentile(&ready, 0.9) * 1e3,
         );
-        assert!(mean(&ready) <= 2.0 * mean(&reached));
+        if config == gossiping() {
+            assert!(mean(&ready) <= 2.0 * mean(&reached));
+            by_gossip = mean(&ready);
+        }
+        assert!(mean(&ready) <= by_gossip);
         assert!(each <= 2.0, "{each}");
     }
 }

@@ -9,6 +9,7 @@ use tidings_proto::config::PeerChoice;
 use tidings_proto::io::Command;
 use tidings_sim::network::Latency;
 use tidings_sim::region::Regions;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{settle, spread};
 use tidings_sim::statistics::percentile;
 use tidings_sim::{Topic, World, WorldConfig};
@@ -23,7 +24,7 @@ fn ms(ms: u64) -> Duration {
 
 /// Settings with countable rounds, without immediate sending.
 fn by_rounds(peer_choice: PeerChoice) -> Config {
-    Config { peer_choice, fanout: 3, eager_fanout: 3, batch: ms(200), ..Config::lan() }
+    Config { peer_choice, fanout: 3, eager_fanout: 3, batch: ms(200), ..gossiping() }
 }
 
 /// Creates zones of these sizes. The world counts the bytes between them.

@@ -21,7 +21,7 @@ const BACK_OFF_FROM: u8 = 5;
 const ATTEMPTS: u8 = 12;
 /// An update that could not leave for this long is left to syncs. Its frame states how long its
 /// entry still lives, so it must not get old.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+pub const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// An encoded update on its way to one member.
 #[derive(Clone, Debug)]
@@ -168,17 +168,29 @@ impl Link {
         self.flights.iter().map(|flight| flight.due).fold(self.send_at(terms), Time::min)
     }
 
-    /// Returns the next packet to send now, a repeated one or a new one.
-    pub fn poll(&mut self, now: Time, terms: LinkTerms, left: &mut Undelivered) -> Option<&Flight> {
+    /// Returns the next packet to send now, a repeated one or a new one. Updates that are late and
+    /// for which `is_outdated` holds are dropped.
+    pub fn poll(
+        &mut self,
+        now: Time,
+        terms: LinkTerms,
+        is_outdated: impl Fn(&Parcel) -> bool,
+        left: &mut Undelivered,
+    ) -> Option<&Flight> {
         while let Some(at) = self.flights.iter().position(|flight| flight.due <= now) {
+            self.flights[at].parcels.retain(|it| !is_outdated(it));
             if self.on_timeout(at, now, terms, left) {
                 return self.flights.get(at);
             }
             self.flights.remove(at);
         }
-        while let Some(old) = self.waiting.pop_front_if(|it| now.since(it.since) > WAIT_MAX) {
+        let is_useless = |it: &mut Parcel| {
+            let waited = now.since(it.since);
+            waited > WAIT_MAX || waited > terms.tick && is_outdated(it)
+        };
+        while let Some(old) = self.waiting.pop_front_if(is_useless) {
             self.waiting_bytes -= old.bytes();
-            left.given_up += 1;
+            left.given_up += u64::from(now.since(old.since) > WAIT_MAX);
         }
         (self.send_at(terms) <= now).then(|| self.begin_flight(now, terms))
     }
@@ -322,7 +334,7 @@ mod tests {
     fn unanswered(link: &mut Link) -> (Vec<u64>, Option<u64>) {
         let (mut left, mut sent, mut bypassed) = (Undelivered::default(), Vec::new(), None);
         while let Some(now) = Some(link.next_deadline(TERMS)).filter(|&at| at != Time::NEVER) {
-            sent.extend(link.poll(now, TERMS, &mut left).map(|_| now.as_millis()));
+            sent.extend(link.poll(now, TERMS, |_| false, &mut left).map(|_| now.as_millis()));
             bypassed = bypassed.or(left.ranges.pop().map(|_| now.as_millis()));
         }
         (sent, bypassed)
@@ -346,7 +358,7 @@ mod tests {
     fn acknowledgements_pace_full_packets_and_the_rest_waits_for_the_batch() {
         let (mut link, mut left) = (link_with(16, Mode::Push), Undelivered::default());
         let mut next = |link: &mut Link| {
-            link.poll(Time::ZERO, TERMS, &mut left).map(|it| (it.name, it.parcels.len()))
+            link.poll(Time::ZERO, TERMS, |_| false, &mut left).map(|it| (it.name, it.parcels.len()))
         };
         let [Some((first, 5)), Some((_, 5)), None] = [(); 3].map(|()| next(&mut link)) else {
             panic!("the window allows two packets of five updates");

@@ -42,6 +42,9 @@ impl Node {
                     let trail = std::mem::replace(&mut trail, Provenance::NONE);
                     let handled =
                         self.apply_relayed(kind, body, Source::Tree(sender, trail), from)?;
+                    if handled == Handled::Limited {
+                        continue; // the others would refuse it too
+                    }
                     frame.clear();
                     put_frame(&mut frame, kind, |out| out.extend_from_slice(body));
                     let range = handover.and_then(|handover| handover.range);
@@ -58,9 +61,11 @@ impl Node {
                     };
                     declined |=
                         range.is_some() && (!can_forward || forwarding == Forwarding::Declined);
-                    if forwarding == Forwarding::Due {
-                        usefulness = Usefulness::Acknowledged;
-                    }
+                    usefulness = match (forwarding, usefulness) {
+                        (Forwarding::Due, _) => Usefulness::Acknowledged,
+                        (Forwarding::Done, Usefulness::Nothing) => Usefulness::Repeated,
+                        _ => usefulness,
+                    };
                 }
                 _ => self.env.stats.frame_unknown += 1,
             }
@@ -80,7 +85,7 @@ impl Node {
         let ack = TreeAck::decode(body)?;
         let slot = self.swim.slot_of(sender).filter(|&slot| slot != ME);
         let was_expected = slot.is_some_and(|slot| self.gossip().on_tree_ack(ack, slot));
-        Ok(if was_expected { Usefulness::Acknowledged } else { Usefulness::Nothing })
+        Ok(if was_expected { Usefulness::Acknowledged } else { Usefulness::Repeated })
     }
 
     fn apply_relayed(

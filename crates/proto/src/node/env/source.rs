@@ -54,6 +54,8 @@ pub(crate) enum Handled {
     Duplicate,
     /// It is no duplicate, but this node cannot use it.
     Ignored,
-    /// It exceeds a rate limit, or its timestamp is in the future.
+    /// It exceeds a rate limit.
+    Limited,
+    /// Its timestamp is in the future.
     Refused,
 }

@@ -18,9 +18,8 @@ const PACKET_COST: f32 = 1024.0;
 /// The part of its cost that a useful packet pays. A node that spreads new updates or answers
 /// requests may have a lot to send.
 const USEFUL_PRICE: f32 = 1.0 / 16.0;
-/// A useful packet of the tree is free, because acknowledgements pace it. It also pays for this many
-/// others, which lost acknowledgements make necessary.
-const REPEATS_EARNED: f32 = 2.0;
+/// The repeated packets of the tree that are free for a member. Each first copy earns another one.
+const REPEATS: Allowance = Allowance { capacity: 512.0, per_second: 1.0 };
 /// A bucket holds the allowance of this many seconds.
 const SAVED_SECONDS: f32 = 128.0;
 /// Probes and acks may overdraw the bucket by this part of its capacity, so that failure detection
@@ -44,6 +43,7 @@ pub(crate) const STRANGER: u32 = 1 << 31;
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     packets: Buckets,
+    repeats: Buckets,
     own_rate: OwnRate,
     /// The rate limits of a member and of an unknown sender, computed once per second.
     limits: [Allowance; 2],
@@ -83,6 +83,8 @@ pub(crate) enum Usefulness {
     Useful,
     /// It brings an update along the tree, or confirms one.
     Acknowledged,
+    /// It does so for a second time, because something was lost or late.
+    Repeated,
     /// Garbage, only duplicates, or a bare probe.
     Nothing,
 }
@@ -108,13 +110,20 @@ impl GossipCx<'_> {
         usefulness: Usefulness,
         terms: Allowance,
     ) {
+        let (repeats, now) = (&mut self.gossip.admission.repeats, self.env.now.mono);
         let price = match usefulness {
             Usefulness::Nothing => return,
             Usefulness::Useful => USEFUL_PRICE,
-            Usefulness::Acknowledged => -REPEATS_EARNED,
+            // The tree is free, because acknowledgements pace it. So are as many repeats.
+            Usefulness::Acknowledged => {
+                repeats.take(payer.0, -1.0, REPEATS, now);
+                0.0
+            }
+            Usefulness::Repeated if repeats.try_take(payer.0, 1.0, REPEATS, now) => 0.0,
+            Usefulness::Repeated => return,
         };
         let refund = (PACKET_COST + bytes as f32) * (1.0 - price);
-        self.gossip.admission.packets.take(payer.0, -refund, terms, self.env.now.mono);
+        self.gossip.admission.packets.take(payer.0, -refund, terms, now);
     }
 
     /// The rate limit of a sender.

@@ -73,6 +73,11 @@ pub(crate) trait Updates {
         None
     }
 
+    /// Whether a later write has replaced the update in this frame, which was encoded some time ago.
+    fn is_outdated(&self, _frame: &[u8], _env: &Env) -> bool {
+        false
+    }
+
     /// The expected round trip to a member, if this component knows it.
     fn round_trip(&self, _member: Slot) -> Option<Duration> {
         None

@@ -11,6 +11,8 @@ pub(crate) enum Limit {
     Requests,
     /// New entries and events of a member that gossip delivers.
     Writes,
+    /// Updates that this node sends along the tree. They stay below what its peers accept.
+    OwnWrites,
     /// Forwarding a higher incarnation of a member, after a refutation or a change of tags.
     Incarnations,
     /// Broadcasting a change of a member that restarts again and again.
@@ -29,6 +31,7 @@ impl Limit {
             // A sync of 13 GB stays within this.
             Limit::Requests => (1000.0, 200.0),
             Limit::Writes => (4.0 * config.peer_writes as f32, config.peer_writes as f32),
+            Limit::OwnWrites => (2.0 * config.peer_writes as f32, config.peer_writes as f32),
             Limit::Incarnations => (64.0, 1.0),
             Limit::FlappingChanges | Limit::FlappingAccusations => {
                 (1.0, 1.0 / (FLAPPING_PERIODS * config.probe_period.as_secs_f32()))
@@ -40,7 +43,7 @@ impl Limit {
 
 /// What members have used of their limits. A member is its slot in the table.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimits([Buckets; 5]);
+pub(crate) struct RateLimits([Buckets; 6]);
 
 impl RateLimits {
     pub(crate) fn allows(&self, limit: Limit, member: u32, config: &Config, now: Time) -> bool {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::rates::Limit;
 use super::{Gossip, GossipCx, Update};
 use crate::base::clocks::Hlc;
 use crate::base::hash::domain;
@@ -12,7 +13,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Broadcast;
 use crate::dissemination::forwarded::{Forwarded, Forwarding};
-use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered};
+use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered, WAIT_MAX};
 use crate::dissemination::queue::{Encoded, Topic};
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
@@ -29,6 +30,8 @@ use crate::wire::packet::HEADER_BYTES;
 /// Fewer updates of this node than this wait for the end of the batch, so that a key that changes
 /// often is only sent in its newest version.
 const BATCH_UPDATES: usize = 16;
+/// The shortest wait for the rate limit, so that packets are still full.
+const PACED_STEP: Duration = Duration::from_millis(2);
 /// A link with more waiting bytes than this is backed up.
 const BACKLOG_BYTES: usize = LINK_BYTES_MAX / 16;
 /// A link that has sent nothing for this long is forgotten.
@@ -49,9 +52,10 @@ pub(super) struct Relay {
     /// The updates of this node that are not in a link yet, oldest first.
     own: VecDeque<(Topic, u64)>,
     own_details: BTreeMap<(Topic, u64), OwnUpdate>,
-    /// When they may leave, and whether they wait for acknowledgements instead.
+    /// The end of their batch.
     own_at: Time,
-    is_backed_up: bool,
+    /// Until then, they wait for the rate limit. `NEVER` while they wait for acknowledgements.
+    own_held_until: Time,
     /// The members to which the last of them went.
     roots: Vec<Slot>,
     /// Until then, the byte budget keeps all links from sending.
@@ -86,7 +90,7 @@ impl Relay {
             own: VecDeque::new(),
             own_details: BTreeMap::new(),
             own_at: Time::ZERO,
-            is_backed_up: false,
+            own_held_until: Time::ZERO,
             roots: Vec::new(),
             blocked_until: Time::ZERO,
         }
@@ -96,12 +100,11 @@ impl Relay {
     pub(super) fn next_deadline(&self) -> Time {
         let links = self.timers.first().map_or(Time::NEVER, |&(at, _)| at);
         let own = match self.own.len() {
-            _ if self.is_backed_up => Time::NEVER,
             0 => Time::NEVER,
             1..BATCH_UPDATES => self.own_at,
             _ => Time::ZERO,
         };
-        links.min(own).max(self.blocked_until)
+        links.min(own.max(self.own_held_until)).max(self.blocked_until)
     }
 
     pub(super) fn is_queued(&self, topic: Topic, key: u64) -> bool {
@@ -275,7 +278,9 @@ impl GossipCx<'_> {
                 _ => self.send_own_updates(),
             }
             let relay = &mut self.gossip.relay;
-            relay.is_backed_up = relay.is_backed_up && relay.must_wait();
+            if relay.own_held_until == Time::NEVER && !relay.must_wait() {
+                relay.own_held_until = now;
+            }
         }
     }
 
@@ -283,14 +288,28 @@ impl GossipCx<'_> {
         let now = self.env.now.mono;
         self.gossip.relay.own_at = now + self.env.requested.batch;
         while let Some(&(topic, key)) = self.gossip.relay.own.front() {
-            let relay = &mut self.gossip.relay;
-            if relay.must_wait() {
-                relay.is_backed_up = true;
+            let (Gossip { relay, limits, .. }, config) = (&mut *self.gossip, &self.env.config);
+            let is_old = config.anti_entropy
+                && now.since(relay.own_details[&(topic, key)].written) > WAIT_MAX;
+            if !is_old && relay.must_wait() {
+                relay.own_held_until = Time::NEVER;
+                return;
+            }
+            if !is_old && !limits.try_take(Limit::OwnWrites, ME, config, now) {
+                relay.own_held_until =
+                    now + (Duration::from_secs(1) / config.peer_writes).max(PACED_STEP);
                 return;
             }
             relay.own.pop_front();
             let own = relay.own_details.remove(&(topic, key)).expect("each update has details");
-            self.send_own(Update { topic, key, trail: Provenance::here(own.written) }, own.readers);
+            if is_old {
+                self.count_shed(topic);
+            } else {
+                self.send_own(
+                    Update { topic, key, trail: Provenance::here(own.written) },
+                    own.readers,
+                );
+            }
         }
         self.gossip.relay.own.shrink_to(BATCH_UPDATES);
     }
@@ -405,9 +424,10 @@ impl GossipCx<'_> {
             relay.remove(slot, &mut left);
             return self.take_back(left);
         };
-        let mut start = None;
+        let (mut start, state) = (None, self.state);
+        let is_outdated = |parcel: &Parcel| state.is_outdated(&parcel.frame, self.env);
         // Somebody may have invented this member to direct traffic at its address.
-        if let Some(flight) = child.link.poll(now, terms, &mut left)
+        if let Some(flight) = child.link.poll(now, terms, is_outdated, &mut left)
             && !relay.unheard.reached_limit(self.table, slot, now)
         {
             relay.unheard.count(self.table, &[slot], now);

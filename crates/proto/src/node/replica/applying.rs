@@ -55,7 +55,8 @@ impl From<Applied> for Handled {
     fn from(applied: Applied) -> Handled {
         match applied {
             Applied::Stale => Handled::Duplicate,
-            Applied::Limited | Applied::Future => Handled::Refused,
+            Applied::Limited => Handled::Limited,
+            Applied::Future => Handled::Refused,
             Applied::Ignored => Handled::Ignored,
             Applied::New | Applied::Held | Applied::Staged | Applied::Full => Handled::Fresh,
         }

@@ -70,7 +70,7 @@ impl ReplicaCx<'_> {
             self.env.stats.events_duplicate += 1;
             return Applied::Stale;
         }
-        if !complete && !self.is_within_write_limit(written.0) {
+        if via.sender().is_some() && !self.is_within_write_limit(written.0) {
             self.overrun();
             return Applied::Limited;
         }

@@ -11,7 +11,7 @@ use crate::node::gossip::{Update, Updates};
 use crate::node::replica::Replica;
 use crate::state::entry::{Advert, Entry};
 use crate::state::store::EntrySlot;
-use crate::wire::frame::kind;
+use crate::wire::frame::{Frames, kind};
 
 impl Updates for Replica {
     fn encode(&self, update: Update, env: &Env, out: &mut Vec<u8>) -> Encoded {
@@ -31,6 +31,15 @@ impl Updates for Replica {
             None => put_entry(out, &kept.entry, trail, &env.key, now),
         }
         Encoded::Yes
+    }
+
+    fn is_outdated(&self, frame: &[u8], env: &Env) -> bool {
+        let Some(Ok((kind::ENTRY, body))) = Frames::new(frame).next() else { return false };
+        let Ok(Some(entry)) = Entry::decode(body, &env.key, env.now) else { return false };
+        let standing = self.store.find(&entry.keyspace, &entry.key).map(|kept| &kept.entry);
+        // A value that merges may be needed as the base of later changes.
+        entry.merged.is_none()
+            && standing.is_some_and(|it| it.dot != entry.dot && it.superseded.covers(entry.dot))
     }
 
     fn mode(&self, update: Update) -> Option<Mode> {

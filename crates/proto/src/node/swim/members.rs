@@ -276,7 +276,7 @@ impl SwimCx<'_> {
         let broadcast = via != Source::Joining && self.should_broadcast(slot, precedence);
         let gossips = broadcast && !matches!(via, Source::Tree(..));
         self.install(slot, facts, precedence, gossips.then(|| via.trail(now.mono)));
-        if broadcast { Handled::Fresh } else { Handled::Refused }
+        if broadcast { Handled::Fresh } else { Handled::Limited }
     }
 
     /// The fast path for the most common update: a live member has a higher incarnation and
@@ -300,7 +300,7 @@ impl SwimCx<'_> {
         self.gossip.on_learned(Topic::Member, via, now);
         self.swim.table.raise(slot, precedence);
         if !self.may_broadcast_incarnation(slot) {
-            return Some(Handled::Refused);
+            return Some(Handled::Limited);
         }
         self.gossip().broadcast_refutation(slot, via.trail(now.mono));
         Some(Handled::Fresh)
