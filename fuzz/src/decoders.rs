@@ -20,6 +20,7 @@ use tidings_proto::detection::message::{
 };
 use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::trail::Provenance;
+use tidings_proto::dissemination::tree::{Handover, TreeAck};
 use tidings_proto::membership::facts::Facts;
 use tidings_proto::membership::record::{Accusers, Record, put_record};
 use tidings_proto::state::crdt::Merged;
@@ -258,6 +259,16 @@ pub fn receipt(data: &[u8]) {
         let (further, _) =
             on.expect("an encoded trail").hops_and_age(NOW).expect("a forwarded trail");
         assert!(further == hops + 1 || further == hops && hops == u8::MAX - 1);
+    }
+}
+
+/// Frames of the broadcast tree.
+pub fn handover(data: &[u8]) {
+    if let Ok(handover) = Handover::decode(data) {
+        assert_eq!(Handover::decode(&body(|out| handover.put(out))), Ok(handover));
+    }
+    if let Ok(ack) = TreeAck::decode(data) {
+        assert_eq!(TreeAck::decode(&body(|out| ack.put(out))), Ok(ack));
     }
 }
 

@@ -22,7 +22,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 21] = [
+pub const TARGETS: [Target; 22] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -39,6 +39,7 @@ pub const TARGETS: [Target; 21] = [
     target("delta", decoders::delta, samples::deltas),
     target("comparison", decoders::comparison, samples::comparisons),
     target("receipt", decoders::receipt, samples::receipts),
+    target("handover", decoders::handover, samples::handovers),
     target("forgetting", decoders::forgetting, samples::forgettings),
     target("tree_page", decoders::tree_page, samples::tree_pages),
     target("filter", decoders::filter, samples::filters),

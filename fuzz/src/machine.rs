@@ -26,6 +26,7 @@ use tidings_proto::detection::message::{
     put_verdict,
 };
 use tidings_proto::dissemination::events::StoredEvent;
+use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName, TreeAck};
 use tidings_proto::io::{
     Awaited, Command, CommandId, Contribution, Input, Outbox, Output, Receipt, RequestError,
     RequestId, Stats,
@@ -579,6 +580,17 @@ fn frames(choices: &mut Choices<'_>) -> Vec<u8> {
     let shape = choices.byte();
     if shape == 0 {
         return choices.bytes().to_vec();
+    }
+    // These frames only count at the start of a datagram.
+    let packet = PacketName { number: u16::from(shape % 4), attempt: shape % 3 };
+    match shape {
+        200..232 => Handover { packet, range: Some(MemberRange::ALL) }.put(&mut out),
+        232..240 => Handover { packet, range: None }.put(&mut out),
+        240..248 => TreeAck { packet, declined: shape >= 244 }.put(&mut out),
+        248..252 => {
+            put_frame(&mut out, kind::BRANCH, |out| out.extend([0; 8].iter().chain(&[0xff; 8])))
+        }
+        _ => {}
     }
     for _ in 0..1 + shape % 4 {
         frame(choices, &mut out);

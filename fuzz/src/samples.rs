@@ -31,6 +31,7 @@ use tidings_proto::dissemination::events::StoredEvent;
 use tidings_proto::dissemination::interest::Interest;
 use tidings_proto::dissemination::pull::Pull;
 use tidings_proto::dissemination::trail::Provenance;
+use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName, TreeAck};
 use tidings_proto::io::Path;
 use tidings_proto::membership::facts::Facts;
 use tidings_proto::membership::record::{
@@ -377,6 +378,15 @@ pub fn receipts() -> Samples {
         body(|out| ReceiptRequest { now: true, number: 5, wait, runs: vec![run; 3] }.put(out)),
         body(|out| answer.put(out)),
         body(|out| trail.put(out, Time::from_secs(6))),
+    ]
+}
+
+pub fn handovers() -> Samples {
+    let packet = PacketName { number: 7, attempt: 1 };
+    vec![
+        body(|out| Handover { packet, range: Some(MemberRange::ALL) }.put(out)),
+        body(|out| Handover { packet, range: None }.put(out)),
+        body(|out| TreeAck { packet, declined: true }.put(out)),
     ]
 }
 

@@ -485,6 +485,8 @@ fn huge_counts_allocate_nothing() {
         kind::FILTER,
         kind::PULL,
         kind::INTEREST,
+        kind::HANDOVER,
+        kind::TREE_ACK,
         kind::BRANCH,
         kind::BRANCH_TAKEN,
         kind::COORDINATE,

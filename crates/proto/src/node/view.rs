@@ -524,7 +524,7 @@ impl<'a> View<'a> {
             Usage::of("fetches", env.fetches().count(), FETCHES_MAX),
         ];
         let mut usage = swim.usage();
-        usage.extend(gossip.usage(&env.config).chain(requests));
+        usage.extend(gossip.usage(&env.config).into_iter().chain(requests));
         usage.extend(replica.usage(&env.config));
         usage.extend(receipts.usage().into_iter().chain([lifecycle.usage(), aggregates.usage()]));
         usage

@@ -2,13 +2,14 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `relay` | sends keys, events and tags along the tree |
+//! | `relay`, `links` | sends keys, events and tags along the tree |
 //! | `epidemic` | gossips the other updates, in rounds and piggybacked on probes |
 //! | `older` | serves the tree for events of earlier releases |
 //! | `admission`, `rates`, `pace` | limits what peers may send; the byte budget |
 
 pub(crate) mod admission;
 mod epidemic;
+mod links;
 mod older;
 pub(crate) mod pace;
 pub(crate) mod rates;
@@ -28,7 +29,7 @@ use crate::dissemination::queue::{Encoded, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Output, Path, RequestId, Stats};
-use crate::limits::{MEMBERS_MAX, REQUESTS_MAX};
+use crate::limits::{FORWARDED_MAX, MEMBERS_MAX, RELAY_BYTES_MAX, REQUESTS_MAX};
 use crate::membership::table::{Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
@@ -36,6 +37,7 @@ use crate::node::env::Source;
 use crate::node::env::Usage;
 use crate::node::env::requests::PendingRequest;
 use crate::node::gossip::admission::Admission;
+use crate::node::gossip::links::Links;
 use crate::node::gossip::pace::PaceControl;
 use crate::node::gossip::rates::{Limit, RateLimits};
 use crate::node::gossip::relay::Relay;
@@ -52,6 +54,7 @@ pub(crate) struct Gossip {
     queue: UpdateQueue,
     rounds: Rounds,
     relay: Relay,
+    links: Links,
     choice: Choice,
     admission: Admission,
     limits: RateLimits,
@@ -101,7 +104,8 @@ impl Gossip {
             admission: Admission::default(),
             limits: RateLimits::default(),
             pace: PaceControl::new(config, now),
-            relay: Relay::new(),
+            relay: Relay::default(),
+            links: Links::new(),
             rng: Rng::fork(seed, "pulling"),
             delays: Delays::default(),
         }
@@ -258,7 +262,7 @@ impl<'a> GossipCx<'a> {
 
 impl Gossip {
     pub(crate) fn next_deadline(&self) -> Time {
-        self.rounds.next_deadline().min(self.relay.next_deadline())
+        self.rounds.next_deadline().min(self.relay.next_deadline(self.links.next_deadline()))
     }
 
     pub(crate) fn is_round_due(&self, now: Time) -> bool {
@@ -267,7 +271,8 @@ impl Gossip {
 
     /// Does what needs no exact time.
     pub(crate) fn keep_house(&mut self, now: Time) {
-        self.relay.keep_house(now);
+        self.relay.forwarded.expire(now);
+        self.links.forget_idle(now);
     }
 
     /// The updates that wait to be sent.
@@ -344,13 +349,14 @@ impl Gossip {
         &self.delays
     }
 
-    pub(crate) fn usage(&self, config: &Config) -> impl Iterator<Item = Usage> {
-        let own = [
+    pub(crate) fn usage(&self, config: &Config) -> [Usage; 5] {
+        [
             Usage::of("queued updates", self.backlog(), config.queue_max * 5 + MEMBERS_MAX),
             Usage::of("delay topics", self.delays.counts().0, delay::TOPICS_MAX + 1),
             Usage::of("write deliveries", self.delays.counts().1, delay::WAYS_MAX),
-        ];
-        own.into_iter().chain(self.relay.usage())
+            Usage::of("bytes waiting in the tree", self.links.waiting_bytes(), 2 * RELAY_BYTES_MAX),
+            Usage::of("forwarded updates", self.relay.forwarded.remembered(), FORWARDED_MAX),
+        ]
     }
 
     /// Records that a member record or an event was new on this node.

@@ -1,0 +1,249 @@
+//! Gives the updates of the broadcast tree to the link of each branch, and takes the place of
+//! members that do not answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::GossipCx;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::dissemination::link::{Link, LinkHealth, LinkTerms, Parcel, Undelivered};
+use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
+use crate::limits::{LINK_BYTES_MAX, RELAY_BYTES_MAX};
+use crate::membership::record::Standing;
+use crate::membership::table::{ME, Slot, Table};
+use crate::node::env::BytesFor;
+use crate::peers::unheard::UnheardPeers;
+use crate::wire::packet::HEADER_BYTES;
+
+/// A link with more waiting bytes than this is backed up.
+const BACKLOG_BYTES: usize = LINK_BYTES_MAX / 16;
+/// A link that has sent nothing for this long is forgotten.
+const IDLE_TIME: Duration = Duration::from_secs(600);
+/// Unanswered packets per minute to all members at one IP address that were never heard.
+const UNHEARD_PACKETS_MAX: u8 = 64;
+
+/// The links to all members that this node has served lately.
+#[derive(Debug)]
+pub(super) struct Links {
+    order: Order,
+    children: BTreeMap<Slot, Child>,
+    /// The deadline of each busy link.
+    timers: BTreeSet<(Time, Slot)>,
+    waiting_bytes: usize,
+    unheard: UnheardPeers,
+}
+
+/// A member to which this node has sent.
+#[derive(Debug)]
+struct Child {
+    id: NodeId,
+    link: Link,
+    /// What [`Links::timers`] and [`Links::waiting_bytes`] hold for it.
+    counted: (Time, usize),
+}
+
+impl Links {
+    pub(super) fn new() -> Links {
+        Links {
+            order: Order::default(),
+            children: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            waiting_bytes: 0,
+            unheard: UnheardPeers::new(UNHEARD_PACKETS_MAX),
+        }
+    }
+
+    #[inline]
+    pub(super) fn next_deadline(&self) -> Time {
+        self.timers.first().map_or(Time::NEVER, |&(at, _)| at)
+    }
+
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    pub(super) fn forget_idle(&mut self, now: Time) {
+        let is_used = |it: &Child| now.since(it.link.last_sent()) < IDLE_TIME;
+        self.children.retain(|_, child| child.counted.0 != Time::NEVER || is_used(child));
+    }
+
+    /// Updates the timer and the sum of bytes after a link has changed.
+    fn recount(&mut self, slot: Slot, terms: LinkTerms) {
+        let Some(child) = self.children.get_mut(&slot) else { return };
+        let (due, bytes) = (child.link.next_deadline(terms), child.link.waiting_bytes());
+        let before = std::mem::replace(&mut child.counted, (due, bytes));
+        self.waiting_bytes = self.waiting_bytes + bytes - before.1;
+        if due != before.0 {
+            self.timers.remove(&(before.0, slot));
+            self.timers.extend((due != Time::NEVER).then_some((due, slot)));
+        }
+    }
+
+    /// Removes the link of a member that is gone, and takes its ranges back.
+    fn remove(&mut self, slot: Slot, left: &mut Undelivered) {
+        let Some(mut child) = self.children.remove(&slot) else { return };
+        child.link.bypass(LinkHealth::Silent, left);
+        self.timers.remove(&(child.counted.0, slot));
+        self.waiting_bytes -= child.counted.1;
+    }
+
+    /// Whether half of these members cannot keep up. A single slow member of many must not delay
+    /// the others.
+    pub(super) fn is_backed_up(&self, members: &[Slot]) -> bool {
+        let is_slow = |child: &&Child| {
+            child.link.health() == LinkHealth::Answers && child.link.waiting_bytes() > BACKLOG_BYTES
+        };
+        let slow = members.iter().filter_map(|slot| self.children.get(slot)).filter(is_slow);
+        2 * slow.count() >= members.len().max(1) || self.waiting_bytes > RELAY_BYTES_MAX
+    }
+}
+
+impl Child {
+    fn is_at(&self, slot: Slot, table: &Table) -> bool {
+        table.in_use(slot) && table.id(slot) == self.id && table.is_live(slot)
+    }
+}
+
+impl GossipCx<'_> {
+    /// Returns whether a packet was waiting for this acknowledgement.
+    pub(crate) fn on_tree_ack(&mut self, ack: TreeAck, from: Slot) -> bool {
+        let (terms, links, mut left) =
+            (self.link_terms(), &mut self.gossip.links, Undelivered::default());
+        let Some(child) = links.children.get_mut(&from) else { return false };
+        let was_expected = child.link.on_ack(ack, self.env.now.mono, &mut left);
+        links.unheard.on_answer(self.table, from);
+        links.recount(from, terms);
+        self.take_back(left);
+        was_expected
+    }
+
+    /// No process listens at this address, so the members there are bypassed at once.
+    pub(super) fn bypass_refused(&mut self, to: SocketAddr) {
+        let mut left = Undelivered::default();
+        for (&slot, child) in &mut self.gossip.links.children {
+            if child.is_at(slot, self.table) && self.table.addr(slot) == to {
+                child.link.bypass(LinkHealth::Silent, &mut left);
+            }
+        }
+        self.take_back(left);
+    }
+
+    /// Gives an update to the first member of each part of its range. This node takes the place of
+    /// those that cannot be relied on. `sent_to` learns who gets a copy.
+    pub(super) fn serve(&mut self, parcel: &Parcel, mut sent_to: impl FnMut(Slot)) {
+        let (mut ranges, mut branches) = (Vec::from_iter(parcel.range), Vec::<Branch>::new());
+        // The tuner changes the fanout in use, but all nodes have to compute the same tree.
+        let ways = self.env.requested.eager_fanout;
+        while let Some(range) = ranges.pop() {
+            self.gossip.links.order.split(self.table, range, ways, &mut branches);
+            for (slot, mut rest) in branches.drain(..) {
+                if slot == ME || !self.is_reliable(slot) {
+                    ranges.extend(rest.take());
+                }
+                if slot != ME {
+                    self.queue_for(slot, Parcel { range: rest, ..parcel.clone() });
+                    self.send_around(slot, parcel);
+                    sent_to(slot);
+                }
+            }
+        }
+    }
+
+    fn is_reliable(&self, slot: Slot) -> bool {
+        let (table, links) = (self.table, &self.gossip.links);
+        let answers = |it: &Child| it.link.health() == LinkHealth::Answers && it.link.has_room();
+        table.standing(slot) == Standing::Alive
+            && !table.is_suspect(slot)
+            && links.children.get(&slot).filter(|it| it.is_at(slot, table)).is_none_or(answers)
+    }
+
+    /// If only this node cannot reach a member, another one delivers its updates.
+    fn send_around(&mut self, slot: Slot, parcel: &Parcel) {
+        let (table, children) = (self.table, &self.gossip.links.children);
+        let place = table.facts(slot).place;
+        let range = Some(MemberRange { first: place, last: place });
+        let is_silent =
+            children.get(&slot).is_some_and(|it| it.link.health() == LinkHealth::Silent);
+        if !is_silent || table.is_suspect(slot) || parcel.range == range {
+            return;
+        }
+        if let Some(&helper) = table.live().iter().find(|&&other| self.is_reliable(other)) {
+            self.queue_for(helper, Parcel { range, ..parcel.clone() });
+        }
+    }
+
+    pub(super) fn queue_for(&mut self, slot: Slot, parcel: Parcel) {
+        let (terms, table, links) = (self.link_terms(), self.table, &mut self.gossip.links);
+        let mut left = Undelivered::default();
+        if links.children.get(&slot).is_some_and(|child| !child.is_at(slot, table)) {
+            links.remove(slot, &mut left);
+        }
+        let child = links.children.entry(slot).or_insert_with(|| Child {
+            id: table.id(slot),
+            link: Link::new(self.members.round_trip(slot).unwrap_or(terms.tick / 2)),
+            counted: (Time::NEVER, 0),
+        });
+        if child.link.has_room()
+            && links.waiting_bytes + Parcel::FRAME_BYTES_MAX * 2 < 2 * RELAY_BYTES_MAX
+        {
+            child.link.push(parcel);
+            links.recount(slot, terms);
+        } else {
+            self.env.stats.branches_untracked += 1;
+        }
+        self.take_back(left);
+    }
+
+    /// Sends one packet of the link whose deadline is first.
+    pub(super) fn run_link(&mut self) {
+        let Some(&(_, slot)) = self.gossip.links.timers.first() else { return };
+        let terms = self.link_terms();
+        let (now, links, mut left) =
+            (self.env.now.mono, &mut self.gossip.links, Undelivered::default());
+        let Some(child) = links.children.get_mut(&slot).filter(|it| it.is_at(slot, self.table))
+        else {
+            links.remove(slot, &mut left);
+            return self.take_back(left);
+        };
+        let (mut start, state) = (None, self.state);
+        let is_outdated = |parcel: &Parcel| state.is_outdated(&parcel.frame, self.env);
+        // Somebody may have invented this member to direct traffic at its address.
+        if let Some(flight) = child.link.poll(now, terms, is_outdated, &mut left)
+            && !links.unheard.reached_limit(self.table, slot, now)
+        {
+            links.unheard.count(self.table, &[slot], now);
+            start = Some(self.env.begin());
+            flight.put(&mut self.env.out.bytes, now);
+            self.env.stats.branches_retransmitted += u64::from(flight.name.attempt > 0);
+            for parcel in &flight.parcels {
+                super::count_copies(&mut self.env.stats, parcel.topic, 1);
+                if let Some(mode) = parcel.mode {
+                    super::count_mode(&mut self.env.stats, mode, parcel.frame.len());
+                }
+            }
+        }
+        links.recount(slot, terms);
+        if let Some(start) = start {
+            self.env.stats.gossip_packets_sent += 1;
+            self.env.stats.tree_packets_sent += 1;
+            self.count_since(BytesFor::Tree, start);
+            self.send_bare(start, self.table.addr(slot));
+        }
+        self.take_back(left);
+    }
+
+    /// Serves the ranges that a member has not served.
+    fn take_back(&mut self, left: Undelivered) {
+        self.env.stats.branches_given_up += left.given_up;
+        self.env.stats.branches_moved += left.ranges.len() as u64;
+        left.ranges.iter().for_each(|parcel| self.serve(parcel, |_| {}));
+    }
+
+    fn link_terms(&self) -> LinkTerms {
+        let config = &self.env.requested;
+        let (room, window) = (config.datagram_bytes - HEADER_BYTES, config.burst_packets);
+        LinkTerms { batch: config.batch, tick: config.tick, room, window }
+    }
+}
