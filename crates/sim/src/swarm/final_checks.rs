@@ -7,7 +7,9 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::clocks::Dot;
 use tidings_proto::io::{Command, CommandError, Reply, Status};
+use tidings_proto::limits::PROTOCOL;
 
+use super::options::OLDER_NODE;
 use super::options::PermanentFault;
 use super::processes::DuplicateProcess;
 use super::run::Run;
@@ -62,6 +64,29 @@ impl Run<'_> {
         }
         self.world.ledger_holds()?;
         self.world.revoked_keys_are_gone()
+    }
+
+    /// Values with many writers are only folded, and their tombstones only collected, once the last
+    /// older member is upgraded.
+    fn upgrade_older_node(&mut self) {
+        if !self.options.older {
+            return;
+        }
+        let mut config = self.config(OLDER_NODE);
+        config.limits.protocol = PROTOCOL;
+        self.world.set_wire_versions(Vec::new());
+        let copies = (0..self.world.len()).filter(|&host| self.world.is_up(host));
+        let older = copies.filter(|&host| self.world.view(host).me().protocol < PROTOCOL);
+        for host in Vec::from_iter(older) {
+            let others = Vec::from_iter(self.world.members().filter(|&other| other != host));
+            self.world.crash(host);
+            self.world.reconfigure(
+                host,
+                Config { durable: self.world.is_durable(host), ..config.clone() },
+            );
+            self.world.set_join(host, &others);
+            self.world.restart(host);
+        }
     }
 
     /// Rule 21: however many processes have written, there is soon room for the next one.
@@ -189,6 +214,7 @@ impl Run<'_> {
             lasts(PermanentFault::Dying),
             lasts(PermanentFault::Absent),
         );
+        self.upgrade_older_node();
         let away = if absent { self.die_with_unreplicated_write() } else { None };
         let within = match contest {
             // The tombstones of entries that a full member could not store are collected later,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::flow;
 use crate::io::{Alarm, CommandError, CommandId, Event, JoinFailure, Output, Reply, RequestError};
 use crate::membership::table::ME;
 use crate::node::env::Phase;
@@ -27,8 +28,9 @@ use crate::wire::frame::{Frames, kind, put_frame};
 const JOIN_DEADLINE: Duration = Duration::from_millis(3800);
 /// A longer probe period replaces this timeout, because it means that the network is slow.
 const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
-/// A node is refused while another live member has its name. It retries for this many probe
-/// periods, which is enough for a dead holder to be declared failed, and then ends.
+/// A node is refused while another live member has its name. It retries until a dead holder
+/// must have been declared failed, and then ends: for this many probe periods, and at least for a
+/// third of them after the longest suspicion.
 const NAME_PERIODS: u32 = 60;
 /// Addresses contacted at the same time.
 pub(crate) const PARALLEL_MAX: usize = 8;
@@ -147,8 +149,13 @@ impl LifecycleCx<'_> {
             // A member has admitted this node since, perhaps at another address.
             self.lifecycle.name_conflict = None;
         }
-        let longest = self.env.config.probe_period * NAME_PERIODS;
-        if self.lifecycle.name_conflict.is_some_and(|(since, _)| now.since(since) >= longest) {
+        let (config, size) = (&self.env.config, self.swim.table().size());
+        let longest = || {
+            let periods = config.probe_period * NAME_PERIODS;
+            periods
+                .max(flow::suspicion_min(config, size).mul_f64(config.suspicion_beta) + periods / 3)
+        };
+        if self.lifecycle.name_conflict.is_some_and(|(since, _)| now.since(since) >= longest()) {
             return self.end_after_conflict();
         }
         self.run_search();
