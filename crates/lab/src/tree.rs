@@ -137,7 +137,8 @@ impl<'a> Tree<'a> {
         let mut now = Time::ZERO;
         for _ in 0..acks {
             link.push(parcel(now));
-            let packet = link.poll(now, terms, &mut left).expect("an idle link sends").name;
+            let packet =
+                link.poll(now, terms, |_| false, &mut left).expect("an idle link sends").name;
             now = now + round_trip();
             link.on_ack(TreeAck { packet, declined: false }, now, &mut left);
             now = now + batch + guess * 2;
@@ -146,7 +147,7 @@ impl<'a> Tree<'a> {
         link.push(parcel(now));
         while now != Time::NEVER {
             let seconds = now.since(first).as_secs_f64();
-            sends.extend(link.poll(now, terms, &mut left).map(|_| seconds));
+            sends.extend(link.poll(now, terms, |_| false, &mut left).map(|_| seconds));
             if !left.ranges.is_empty() {
                 bypass = bypass.min(seconds);
             }

@@ -159,7 +159,8 @@ fn each_method_of_sync_delivers_what_differs() {
         (Reconciliation::Digest, 40, |stats| stats.syncs_digest),
     ];
     for (method, keys, used) in cases {
-        let config = Config { reconciliation: method, ..Config::local() };
+        let config =
+            Config { reconciliation: method, broadcast: Broadcast::Gossip, ..Config::local() };
         let mut hands = Hands::cluster(&["a", "b"], &config);
         let write = |hands: &mut Hands, keys: std::ops::Range<usize>| {
             let write = |n| (format!("key/{n}").into_bytes(), Some(b"value".to_vec()));

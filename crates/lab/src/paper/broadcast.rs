@@ -79,7 +79,7 @@ struct Sent {
 }
 
 /// A name, a case, and its figures with their upper limits.
-type Line = (String, Case, Vec<(Figure, Option<f64>)>);
+type Measurement = (String, Case, Vec<(Figure, Option<f64>)>);
 
 pub(super) fn run(work: &Work<'_>) -> Table {
     let mut table = Table {
@@ -101,31 +101,13 @@ pub(super) fn run(work: &Work<'_>) -> Table {
     table
 }
 
-fn lines(quick: bool) -> Vec<Line> {
+fn lines(quick: bool) -> Vec<Measurement> {
     use Figure::{BusiestBytes, Bytes, Copies, FarBytes, Messages, Missed, Packets, Time};
     let (p50, p99, max) = (Time(0.5), Time(0.99), Time(1.0));
-    let usual = Case {
-        nodes: 100,
-        writes: 200,
-        per_second: 10,
-        value_bytes: 200,
-        conditions: Conditions::lan(),
-        config: Config::lan(),
-        trouble: Trouble::None,
-        has_zones: false,
-    };
+    let usual = Case::usual();
     let lossy =
         |loss| Case { conditions: Conditions { loss, ..usual.conditions }, ..usual.clone() };
     let troubled = |trouble, writes| Case { trouble, writes, ..usual.clone() };
-    let conditions = Conditions { latency: Latency::Constant(MS * 100), ..usual.conditions };
-    let glomers = Case {
-        nodes: 25,
-        writes: 1000,
-        per_second: 50,
-        value_bytes: 4,
-        conditions,
-        ..usual.clone()
-    };
     let mut lines = Vec::new();
     let mut add = |name: &str, case: Case, limits: &[(Figure, f64)], shown: &[Figure]| {
         let limits = limits.iter().map(|&(figure, limit)| (figure, Some(limit)));
@@ -151,8 +133,8 @@ fn lines(quick: bool) -> Vec<Line> {
     let fast = Case { writes: 2000, per_second: 1000, ..usual.clone() };
     add("1,000 writes/s", fast, &[(Bytes, 330.0), (Packets, 0.6), (p99, 30.0)], &[]);
     add("three zones", Case { has_zones: true, ..usual.clone() }, &[(FarBytes, 1000.0)], &[]);
-    add("Glomers 3d", glomers.clone(), &[(Messages, 15.0), (p50, 300.0), (max, 400.0)], &[]);
-    let patient = Case { config: Config { batch: MS * 500, ..Config::lan() }, ..glomers };
+    add("Glomers 3d", Case::glomers(), &[(Messages, 15.0), (p50, 300.0), (max, 400.0)], &[]);
+    let patient = Case { config: Config { batch: MS * 500, ..Config::lan() }, ..Case::glomers() };
     add(
         "Glomers 3e, batch = 500ms",
         patient,
@@ -183,6 +165,33 @@ fn lines(quick: bool) -> Vec<Line> {
         add("10,000 nodes", large, &[], &[Copies, Bytes, p50, max, BusiestBytes]);
     }
     lines
+}
+
+impl Case {
+    fn usual() -> Case {
+        Case {
+            nodes: 100,
+            writes: 200,
+            per_second: 10,
+            value_bytes: 200,
+            conditions: Conditions::lan(),
+            config: Config::lan(),
+            trouble: Trouble::None,
+            has_zones: false,
+        }
+    }
+
+    fn glomers() -> Case {
+        let conditions = Conditions { latency: Latency::Constant(MS * 100), ..Conditions::lan() };
+        Case {
+            nodes: 25,
+            writes: 1000,
+            per_second: 50,
+            value_bytes: 4,
+            conditions,
+            ..Case::usual()
+        }
+    }
 }
 
 impl Figure {

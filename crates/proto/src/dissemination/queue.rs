@@ -84,7 +84,7 @@ struct QueuedUpdate {
 /// The position of an update in its linked list. It is stored apart from the update, so that
 /// walking a list needs less memory bandwidth.
 #[derive(Clone, Copy, Debug)]
-struct Link {
+struct Position {
     next: u32,
     before: u32,
     sends: u16,
@@ -133,7 +133,7 @@ const RETAINED_MAX: usize = 64;
 struct Slab {
     updates: Vec<QueuedUpdate>,
     /// One link for each update.
-    links: Vec<Link>,
+    links: Vec<Position>,
     free: u32,
     len: usize,
     by_key: SlotIndex<8>,
@@ -405,7 +405,7 @@ impl Slab {
 
     /// The update and its link; `None` after the end of a list.
     #[inline]
-    fn get_mut(&mut self, at: u32) -> (Option<&QueuedUpdate>, Option<&mut Link>) {
+    fn get_mut(&mut self, at: u32) -> (Option<&QueuedUpdate>, Option<&mut Position>) {
         (self.updates.get(at as usize), self.links.get_mut(at as usize))
     }
 
@@ -448,7 +448,7 @@ impl Slab {
     /// Stores an update that is not in a list yet.
     fn add(&mut self, update: QueuedUpdate) -> u32 {
         let key = update.key;
-        let link = Link { next: END, before: END, sends: 0, list: FRESH };
+        let link = Position { next: END, before: END, sends: 0, list: FRESH };
         let at = if self.free == END {
             self.updates.push(update);
             self.links.push(link);

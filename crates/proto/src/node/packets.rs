@@ -243,7 +243,7 @@ impl Node {
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
             kind::BRANCH => {} // `on_branch` has read it
             kind::ASK => {
-                self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from)
+                self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from);
             }
             kind::ANSWER => self.receipts().on_receipt_answer(Answer::decode(body)?, sender),
             kind::AGGREGATE => {

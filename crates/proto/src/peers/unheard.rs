@@ -41,10 +41,10 @@ impl UnheardPeers {
         UnheardPeers { rounds: Vec::new(), until: Time::ZERO, most }
     }
 
-    /// Takes back a send that was answered, because many real members may share an address.
-    pub fn on_answer(&mut self, table: &Table, slot: Slot) {
+    /// Takes back the sends to a member that has answered, because many real members may share an address.
+    pub fn on_answer(&mut self, table: &Table, slot: Slot, sends: u8) {
         if let Some(rounds) = self.rounds.get_mut(counter_of(table.addr(slot).ip())) {
-            *rounds = rounds.saturating_sub(1);
+            *rounds = rounds.saturating_sub(sends);
         }
     }
 

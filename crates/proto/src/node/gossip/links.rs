@@ -22,7 +22,7 @@ const BACKLOG_BYTES: usize = LINK_BYTES_MAX / 16;
 /// A link that has sent nothing for this long is forgotten.
 const IDLE_TIME: Duration = Duration::from_secs(600);
 /// Unanswered packets per minute to all members at one IP address that were never heard.
-const UNHEARD_PACKETS_MAX: u8 = 64;
+const UNHEARD_PACKETS_MAX: u8 = 16;
 
 /// The links to all members that this node has served lately.
 #[derive(Debug)]
@@ -40,6 +40,8 @@ pub(super) struct Links {
 struct Child {
     id: NodeId,
     link: Link,
+    /// The packets that it got before it was ever heard.
+    unproven: u8,
     /// What [`Links::timers`] and [`Links::waiting_bytes`] hold for it.
     counted: (Time, usize),
 }
@@ -113,7 +115,7 @@ impl GossipCx<'_> {
             (self.link_terms(), &mut self.gossip.links, Undelivered::default());
         let Some(child) = links.children.get_mut(&from) else { return false };
         let was_expected = child.link.on_ack(ack, self.env.now.mono, &mut left);
-        links.unheard.on_answer(self.table, from);
+        links.unheard.on_answer(self.table, from, std::mem::take(&mut child.unproven));
         links.recount(from, terms);
         self.take_back(left);
         was_expected
@@ -183,6 +185,7 @@ impl GossipCx<'_> {
         let child = links.children.entry(slot).or_insert_with(|| Child {
             id: table.id(slot),
             link: Link::new(self.members.round_trip(slot).unwrap_or(terms.tick / 2)),
+            unproven: 0,
             counted: (Time::NEVER, 0),
         });
         if child.link.has_room()
@@ -214,6 +217,8 @@ impl GossipCx<'_> {
             && !links.unheard.reached_limit(self.table, slot, now)
         {
             links.unheard.count(self.table, &[slot], now);
+            let is_unheard = self.table.last_heard(slot).is_none();
+            child.unproven = child.unproven.saturating_add(is_unheard.into());
             start = Some(self.env.begin());
             flight.put(&mut self.env.out.bytes, now);
             self.env.stats.branches_retransmitted += u64::from(flight.name.attempt > 0);

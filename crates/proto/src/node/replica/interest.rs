@@ -113,7 +113,7 @@ impl ReplicaCx<'_> {
         match self.gossip.readers_of(Topic::State, u64::from(slot)) {
             // The tree has reached the other readers before a second group could leave.
             Some(readers) => {
-                hot.take_first(slot, hot::share(config.hot_bias, config.eager_fanout), readers)
+                hot.take_first(slot, hot::share(config.hot_bias, config.eager_fanout), readers);
             }
             None => self.gossip.schedule_round(now, config.batch),
         }

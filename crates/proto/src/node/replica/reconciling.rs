@@ -436,7 +436,7 @@ impl ReplicaCx<'_> {
                     taken = taken.and(difference.take_symbols(part, from, &symbols));
                 }
                 (kind::ENTRY, body) => {
-                    refused |= self.on_compared_entry(body, &mut comparison)?.is_refused()
+                    refused |= self.on_compared_entry(body, &mut comparison)?.is_refused();
                 }
                 (kind::TREE, body) => {
                     let page = Page::read(&mut Reader::new(body))?;

@@ -529,7 +529,8 @@ mod tests {
             Output::Persist(persist) => Some(persist.seq),
             _ => None,
         };
-        let seq = node.env.out.items.iter().find_map(persists).expect("it goes to the disk first");
+        let seq =
+            node.env.out.items.iter().rev().find_map(persists).expect("it goes to the disk first");
         let replied = |node: &Alone| {
             let reply = |item: &&Output| {
                 matches!(item, Output::Reply { result: Ok(Reply::Written { .. }), .. })
