@@ -14,7 +14,7 @@ use tidings_sim::work::Work;
 
 use crate::epidemic::eager::Cluster;
 use crate::epidemic::{Mode, Setting, chain, jittered, stream};
-use crate::tree::{Load, Tree};
+use crate::tree::{TreeLoad, TreeModel};
 
 /// When nodes send.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ pub struct Plan {
     rounds: Vec<f64>,
     pub messages_per_node: f64,
     /// What the nodes send, if the update goes along the tree.
-    pub tree: Option<Load>,
+    pub tree: Option<TreeLoad>,
     round_seconds: f64,
     /// The time that the network adds to the rounds.
     extra_seconds: f64,
@@ -87,12 +87,12 @@ pub fn plan(timers: &Timers<'_>, work: &Work<'_>) -> Option<Plan> {
         .map(|sample| gossip.plan(sample, gossip.hops())),
         Timers::Agent(cluster) => {
             let tick = cluster.config.tick.as_secs_f64();
-            if let Some(tree) = Tree::of(cluster) {
+            if let Some(tree) = TreeModel::of(cluster) {
                 let (rounds, loads) = sample(runs(cluster.nodes.into()), work, |rng| {
                     let run = tree.run(rng);
                     (run.seconds() / tick, run.load)
                 })?;
-                let load = Load::mean(&loads);
+                let load = TreeLoad::mean(&loads);
                 let plan = Plan::new(rounds, &[load.per_node.messages], tick, 0.0);
                 return Some(Plan { tree: Some(load), ..plan });
             }
@@ -189,9 +189,9 @@ impl Timers<'_> {
     }
 
     /// The tree, if updates go along it.
-    pub fn tree(&self) -> Option<Tree<'_>> {
+    pub fn tree(&self) -> Option<TreeModel<'_>> {
         let Timers::Agent(cluster) = self else { return None };
-        Tree::of(*cluster)
+        TreeModel::of(*cluster)
     }
 
     /// The formula that the core uses too, for synchronous rounds.

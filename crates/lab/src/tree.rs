@@ -31,22 +31,22 @@ const RELAY_ACKS: u64 = 16;
 
 /// A cluster that uses the tree.
 #[derive(Clone, Copy, Debug)]
-pub struct Tree<'a>(Cluster<'a>);
+pub struct TreeModel<'a>(Cluster<'a>);
 
 /// The datagrams that a node sends for one update, including lost ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Sent {
+pub struct Datagrams {
     pub messages: f64,
     pub acks: f64,
 }
 
 /// The cost of one update of a random writer.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Load {
+pub struct TreeLoad {
     /// The mean of all nodes.
-    pub per_node: Sent,
+    pub per_node: Datagrams,
     /// The first member of the tree, which serves the largest range.
-    pub busiest_relay: Sent,
+    pub busiest_relay: Datagrams,
 }
 
 /// How one update has spread.
@@ -54,7 +54,7 @@ pub struct Load {
 pub struct TreeRun {
     /// The seconds after which each node had it.
     pub learnt: Vec<f64>,
-    pub load: Load,
+    pub load: TreeLoad,
 }
 
 /// What a sender does while no acknowledgement comes, in seconds since its first packet.
@@ -72,19 +72,19 @@ struct Sender<'r> {
     retries: &'r Retries,
 }
 
-struct Spread<'a, 'r> {
+struct TreeSpread<'a, 'r> {
     cluster: Cluster<'a>,
     rng: &'r mut Rng,
     of_relays: &'r Retries,
     run: TreeRun,
 }
 
-impl<'a> Tree<'a> {
+impl<'a> TreeModel<'a> {
     /// `None` if the settings of the cluster rule out the tree.
-    pub fn of(cluster: Cluster<'a>) -> Option<Tree<'a>> {
+    pub fn of(cluster: Cluster<'a>) -> Option<TreeModel<'a>> {
         let Config { broadcast, gossip, limits, .. } = *cluster.config;
         let is_used = broadcast == Broadcast::Tree && gossip && limits.protocol >= TREE_SINCE;
-        is_used.then_some(Tree(cluster))
+        is_used.then_some(TreeModel(cluster))
     }
 
     /// The hops to the last member, without loss.
@@ -105,9 +105,9 @@ impl<'a> Tree<'a> {
         // Relays use their links for the updates of all writers, but a writer seldom uses its own.
         let (of_writer, of_relays) = (self.retries(0, rng), self.retries(RELAY_ACKS, rng));
         let writer = Sender { node: rng.index(nodes), since: 0.0, retries: &of_writer };
-        let mut run = TreeRun { learnt: vec![f64::INFINITY; nodes], load: Load::default() };
+        let mut run = TreeRun { learnt: vec![f64::INFINITY; nodes], load: TreeLoad::default() };
         run.learnt[writer.node] = 0.0;
-        let mut spread = Spread { cluster: self.0, rng, of_relays: &of_relays, run };
+        let mut spread = TreeSpread { cluster: self.0, rng, of_relays: &of_relays, run };
         spread.serve(0..nodes, self.ways(), &[writer]);
         spread.run.load.per_node.messages /= nodes as f64;
         spread.run.load.per_node.acks /= nodes as f64;
@@ -139,9 +139,9 @@ impl<'a> Tree<'a> {
             link.push(parcel(now));
             let packet =
                 link.poll(now, terms, |_| false, &mut left).expect("an idle link sends").name;
-            now = now + round_trip();
+            now += round_trip();
             link.on_ack(TreeAck { packet, declined: false }, now, &mut left);
-            now = now + batch + guess * 2;
+            now += batch + guess * 2;
         }
         let (first, mut sends, mut bypass) = (now, Vec::new(), f64::INFINITY);
         link.push(parcel(now));
@@ -158,20 +158,20 @@ impl<'a> Tree<'a> {
     }
 }
 
-impl Sent {
+impl Datagrams {
     /// `message_bytes` is the size of a message with all headers.
     pub fn bytes(self, message_bytes: u32) -> f64 {
         self.messages * f64::from(message_bytes) + self.acks * f64::from(ACK_BYTES)
     }
 }
 
-impl Load {
-    pub fn mean(loads: &[Load]) -> Load {
-        let mean = |of: fn(&Load) -> Sent| Sent {
+impl TreeLoad {
+    pub fn mean(loads: &[TreeLoad]) -> TreeLoad {
+        let mean = |of: fn(&TreeLoad) -> Datagrams| Datagrams {
             messages: loads.iter().map(|it| of(it).messages).sum::<f64>() / loads.len() as f64,
             acks: loads.iter().map(|it| of(it).acks).sum::<f64>() / loads.len() as f64,
         };
-        Load { per_node: mean(|it| it.per_node), busiest_relay: mean(|it| it.busiest_relay) }
+        TreeLoad { per_node: mean(|it| it.per_node), busiest_relay: mean(|it| it.busiest_relay) }
     }
 }
 
@@ -182,7 +182,7 @@ impl TreeRun {
     }
 }
 
-impl<'r> Spread<'_, 'r> {
+impl<'r> TreeSpread<'_, 'r> {
     /// Several nodes serve a range if they have bypassed its relay.
     fn serve(&mut self, mut range: Range<usize>, ways: usize, senders: &[Sender<'r>]) {
         let mut next = Vec::new();
@@ -242,7 +242,7 @@ impl<'r> Spread<'_, 'r> {
         (!is_lost).then(|| sent + self.cluster.latency.sample(self.rng).as_secs_f64())
     }
 
-    fn count(&mut self, node: usize, add: fn(&mut Sent)) {
+    fn count(&mut self, node: usize, add: fn(&mut Datagrams)) {
         add(&mut self.run.load.per_node);
         if node == 0 {
             add(&mut self.run.load.busiest_relay);

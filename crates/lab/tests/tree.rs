@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidings_lab::epidemic::eager::Cluster;
 use tidings_lab::plan::{Plan, Timers, plan};
-use tidings_lab::tree::{Tree, USUAL_MESSAGE_BYTES};
+use tidings_lab::tree::{TreeModel, USUAL_MESSAGE_BYTES};
 use tidings_proto::Config;
 use tidings_proto::convergence::quiet::LOSS_ASSUMED;
 use tidings_sim::observe::Topic;
@@ -96,7 +96,7 @@ fn the_last_member_is_as_many_hops_away_as_stated() {
     for (nodes, hops) in [(1, 0), (2, 1), (6, 1), (7, 2), (42, 2), (43, 3), (1000, 4)] {
         let cluster = Cluster { nodes, config: &config, latency: Latency::Constant(MS), loss: 0.0 };
         let plan = planned(cluster);
-        assert_eq!(Tree::of(cluster).expect("the default").hops(), hops, "{nodes} nodes");
+        assert_eq!(TreeModel::of(cluster).expect("the default").hops(), hops, "{nodes} nodes");
         assert_eq!((plan.seconds(plan.within(0.99)) * 1e3).round(), f64::from(hops), "{nodes}");
     }
 }

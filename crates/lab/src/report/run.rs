@@ -12,7 +12,7 @@ use super::number::{brief, show};
 use crate::epidemic::eager::Cluster;
 use crate::scenario::Scenario;
 use crate::scenario::outcome::{Outcome, Quantiles, Sample, UpdateSpread};
-use crate::tree::Tree;
+use crate::tree::TreeModel;
 
 /// Updates shown in one chart.
 const CURVES_MAX: usize = 6;
@@ -193,7 +193,7 @@ fn model(scenario: &Scenario, outcome: &Outcome) -> Option<Series> {
     };
     cluster.check().ok()?;
     let mut rng = Rng::fork(&Rng::from_u64(outcome.summary.seed).bytes32(), "report model");
-    let times = match Tree::of(cluster) {
+    let times = match TreeModel::of(cluster) {
         Some(tree) => tree.infection(MODEL_RUNS, &mut rng),
         None => cluster.infection(MODEL_RUNS, &mut rng),
     };

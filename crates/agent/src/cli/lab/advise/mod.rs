@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use serde_json::json;
 use tidings_lab::epidemic::{Mode, NODES_MAX, Setting};
 use tidings_lab::plan::{Gossip, NODE_BY_NODE_MAX, Plan, Timers, plan};
-use tidings_lab::tree::Tree;
+use tidings_lab::tree::TreeModel;
 use tidings_proto::Config;
 use tidings_proto::config::Broadcast;
 use tidings_settings::duration;
@@ -151,7 +151,9 @@ fn estimate(flags: &Flags, config: &Config) -> Plan {
     if nodes <= NODE_BY_NODE_MAX {
         return plan(Timers::Agent(agents(nodes)));
     }
-    if let Some((whole, part)) = Tree::of(agents(nodes)).zip(Tree::of(agents(NODE_BY_NODE_MAX))) {
+    if let Some((whole, part)) =
+        TreeModel::of(agents(nodes)).zip(TreeModel::of(agents(NODE_BY_NODE_MAX)))
+    {
         let further = rtt * 3 / 4 * (whole.hops() - part.hops());
         return plan(Timers::Agent(agents(NODE_BY_NODE_MAX))).delayed(further);
     }
