@@ -499,6 +499,7 @@ fn phi(config: &mut Config) {
 }
 
 fn slow_gossip(config: &mut Config, tick: Duration) {
+    config.broadcast = Broadcast::Gossip;
     config.tick = tick;
     config.fanout = 1;
     config.eager_fanout = 1;

@@ -151,7 +151,14 @@ impl Holders {
                 let lost_to_deleted = entry.is_none()
                     && world.seen().discarded.contains(dot)
                     && world.seen().cleared.contains(&(place.0.to_owned(), place.1.to_vec()));
+                // So does a value that has replaced such a deleted one, whatever its timestamp.
+                let generation =
+                    |e: &EntryView| world.view(host).generation(place.0, place.1, e.dot);
+                let lost_to_successor =
+                    entry.as_ref().and_then(generation).is_some_and(|it| it > 0)
+                        && world.seen().discarded.contains(dot);
                 let holds = entry.is_some_and(stands)
+                    || lost_to_successor
                     || lost_to_deleted
                     || written.value.is_none()
                     || world.seen().deleted_after(place, clock);

@@ -8,6 +8,7 @@ use tidings_proto::base::clocks::Dot;
 use tidings_proto::{NodeId, Time};
 
 use crate::check::VIOLATIONS_MAX;
+use crate::network::Transport;
 use crate::world::World;
 
 /// Nodes that are joining and not yet ready.
@@ -83,7 +84,15 @@ impl World {
         let reached = |ready: &Ready, since| {
             self.life(ready.host) == ready.life && self.were_reachable(host, ready.host, since)
         };
-        let ready: Vec<&Ready> = joiner.ready.iter().filter(|r| reached(r, self.now)).collect();
+        // The state comes over a stream, so it may be that of a member whose datagrams are blocked.
+        let streams = |ready: &Ready| {
+            let only_streams = |a, b| {
+                self.net.open(a, b, Transport::Stream) && !self.net.open(a, b, Transport::Datagram)
+            };
+            self.life(ready.host) == ready.life && only_streams(host, ready.host)
+        };
+        let ready: Vec<&Ready> =
+            joiner.ready.iter().filter(|r| reached(r, self.now) || streams(r)).collect();
         let first =
             ready.iter().find(|r| joiner.targets.contains(&r.host) && reached(r, joiner.since))?;
         if self.node(host).stats().entry_limit > 0 {

@@ -22,13 +22,15 @@ impl World {
         };
         let is_absent = |key: &&Vec<u8>| self.view(*host).last_write(keyspace, key).is_none();
         let wrong = match error {
-            // Older releases would misread a deleted key with a new kind. The error says so.
+            // Older releases would misread a deleted key with a new kind, or a value with more writers.
             CommandError::Kind { .. }
                 if self.view(*host).has_older_member() && keys.iter().any(is_absent) =>
             {
                 false
             }
-            CommandError::Operation(OperationError::Writers) => true,
+            CommandError::Operation(OperationError::Writers) => {
+                !self.view(*host).has_older_member()
+            }
             CommandError::Kind { .. } => deletes || keys.iter().all(is_absent),
             CommandError::Full { .. } | CommandError::ValueLength { .. } => deletes,
             _ => false,
