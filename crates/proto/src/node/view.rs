@@ -22,6 +22,7 @@ use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
+use crate::dissemination::queue::TOPICS;
 use crate::flow::forecast::RoundForecast;
 use crate::flow::pace::Counted;
 use crate::io::{CommandError, Conflict, Member, Ownership, Status, UserEvent};
@@ -479,7 +480,7 @@ impl<'a> View<'a> {
     }
 
     /// How long nothing has changed here, and how likely it is that all members have every update,
-    /// as of the last input.
+    /// as of the last input. Updates that this node still holds back count as a change just now.
     pub fn quiet(&self) -> Quiet {
         let (node, config) = (self.node, &self.node.env.config);
         let rounds = RoundForecast {
@@ -489,7 +490,13 @@ impl<'a> View<'a> {
             pushes: true,
             pulls: false,
         };
-        let changed = node.swim.changed().max(node.replica.changed());
+        let is_held_back = TOPICS.into_iter().any(|topic| node.gossip.never_sent(topic) > 0)
+            || (self.is_budget_short() && node.gossip.backlog() > 0);
+        // A node that is alone has nobody to send its backlog to.
+        let changed = match is_held_back && self.alive() > 1 {
+            true => node.env.now.mono,
+            false => node.swim.changed().max(node.replica.changed()),
+        };
         let sends = flow::transmit_limit(config.transmit_factor, node.swim.table().size());
         let every = config.probe_period.as_nanos().div_ceil(config.tick.as_nanos().max(1)) as u32;
         let comparing = config.anti_entropy.then_some(Comparing { every });
