@@ -26,6 +26,8 @@ pub const ACK_BYTES: u32 = 78;
 pub const USUAL_MESSAGE_BYTES: u32 = 346;
 /// The entry of a larger message is announced by gossip.
 pub const MESSAGE_BYTES_MAX: u32 = GOSSIP_BYTES_MAX as u32 + 100;
+/// An announcement is about as large as a message without a value.
+pub const ANNOUNCEMENT_BYTES: u32 = USUAL_MESSAGE_BYTES - 200;
 /// The acknowledgements from which a relay has learnt its round trips.
 const RELAY_ACKS: u64 = 16;
 
@@ -47,6 +49,8 @@ pub struct TreeLoad {
     pub per_node: Datagrams,
     /// The first member of the tree, which serves the largest range.
     pub busiest_relay: Datagrams,
+    /// The node that wrote the update, including what it relays.
+    pub writer: Datagrams,
 }
 
 /// How one update has spread.
@@ -74,6 +78,7 @@ struct Sender<'r> {
 
 struct TreeSpread<'a, 'r> {
     cluster: Cluster<'a>,
+    writer: usize,
     rng: &'r mut Rng,
     of_relays: &'r Retries,
     run: TreeRun,
@@ -107,7 +112,8 @@ impl<'a> TreeModel<'a> {
         let writer = Sender { node: rng.index(nodes), since: 0.0, retries: &of_writer };
         let mut run = TreeRun { learnt: vec![f64::INFINITY; nodes], load: TreeLoad::default() };
         run.learnt[writer.node] = 0.0;
-        let mut spread = TreeSpread { cluster: self.0, rng, of_relays: &of_relays, run };
+        let mut spread =
+            TreeSpread { cluster: self.0, writer: writer.node, rng, of_relays: &of_relays, run };
         spread.serve(0..nodes, self.ways(), &[writer]);
         spread.run.load.per_node.messages /= nodes as f64;
         spread.run.load.per_node.acks /= nodes as f64;
@@ -171,7 +177,11 @@ impl TreeLoad {
             messages: loads.iter().map(|it| of(it).messages).sum::<f64>() / loads.len() as f64,
             acks: loads.iter().map(|it| of(it).acks).sum::<f64>() / loads.len() as f64,
         };
-        TreeLoad { per_node: mean(|it| it.per_node), busiest_relay: mean(|it| it.busiest_relay) }
+        TreeLoad {
+            per_node: mean(|it| it.per_node),
+            busiest_relay: mean(|it| it.busiest_relay),
+            writer: mean(|it| it.writer),
+        }
     }
 }
 
@@ -246,6 +256,9 @@ impl<'r> TreeSpread<'_, 'r> {
         add(&mut self.run.load.per_node);
         if node == 0 {
             add(&mut self.run.load.busiest_relay);
+        }
+        if node == self.writer {
+            add(&mut self.run.load.writer);
         }
     }
 }

@@ -19,8 +19,9 @@ const FAR: Latency = Latency::Uniform(Duration::from_millis(25), Duration::from_
 /// IP and UDP headers, and encryption.
 const OVERHEAD_BYTES: u64 = 28 + 20;
 
-/// Writes keys one at a time. Returns the seconds until all had each, and the bytes of each node.
-fn packets(cluster: Cluster<'_>, steps: usize, writes: bool) -> (Vec<f64>, Vec<f64>) {
+/// The writers write one key each in turn. Returns the seconds until all had each key, and the bytes
+/// of each node.
+fn packets(cluster: Cluster<'_>, steps: usize, writers: &[usize]) -> (Vec<f64>, Vec<f64>) {
     let (nodes, Cluster { latency, loss, .. }) = (cluster.nodes as usize, cluster);
     let conditions = Conditions { latency, loss, ..Conditions::lan() };
     let world = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
@@ -28,11 +29,11 @@ fn packets(cluster: Cluster<'_>, steps: usize, writes: bool) -> (Vec<f64>, Vec<f
     world.run_for(cluster.config.probe_period * 5);
     let mut topics = Vec::new();
     for step in 0..steps {
-        if writes {
+        if !writers.is_empty() {
             let key = format!("k{step}");
             topics.push(Topic::key("kv", key.as_bytes()));
             world.track(Topic::key("kv", key.as_bytes()));
-            world.set(step * 7 % nodes, key, [b'v'; 200]);
+            world.set(writers[step % writers.len()], key, [b'v'; 200]);
         }
         world.run_for(cluster.config.tick / 2);
     }
@@ -68,8 +69,9 @@ fn times_and_bytes_are_those_of_the_packet_simulator() {
         (50, &wan, FAR, 0.05),
     ] {
         let (cluster, writes) = (Cluster { nodes, config, latency, loss }, 600);
-        let (mut took, busy) = packets(cluster, writes, true);
-        let (took, (_, idle)) = (Summary::of(&mut took), packets(cluster, writes, false));
+        let writers = Vec::from_iter((0..writes).map(|step| step * 7 % nodes as usize));
+        let (mut took, busy) = packets(cluster, writes, &writers);
+        let (took, (_, idle)) = (Summary::of(&mut took), packets(cluster, writes, &[]));
         let bytes = Vec::from_iter(busy.iter().zip(idle).map(|(a, b)| (a - b) / writes as f64));
         let busiest = bytes.iter().copied().fold(0.0, f64::max);
         let plan = planned(cluster);
@@ -120,5 +122,40 @@ fn the_tree_has_finished_when_a_quiet_node_calls_convergence_likely() {
             let ticks = plan.within(0.99);
             assert!(ticks <= f64::from(needed), "{nodes} nodes, {latency:?}: {ticks} of {needed}");
         }
+    }
+}
+
+#[test]
+fn a_single_writer_sends_as_much_as_in_the_packet_simulator() {
+    let (config, writes) = (Config::lan(), 40);
+    let cluster = Cluster { nodes: 15, config: &config, latency: NEAR, loss: 0.0 };
+    let (_, idle) = packets(cluster, writes, &[]);
+    let cost = |it: usize| (packets(cluster, writes, &[it]).1[it] - idle[it]) / writes as f64;
+    let found = mean(&Vec::from_iter((0..15).map(cost)));
+    let load = planned(cluster).tree.expect("the tree is the default");
+    let planned = load.writer.bytes(USUAL_MESSAGE_BYTES);
+    assert!((planned / found - 1.0).abs() < 0.1, "{planned} for {found}");
+}
+
+#[test]
+fn convergence_is_not_likely_while_the_budget_holds_updates_back() {
+    let config = Config { bytes_per_second: 2000, ..Config::lan() };
+    for nodes in [1, 15] {
+        let mut world = World::converged(1, WorldConfig::default(), nodes, &config);
+        world.run_for(MS * 5000);
+        for key in 0..150 {
+            world.set(0, format!("k{key}"), [b'v'; 200]);
+        }
+        let mut seconds_held = 0;
+        for _ in 0..600 {
+            world.run_for(MS * 1000);
+            let view = world.view(0);
+            if nodes > 1 && view.is_budget_short() && view.queued_updates() > 0 {
+                assert_eq!((view.quiet().lasted, view.quiet().likely), (Duration::ZERO, false));
+                seconds_held += 1;
+            }
+        }
+        assert!(nodes == 1 || seconds_held > 10, "{seconds_held}");
+        assert!(world.view(0).quiet().likely, "{nodes} nodes, in the end");
     }
 }

@@ -96,7 +96,9 @@ fn encryption(status: &Status) -> String {
 /// How keys, services, events and tags travel, and why.
 fn broadcast(Broadcast { path, why, branches }: &Broadcast) -> String {
     match (path.as_str(), why.as_str()) {
-        ("tree", _) => format!("along the tree, as configured: {branches} branches at each step"),
+        ("tree", _) => format!(
+            "along the tree, as configured: one branch per zone, and up to {branches} at each step within a zone"
+        ),
         (_, "setting") => format!("by {path}, as configured"),
         (_, "older_member") => "by gossip, until no live member runs an older release".to_owned(),
         (_, "byte_budget") => "by gossip, while bytes_per_second is running short".to_owned(),
@@ -130,8 +132,11 @@ fn pace(pace: &Pace) -> String {
     };
     let met = if pace.met { "target met" } else { "TARGET MISSED" };
     format!(
-        "{} peers every {:.1} ms, {} sends: {expected} at {:.1} bytes/s, {met}",
-        pace.fanout, pace.interval_ms, pace.sends, pace.expected_bytes_per_second
+        "{} every {:.1} ms, {}: {expected} at {:.1} bytes/s, {met}",
+        counted(pace.fanout, "peer"),
+        pace.interval_ms,
+        counted(pace.sends, "send"),
+        pace.expected_bytes_per_second
     )
 }
 

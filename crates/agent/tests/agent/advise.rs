@@ -98,3 +98,34 @@ fn without_a_terminal_nothing_is_asked() {
     let line = one_line_failure(&run(&["advise", "--need", "locks", "--nodes", "0"]), 2);
     assert!(line.contains("'0' for '--nodes <N>'"), "{line}");
 }
+
+fn text(arguments: &[&str]) -> String {
+    let output = run(arguments);
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_suggested_plan_works_for_any_size() {
+    for (need, nodes) in
+        [("config", "1"), ("membership", "20"), ("config", "50000"), ("membership", "50000")]
+    {
+        let advice = text(&["advise", "--need", need, "--nodes", nodes]);
+        let (_, command) = advice.rsplit_once(": tidings ").expect("a command");
+        let plan = text(&Vec::from_iter(command.split_whitespace()));
+        assert!(plan.contains("p99") && !(advice + &plan).contains("1 nodes"), "{plan}");
+    }
+}
+
+#[test]
+fn membership_that_is_later_than_wished_is_pointed_out() {
+    for (needs, most, is_missed) in [
+        ("membership", "50ms", true),
+        ("membership,config", "50ms", true),
+        ("membership", "1s", false),
+        ("config", "50ms", false),
+    ] {
+        let advice = text(&["advise", "--need", needs, "--nodes", "50", "--staleness", most]);
+        assert_eq!(advice.contains(&format!("miss the {most}")), is_missed, "{advice}");
+    }
+}

@@ -110,7 +110,7 @@ fn the_broadcast_changes_at_run_time_and_the_status_says_why() {
     let agent = &cluster.agents[1];
     for (settings, path, why, line) in [
         ("broadcast = 'gossip'", "gossip", "setting", "by gossip, as configured"),
-        ("", "tree", "setting", "along the tree"),
+        ("", "tree", "setting", "along the tree, as configured: one branch per zone"),
         ("gossip = false", "sync", "gossip_off", "only by syncs"),
     ] {
         cluster.configure(settings);

@@ -98,6 +98,28 @@ fn agents_use_the_tree_unless_settings_or_a_large_value_rule_it_out() {
     let text = text.unwrap();
     assert!(text.contains("(3 hops)") && text.contains("busiest relay sends 6."), "{text}");
     assert!(!text.contains("rounds"), "{text}");
+    assert!(text.contains("The writer sends 6.") && text.contains("for one zone"), "{text}");
+    assert!((6.0..7.0).contains(&number(&tree["writer"], "messages")), "{tree}");
+}
+
+#[test]
+fn a_large_value_is_announced_and_counts_once() {
+    let flags = ["--nodes", "18", "--broadcast", "tree", "--payload", "5000"];
+    let large = plan(&flags);
+    assert_eq!((&large["announced"], &large["broadcast"]), (&true.into(), &"gossip".into()));
+    assert!((5000.0..6000.0).contains(&number(&large, "bytes_per_node")), "{large}");
+    let text = String::from_utf8(run(&[&["plan"], &flags[..]].concat()).stdout).unwrap();
+    assert!(text.contains("only its announcement is gossiped"), "{text}");
+}
+
+#[test]
+fn one_node_and_one_peer_are_singular() {
+    let path = std::env::temp_dir().join(format!("tidings-plan-one-{}.toml", std::process::id()));
+    std::fs::write(&path, "[gossip]\neager_fanout = 1\nbroadcast = \"gossip\"\n").unwrap();
+    let one = plan(&["--nodes", "1", "--config", path.to_str().unwrap()]);
+    std::fs::remove_file(&path).unwrap();
+    let model = one["model"].as_str().unwrap();
+    assert!(model.starts_with("1 node, agents that gossip to 1 peer at once"), "{model}");
 }
 
 #[test]

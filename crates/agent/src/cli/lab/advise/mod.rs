@@ -20,7 +20,7 @@ use self::rules::{
     Advice, Choice, Consistency, Deadline, Mechanism, Need, Partition, Recommendation, Requirements,
 };
 use super::plan::cluster;
-use crate::cli::{print, print_line};
+use crate::cli::{counted, print, print_line};
 use crate::failure::Failure;
 
 /// From this round trip on, a network spans several data centres.
@@ -66,6 +66,7 @@ pub(crate) struct Flags {
 struct ProfileEstimate {
     profile: &'static str,
     broadcast: Broadcast,
+    config: Config,
     plan: Plan,
 }
 
@@ -101,6 +102,8 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     if offer.as_ref().is_some_and(|it| it.broadcast != broadcast(&advice)) {
         offer = Some(self::offer(flags, broadcast(&advice)));
     }
+    let late = offer.as_ref().and_then(|offer| late_membership(flags, &advice, offer));
+    advice.reasons.extend(late);
     match flags.json {
         true => print_line(&as_json(flags, &advice, offer.as_ref()).to_string()),
         false => print_line(&as_text(flags, &advice, offer.as_ref())),
@@ -119,6 +122,26 @@ fn broadcast(advice: &Advice) -> Broadcast {
     if served.any(|it| rules::is_data(it.need)) { Broadcast::Tree } else { Broadcast::Gossip }
 }
 
+/// A warning if changes of membership take longer than `--staleness`. Gossip remains the advice,
+/// because consensus would not be faster.
+fn late_membership(flags: &Flags, advice: &Advice, offer: &ProfileEstimate) -> Option<String> {
+    let most = flags.staleness?;
+    advice.needs.iter().find(|it| it.means == Mechanism::Gossip && !rules::is_data(it.need))?;
+    let plan = match offer.broadcast {
+        Broadcast::Gossip => offer.plan.clone(),
+        _ => estimate(flags, &Config { broadcast: Broadcast::Gossip, ..offer.config.clone() }),
+    };
+    let p99 = plan.seconds(plan.within(0.99));
+    (p99 > most.as_secs_f64()).then(|| {
+        format!(
+            "staleness: changes of membership miss the {} that you asked for; they take up to \
+             {:.1} ms in 99 of 100 cases. Shorten the setting tick, or accept the delay",
+            duration::show(most),
+            p99 * 1e3
+        )
+    })
+}
+
 /// The profile for this network, or a faster one if its spread time is too long.
 fn offer(flags: &Flags, broadcast: Broadcast) -> ProfileEstimate {
     let profiles: &[(&'static str, Config)] = match flags.rtt >= FAR {
@@ -126,8 +149,8 @@ fn offer(flags: &Flags, broadcast: Broadcast) -> ProfileEstimate {
         false => &[("lan", Config::lan()), ("local", Config::local())],
     };
     let offers = profiles.iter().map(|(profile, config)| {
-        let plan = estimate(flags, &Config { broadcast, ..config.clone() });
-        ProfileEstimate { profile, broadcast, plan }
+        let config = Config { broadcast, ..config.clone() };
+        ProfileEstimate { profile, broadcast, plan: estimate(flags, &config), config }
     });
     let enough =
         |offer: &ProfileEstimate| flags.staleness.is_none_or(|s| offer.p99() <= s.as_secs_f64());
@@ -201,7 +224,7 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         lines.push(String::new());
         lines.extend(advice.reasons.iter().cloned());
     }
-    if let Some(ProfileEstimate { profile, broadcast, plan }) = offer {
+    if let Some(ProfileEstimate { profile, broadcast, plan, .. }) = offer {
         let update = match broadcast {
             Broadcast::Tree => "a write or an event",
             _ => "a change of membership",
@@ -210,8 +233,8 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         lines.push(String::new());
         lines.push(format!(
             "Start agents with --profile {profile} (see docs/operating/tuning.md). With {} \
-             nodes and {rtt} round trip, {update} reaches all nodes within",
-            flags.nodes
+             and {rtt} round trip, {update} reaches all nodes within",
+            counted(flags.nodes, "node")
         ));
         for (share, rounds) in [
             ("on average", plan.expected()),
@@ -225,13 +248,25 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
             let loss = "If these links lose packets, broadcast = \"gossip\" can be faster.";
             lines.extend([zones, loss].map(str::to_owned));
         }
-        lines.push(format!(
-            "Details: tidings plan --nodes {} --profile {profile} --rtt {rtt} --broadcast \
-             {broadcast}",
-            flags.nodes
-        ));
+        lines.push(details(flags, profile, *broadcast));
     }
     lines.join("\n")
+}
+
+/// The command that runs the same simulation as [`estimate`].
+fn details(flags: &Flags, profile: &str, broadcast: Broadcast) -> String {
+    let rtt = duration::show(flags.rtt);
+    let plan = |nodes| format!("tidings plan --nodes {nodes} --profile {profile} --rtt {rtt}");
+    match (flags.nodes, broadcast) {
+        (nodes @ ..=NODE_BY_NODE_MAX, _) => {
+            format!("Details: {} --broadcast {broadcast}", plan(nodes))
+        }
+        (_, Broadcast::Tree) => format!(
+            "Details for the largest tree that can be simulated: {} --broadcast tree",
+            plan(NODE_BY_NODE_MAX)
+        ),
+        (nodes, _) => format!("Details: {} --timers synchronous --mode push", plan(nodes)),
+    }
 }
 
 fn name<V: ValueEnum>(value: V) -> String {

@@ -128,6 +128,8 @@ struct Parameters {
     rtt: Duration,
     /// With the fanout and the tick of the flags.
     config: Config,
+    /// The size of a message that is so large that agents announce and fetch it.
+    fetched: Option<u32>,
 }
 
 pub(crate) fn run(agent: Result<Client, Failure>, flags: &Flags) -> Result<(), Failure> {
@@ -251,13 +253,14 @@ fn ask(flags: &Flags, source: Option<Source>) -> Result<Parameters, Failure> {
     if let Some(Fanout::Fixed(fanout)) = flags.fanout {
         config.fanout = fanout as usize;
     }
-    config.broadcast = match flags.payload {
-        Some(bytes) if bytes > MESSAGE_BYTES_MAX => Broadcast::Gossip,
-        _ => flags.broadcast.unwrap_or(config.broadcast),
+    let fetched = flags.payload.filter(|&bytes| kind == Kind::Agent && bytes > MESSAGE_BYTES_MAX);
+    config.broadcast = match fetched {
+        Some(_) => Broadcast::Gossip,
+        None => flags.broadcast.unwrap_or(config.broadcast),
     };
     config.tick = flags.interval.unwrap_or(config.tick);
     let nodes = flags.nodes.or(nodes).unwrap_or(1);
-    Ok(Parameters { kind, mode, nodes, rtt: flags.rtt.unwrap_or(rtt), config })
+    Ok(Parameters { kind, mode, nodes, rtt: flags.rtt.unwrap_or(rtt), config, fetched })
 }
 
 impl Parameters {

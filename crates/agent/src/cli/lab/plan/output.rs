@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidings_lab::plan::{Bound, Plan, Timers, article_rounds, article_verdict};
-use tidings_lab::tree::{Datagrams, TreeLoad, TreeModel, USUAL_MESSAGE_BYTES};
+use tidings_lab::tree::{
+    ANNOUNCEMENT_BYTES, Datagrams, MESSAGE_BYTES_MAX, TreeLoad, TreeModel, USUAL_MESSAGE_BYTES,
+};
 use tidings_settings::duration;
 
 use super::{Flags, Kind, Parameters};
@@ -41,7 +43,7 @@ pub(super) fn as_json(
         "article_error": error,
         "article_is": article_verdict(parameters.fanout(), error),
         "messages_per_node": plan.messages_per_node,
-        "bytes_per_node": flags.payload.map(|bytes| plan.messages_per_node * f64::from(bytes)),
+        "bytes_per_node": flags.payload.map(|bytes| gossip_bytes(bytes, parameters, plan)),
         "seconds_expected": plan.seconds(expected),
         "seconds_p50": plan.seconds(p50),
         "seconds_p99": plan.seconds(p99),
@@ -52,6 +54,7 @@ pub(super) fn as_json(
     if parameters.kind == Kind::Agent {
         json["eager_fanout"] = json!(parameters.config.eager_fanout);
         json["broadcast"] = json!(if plan.tree.is_some() { "tree" } else { "gossip" });
+        json["announced"] = json!(parameters.fetched.is_some());
         let healing = parameters.healing();
         json["seconds_equal_within"] = json!(healing.map(|h| h.total().as_secs_f64()));
         let part = |(name, time): (&str, Duration)| (name.to_owned(), json!(time.as_secs_f64()));
@@ -128,29 +131,46 @@ pub(super) fn as_text(
         model(parameters, timers, plan),
         show(flags.margin * plan.seconds(plan.within(0.99))),
         flags.margin,
-        cost(flags.payload, plan),
+        cost(flags.payload, parameters, plan),
     ) + &after_faults(parameters)
 }
 
 fn add_tree(json: &mut Value, tree: TreeModel<'_>, load: TreeLoad, payload: u32) {
-    let TreeLoad { per_node, busiest_relay } = load;
+    let TreeLoad { per_node, busiest_relay, writer } = load;
     json["hops"] = json!(tree.hops());
     json["payload"] = json!(payload);
     json["acks_per_node"] = json!(per_node.acks);
     json["bytes_per_node"] = json!(per_node.bytes(payload));
-    json["busiest_relay"] = json!({
-        "messages": busiest_relay.messages,
-        "acks": busiest_relay.acks,
-        "bytes": busiest_relay.bytes(payload),
-    });
+    json["zones"] = json!(1);
+    for (node, sent) in [("busiest_relay", busiest_relay), ("writer", writer)] {
+        json[node] =
+            json!({ "messages": sent.messages, "acks": sent.acks, "bytes": sent.bytes(payload) });
+    }
 }
 
-fn cost(payload: Option<u32>, plan: &Plan) -> String {
-    let Some(TreeLoad { per_node, busiest_relay }) = plan.tree else {
+/// The bytes per node of gossip. All nodes but the writer fetch an announced value once.
+fn gossip_bytes(payload: u32, parameters: &Parameters, plan: &Plan) -> f64 {
+    let Some(value) = parameters.fetched else {
+        return plan.messages_per_node * f64::from(payload);
+    };
+    let fetches = 1.0 - 1.0 / parameters.nodes as f64;
+    plan.messages_per_node * f64::from(ANNOUNCEMENT_BYTES) + fetches * f64::from(value)
+}
+
+fn cost(payload: Option<u32>, parameters: &Parameters, plan: &Plan) -> String {
+    let Some(TreeLoad { per_node, busiest_relay, writer }) = plan.tree else {
         let messages = plan.messages_per_node;
-        let bytes = payload.map(|bytes| format!(", {:.0} bytes", messages * f64::from(bytes)));
+        let bytes = payload.map(|it| format!(", {:.0} bytes", gossip_bytes(it, parameters, plan)));
         let bytes = bytes.unwrap_or_default();
-        return format!("Cost until then: {messages:.1} messages{bytes} per node.");
+        let cost = format!("Cost until then: {messages:.1} messages{bytes} per node.");
+        if parameters.fetched.is_none() {
+            return cost;
+        }
+        return format!(
+            "{cost}\nA message above {MESSAGE_BYTES_MAX} bytes is too large for the tree and for gossip, so \
+             only its announcement is gossiped.\nEach member then fetches the value once. The \
+             bytes include this fetch, but the times do not."
+        );
     };
     let size = payload.map_or("a value of 200".to_owned(), |it| format!("a message of {it}"));
     let sent = |sent: Datagrams| {
@@ -159,9 +179,12 @@ fn cost(payload: Option<u32>, plan: &Plan) -> String {
         format!("{messages:.1} messages and {acks:.1} acknowledgements, {bytes:.0} bytes")
     };
     format!(
-        "For {size} bytes, the average node sends {}.\nThe busiest relay sends {}.\n\
+        "For {size} bytes, the average node sends {}.\nThe writer sends {}.\n\
+         The busiest relay sends {}, if all nodes write equally often.\n\
+         This is for one zone. With several, the writer sends one copy to each other zone.\n\
          Joins, failures and large values are gossiped: see --broadcast gossip.",
         sent(per_node),
+        sent(writer),
         sent(busiest_relay)
     )
 }
@@ -197,13 +220,13 @@ fn model(parameters: &Parameters, timers: &Timers<'_>, plan: &Plan) -> String {
             format!("{mode} with fanout {fanout} every {interval}, each node at its own time")
         }
         Kind::Agent => format!(
-            "agents that gossip to {} peers at once and to {fanout} per tick of {interval} \
+            "agents that gossip to {} at once and to {fanout} per tick of {interval} \
              (1 round = 1 tick)",
-            parameters.config.eager_fanout
+            counted(parameters.config.eager_fanout, "peer")
         ),
     });
     let rtt = duration::show(parameters.rtt);
-    format!("{nodes} nodes, {how}; round trip {rtt}; {} runs", plan.runs())
+    format!("{}, {how}; round trip {rtt}; {} runs", counted(nodes, "node"), plan.runs())
 }
 
 fn bound(timers: &Timers<'_>) -> (Option<u32>, &'static str) {
