@@ -13,6 +13,7 @@ use tidings_proto::io::{Command, Contribution, Ownership};
 use tidings_proto::wire::packet::begin;
 use tidings_sim::reconcile::{Difference, Lacks, Replicas};
 use tidings_sim::region::Regions;
+use tidings_sim::setup::gossiping;
 use tidings_sim::setup::{joined, spread};
 use tidings_sim::{Conditions, Latency, Topic, World, WorldConfig};
 
@@ -458,7 +459,8 @@ fn every_setting_changes_behaviour() {
     let mut dead = Vec::new();
     for row in ROWS {
         let measure = |change: fn(&mut Config)| {
-            let mut config = Config::lan();
+            // Many settings only govern gossip. `relays.rs` shows what the others do to the tree.
+            let mut config = gossiping();
             change(&mut config);
             config.check().unwrap_or_else(|e| panic!("{}: {e}", row.setting));
             (row.measure)(&config)
@@ -499,7 +501,6 @@ fn phi(config: &mut Config) {
 }
 
 fn slow_gossip(config: &mut Config, tick: Duration) {
-    config.broadcast = Broadcast::Gossip;
     config.tick = tick;
     config.fanout = 1;
     config.eager_fanout = 1;
