@@ -26,7 +26,10 @@ so each run has two windows. It begins {settle} s after the agents have joined.
   for one.
 
 Each version has two runs with data directories and one without. The p99 of so few updates is
-their second or third longest time, and so varies between runs."""
+their second or third longest time, and so varies between runs.
+
+Without data directories, the CPU time is mostly that of waking up for a packet, its
+acknowledgement and the writer's request. Fewer copies do not shorten those."""
 
 
 @dataclass

@@ -64,6 +64,8 @@ impl Lifecycle {
 
     pub(crate) fn on_pause(&mut self, lasted: Duration) {
         self.leaving.iter_mut().for_each(|leaving| leaving.paused(lasted));
+        // A paused node could not ask for its name, so that time is not part of its wait.
+        self.name_conflict.iter_mut().for_each(|(since, _)| *since += lasted);
     }
 
     pub(crate) fn usage(&self) -> Usage {
