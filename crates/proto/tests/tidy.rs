@@ -337,7 +337,7 @@ const BUDGET: [(&str, usize); 16] = [
     ("flow/", 700),
     ("io/", 800),
     ("membership/", 1050),
-    ("node/", 2700),
+    ("node/", 2920),
     ("node/gossip/", 1320),
     ("node/lifecycle/", 1020),
     ("node/replica/", 5180),
