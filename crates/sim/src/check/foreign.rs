@@ -136,9 +136,10 @@ mod tests {
         let config = WorldConfig { packets_kept: 50, ..WorldConfig::default() };
         let mut world = joined(1, config, 3, &Config::local());
         world.split_off([2]);
-        world.set(0, "k", "v");
+        world.set(0, "k", "a new value");
         world.run_for(std::time::Duration::from_millis(100));
-        let update = world.sent_last().find(|p| p.host == 0 && p.bytes.len() > 100);
+        let has_value = |bytes: &[u8]| bytes.windows(11).any(|part| part == b"a new value");
+        let update = world.sent_last().find(|p| p.host == 0 && has_value(&p.bytes));
         let update = update.expect("n0 has sent an update").bytes.clone();
         let found = changes_nothing(&mut world, 2, |w| w.inject(2, 0, &update)).unwrap_err();
         assert!(found.starts_with("rule 10"), "{found}");
