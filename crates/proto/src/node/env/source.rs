@@ -21,7 +21,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// In a request or a response of this peer, which tells no path.
+    /// In a request or a response of this peer. These carry no path.
     pub(crate) fn stream(peer: NodeId) -> Source {
         Source::Gossip(peer, Provenance::NONE)
     }

@@ -208,7 +208,7 @@ impl GossipCx<'_> {
         if matches!(owner.encode(bare, self.env, &mut frame), Encoded::Gone) {
             return;
         }
-        // A large entry is fetched from whoever announces it, so only those that have it may do so.
+        // Members fetch a large entry from its announcer, and a relay does not have it yet.
         let is_advert = Frames::new(&frame).flatten().any(|(it, _)| it == kind::ADVERT);
         if is_advert || frame.len() > Parcel::FRAME_BYTES_MAX {
             return self.broadcast(topic, key, trail);

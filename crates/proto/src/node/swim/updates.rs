@@ -1,4 +1,4 @@
-//! Encodes accusations and member records for gossip, and tells it the round trips.
+//! Encodes accusations and member records for gossip, and gives it the round-trip times.
 
 use std::time::Duration;
 
