@@ -1,0 +1,109 @@
+//! What consensus needs from its node: members, streams, gossip and a place for one small record.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::model::{Bytes, Entry, LogId, VoterId};
+
+pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The node on which consensus runs. It must not keep that node running. Errors are lines for the
+/// operator.
+pub trait Cluster: Send + Sync + 'static {
+    /// The name of this node.
+    fn name(&self) -> &str;
+    /// One member for each name, this node included, in the order of their names.
+    fn members(&self) -> Vec<Peer>;
+    /// This is cheap.
+    fn member(&self, name: &str) -> Option<Peer>;
+    /// Whether this check of a node, or of one of its services, exists and is not critical.
+    fn check_passes(&self, node: &str, check: &str) -> Option<bool>;
+    /// Opens a lasting stream to a member, whatever gossip says about its health. The error has the
+    /// kind `Unsupported` if the member knows such streams, but was built without consensus.
+    fn connect<'a>(&'a self, name: &'a str, lane: Lane) -> Later<'a, io::Result<Stream>>;
+
+    /// Spreads the record of a log to all nodes, which pass it to `Consensus::learn`.
+    fn publish(&self, log: LogId, record: Vec<u8>) -> Later<'_, Result<(), String>>;
+    /// Announces that this node can be a voter with this id; `None` if its storage has failed.
+    fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>>;
+    /// Stores a record durably for `Settings::remembered` at the next start. Without a data
+    /// directory, it does nothing.
+    fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>>;
+
+    /// A mark that covers all writes to Consul's keys that this node has accepted so far.
+    fn written(&self) -> Later<'_, Result<Bytes, String>>;
+    /// Waits, for a limited time, until this node has the writes that a member's mark covers.
+    fn catch_up<'a>(&'a self, name: &'a str, mark: Bytes) -> Later<'a, Result<(), String>>;
+    /// Consul's keys on gossip under a prefix, with indexes of 0. Fails, and names the key, if one
+    /// expires or merges.
+    fn gossip_keys(&self, prefix: Bytes) -> Later<'_, Result<Vec<Arc<Entry>>, String>>;
+    fn delete_gossip_keys(&self, keys: Vec<Bytes>) -> Later<'_, Result<(), String>>;
+
+    fn alarm(&self, trouble: Trouble);
+    /// Microseconds since 1970.
+    fn wall_us(&self) -> u64;
+    fn random(&self) -> io::Result<[u8; 16]>;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub name: String,
+    pub health: Health,
+    /// What it has announced with [`Cluster::offer`].
+    pub offers: Option<VoterId>,
+    /// It runs a release without lasting streams.
+    pub is_older: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    Alive,
+    Suspect,
+    Failed,
+    Left,
+}
+
+/// Each kind of traffic has its own connections, so bulk data cannot delay heartbeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    Heartbeats,
+    Replication,
+    Forwarding,
+}
+
+/// A lasting connection that carries whole messages in order. Dropping both halves closes it.
+pub struct Stream {
+    pub sender: Box<dyn Sender>,
+    pub receiver: Box<dyn Receiver>,
+}
+
+/// After an error or a cancelled call, the stream is useless.
+pub trait Sender: Send {
+    /// Sends messages of at most `MESSAGE_BYTES_MAX` each, with as few writes as possible.
+    fn send<'a>(&'a mut self, messages: &'a [Vec<u8>]) -> Later<'a, io::Result<()>>;
+}
+
+/// After an error or a cancelled call, the stream is useless.
+pub trait Receiver: Send {
+    fn receive(&mut self) -> Later<'_, io::Result<Vec<u8>>>;
+}
+
+/// What the node reports as an alarm.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// This voter has known no leader with a majority for some seconds.
+    NoQuorum { silent: Vec<String> },
+    /// The leader has a majority, but has not heard from this voter for some seconds.
+    VoterSilent { name: String },
+    /// The leader has put another voter in the place of one that was dead or wiped.
+    VoterReplaced { old: String, new: String },
+    /// A voter has lost entries that it had acknowledged, so its disk was rolled back.
+    VoterRolledBack { name: String },
+    /// The cluster has a second log, which this node refuses.
+    ForeignLog { log: String },
+    /// The file of this voter cannot be read or written. Only consensus stops.
+    Storage { reason: String },
+    /// The state uses nine tenths of its limit.
+    NearlyFull { bytes: u64 },
+}

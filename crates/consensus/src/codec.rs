@@ -1,0 +1,243 @@
+//! The encoding of everything that consensus stores or sends.
+//!
+//! Numbers are varints. Lists and byte strings begin with their length. A record begins with its
+//! length too, and a variant with its number and its length. So a later release can append fields,
+//! which this one skips. Decoding never panics, and allocates only as it reads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use tidings_proto::wire::codec::{DecodeError, Decoded, Reader};
+use tidings_proto::wire::codec::{put_bytes, put_varint};
+
+/// A value with an encoding. The macros `record!` and `variants!` implement it.
+pub trait Wire: Sized {
+    fn put(&self, out: &mut Vec<u8>);
+    fn read(from: &mut Reader<'_>) -> Decoded<Self>;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let mut from = Reader::new(bytes);
+        let value = Self::read(&mut from)?;
+        if from.is_empty() { Ok(value) } else { Err(DecodeError::TooLong("a message")) }
+    }
+}
+
+/// A key or a value. Clones share the bytes.
+pub type Bytes = Arc<[u8]>;
+
+/// Encodes a struct as its fields, in this order: `record!(Voter { id, name });`.
+macro_rules! record {
+    ($name:ident { $($field:ident),* $(,)? }) => {
+        impl $crate::codec::Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $crate::codec::put_nested(out, |out| {
+                    $($crate::codec::Wire::put(&self.$field, out);)*
+                });
+            }
+
+            fn read(from: &mut $crate::codec::Reader<'_>) -> $crate::codec::Decoded<Self> {
+                let mut from = $crate::codec::nested(from, stringify!($name))?;
+                Ok($name { $($field: $crate::codec::Wire::read(&mut from)?),* })
+            }
+        }
+    };
+}
+
+/// Encodes an enum: `variants!(Shape { 1 Point, 2 Circle { radius }, 3 Group(parts) });`. A number
+/// is never used again for something else.
+macro_rules! variants {
+    ($name:ident {
+        $($number:literal $variant:ident $({ $($field:ident),* })? $(($inner:ident))?),* $(,)?
+    }) => {
+        impl $crate::codec::Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                match self {
+                    $($name::$variant $({ $($field),* })? $(($inner))? => {
+                        out.push($number);
+                        $crate::codec::put_nested(out, |_out| {
+                            $($($crate::codec::Wire::put($field, _out);)*)?
+                            $($crate::codec::Wire::put($inner, _out);)?
+                        });
+                    })*
+                }
+            }
+
+            fn read(from: &mut $crate::codec::Reader<'_>) -> $crate::codec::Decoded<Self> {
+                let number = from.u8(stringify!($name))?;
+                let mut _from = $crate::codec::nested(from, stringify!($name))?;
+                match number {
+                    $($number => {
+                        $($(let $field = $crate::codec::Wire::read(&mut _from)?;)*)?
+                        $(let $inner = $crate::codec::Wire::read(&mut _from)?;)?
+                        Ok($name::$variant $({ $($field),* })? $(($inner))?)
+                    })*
+                    _ => Err($crate::codec::DecodeError::Invalid(stringify!($name))),
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use {record, variants};
+
+/// Writes the length of what `content` writes, and then that.
+pub(crate) fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
+    let start = out.len();
+    out.push(0);
+    content(out);
+    let length = out.len() - start - 1;
+    if length < 0x80 {
+        out[start] = length as u8;
+    } else {
+        out.splice(start..=start, (length as u64).encode());
+    }
+}
+
+pub(crate) fn nested<'a>(from: &mut Reader<'a>, what: &'static str) -> Decoded<Reader<'a>> {
+    from.bytes(usize::MAX, what).map(Reader::new)
+}
+
+impl Wire for u64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, *self);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<u64> {
+        from.varint("a number")
+    }
+}
+
+impl Wire for bool {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(u8::from(*self));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<bool> {
+        match from.u8("a flag")? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(DecodeError::Invalid("a flag")),
+        }
+    }
+}
+
+/// In nanoseconds, which is enough for 584 years.
+impl Wire for Duration {
+    fn put(&self, out: &mut Vec<u8>) {
+        u64::try_from(self.as_nanos()).unwrap_or(u64::MAX).put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Duration> {
+        from.varint("a duration").map(Duration::from_nanos)
+    }
+}
+
+impl Wire for Bytes {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(out, self);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Bytes> {
+        from.bytes(usize::MAX, "a byte string").map(Bytes::from)
+    }
+}
+
+impl Wire for String {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(out, self.as_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<String> {
+        from.text(usize::MAX, "a text").map(str::to_owned)
+    }
+}
+
+impl<const N: usize> Wire for [u8; N] {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<[u8; N]> {
+        from.take(N, "an id")?.try_into().map_err(|_| DecodeError::Truncated("an id"))
+    }
+}
+
+impl<T: Wire> Wire for Option<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Option<T>> {
+        bool::read(from)?.then(|| T::read(from)).transpose()
+    }
+}
+
+impl<T: Wire, E: Wire> Wire for Result<T, E> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_ok().put(out);
+        match self {
+            Ok(value) => value.put(out),
+            Err(error) => error.put(out),
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Result<T, E>> {
+        if bool::read(from)? { T::read(from).map(Ok) } else { E::read(from).map(Err) }
+    }
+}
+
+impl<T: Wire> Wire for Arc<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Arc<T>> {
+        T::read(from).map(Arc::new)
+    }
+}
+
+impl<A: Wire, B: Wire> Wire for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<(A, B)> {
+        Ok((A::read(from)?, B::read(from)?))
+    }
+}
+
+impl<T: Wire> Wire for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Vec<T>> {
+        let count = from.count(usize::MAX, 1, "a list")?;
+        (0..count).map(|_| T::read(from)).collect()
+    }
+}
+
+impl<K: Wire + Ord, V: Wire> Wire for BTreeMap<K, V> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        for (key, value) in self {
+            key.put(out);
+            value.put(out);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<BTreeMap<K, V>> {
+        let count = from.count(usize::MAX, 1, "a map")?;
+        (0..count).map(|_| <(K, V)>::read(from)).collect()
+    }
+}

@@ -1,0 +1,64 @@
+//! Why a request to the log has failed.
+
+use crate::codec::variants;
+use crate::model::SessionId;
+
+/// Only after [`Error::OutcomeUnknown`] may a write have taken effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "the cluster has no Raft log: start voters with --voter, then run `tidings consensus init`"
+    )]
+    NoLog,
+    #[error("no quorum, nothing happened: {}", silence(.silent))]
+    NoQuorum { silent: Vec<String> },
+    #[error("outcome unknown, the write may still take effect: {}", silence(.silent))]
+    OutcomeUnknown { silent: Vec<String> },
+    #[error(
+        "the key {key:?} is under no strong prefix: add one with `tidings consensus prefix add`"
+    )]
+    NotStrong { key: String },
+    #[error("the strong prefix {prefix:?} is not open: run `tidings consensus prefix add` for it")]
+    NotOpen { prefix: String },
+    #[error("invalid session \"{id}\"")]
+    UnknownSession { id: SessionId },
+    /// The request is wrong in itself, or beyond a limit for one request.
+    #[error("{reason}")]
+    Invalid { reason: String },
+    /// The state has reached a limit.
+    #[error("{reason}")]
+    Full { reason: String },
+    /// The operation contradicts the state of the cluster, as a second `init` does.
+    #[error("{reason}")]
+    Conflict { reason: String },
+    /// An operation cannot go on now. Repeating it continues where it stopped.
+    #[error("{reason}")]
+    Blocked { reason: String },
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+variants!(Error {
+    1 NoLog,
+    2 NoQuorum { silent },
+    3 OutcomeUnknown { silent },
+    4 NotStrong { key },
+    5 NotOpen { prefix },
+    6 UnknownSession { id },
+    7 Invalid { reason },
+    8 Full { reason },
+    9 Conflict { reason },
+    10 Blocked { reason },
+    11 Stopped,
+});
+
+fn silence(silent: &[String]) -> String {
+    match silent {
+        [] => "the voters answer, but no leader has a majority yet".to_owned(),
+        [one] => format!("the voter {one:?} does not answer"),
+        _ => {
+            let names: Vec<String> = silent.iter().map(|name| format!("{name:?}")).collect();
+            format!("the voters {} do not answer", names.join(", "))
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The plain data of consensus, with its encoding.
+
+mod command;
+mod directory;
+mod keys;
+mod sessions;
+mod status;
+
+pub use command::{Command, Outcome};
+pub use directory::{Directory, Founding, LogId, Prefix, Voter, VoterId};
+pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};
+pub use sessions::{Behavior, Session, SessionId, SessionSpec, Sessions};
+pub use status::{Recovered, Role, Status, VoterStatus};
+
+pub use crate::codec::Bytes;

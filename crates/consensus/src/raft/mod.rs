@@ -1,0 +1,24 @@
+//! Runs openraft. No type of openraft leaves this module, reaches the disk or crosses the network.
+
+mod replica;
+mod runtime;
+mod storage;
+
+pub(crate) use replica::{Peers, Progress, RaftError, Replica, ReplicaStatus, Timing};
+pub use runtime::{Gate, Tasks};
+#[cfg(feature = "testing")]
+pub use storage::MemoryDisk;
+pub use storage::{Location, Store};
+
+use crate::Error;
+use crate::model::{Command, Outcome, VoterId};
+
+openraft::declare_raft_types!(
+    /// The `Node` of a voter is the name of its member.
+    pub(crate) Types:
+        D = std::sync::Arc<Command>,
+        R = Result<Outcome, Error>,
+        NodeId = VoterId,
+        Node = String,
+        LeaderId = openraft::impls::leader_id_std::LeaderId<u64, VoterId>,
+);
