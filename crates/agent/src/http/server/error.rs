@@ -98,6 +98,28 @@ impl From<Error> for ApiError {
     }
 }
 
+/// Never 503: `consul lock` abandons its lock after one, and Patroni retries only after 500.
+#[cfg(feature = "consensus")]
+impl From<tidings_consensus::Error> for ApiError {
+    fn from(error: tidings_consensus::Error) -> ApiError {
+        use tidings_consensus::Error;
+        let status = match &error {
+            Error::Invalid { .. } => StatusCode::BAD_REQUEST,
+            Error::Conflict { .. } => StatusCode::CONFLICT,
+            Error::NotStrong { .. } => StatusCode::NOT_IMPLEMENTED,
+            Error::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
+            Error::NoLog
+            | Error::NoQuorum { .. }
+            | Error::OutcomeUnknown { .. }
+            | Error::NotOpen { .. }
+            | Error::UnknownSession { .. }
+            | Error::Blocked { .. }
+            | Error::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, error.to_string())
+    }
+}
+
 /// The status code for a refused command.
 fn status_of(refused: &CommandError) -> StatusCode {
     match refused {
