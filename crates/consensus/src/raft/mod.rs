@@ -1,5 +1,6 @@
 //! Runs openraft. No type of openraft leaves this module, reaches the disk or crosses the network.
 
+mod format;
 mod replica;
 mod runtime;
 mod storage;

@@ -2,7 +2,16 @@
 
 use std::path::PathBuf;
 
-use super::Tasks;
+use std::io;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
+use openraft::{RaftLogReader, RaftSnapshotBuilder};
+
+use super::format::{Entry, EntryId, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Vote};
+use super::{Tasks, Types};
+use crate::machine::Machine;
 use crate::model::{Founding, VoterId};
 use crate::state::State;
 
@@ -50,6 +59,14 @@ impl Store {
     pub(crate) async fn accept(&self, founding: Founding) -> Result<(), String> {
         todo!()
     }
+    /// What Raft runs on, loaded from the last snapshot. The store has a founding.
+    pub(crate) async fn parts(&self) -> Result<(Log, StateMachine, Arc<Machine>), String> {
+        todo!()
+    }
+    /// Whether the log has grown by 64 MiB since the last snapshot. This is cheap.
+    pub(crate) fn wants_snapshot(&self) -> bool {
+        todo!()
+    }
     /// The state after the snapshot and all entries, committed or not, with the term and the
     /// position of the last one. `None` without a founding. Raft may run meanwhile.
     pub(crate) async fn salvage(&self) -> Result<Option<((u64, u64), State)>, String> {
@@ -61,4 +78,73 @@ impl Store {
     }
     /// Returns when the file is free and the disk thread has ended.
     pub(crate) async fn close(self) {}
+}
+
+#[derive(Clone)]
+pub(crate) struct Log {}
+pub(crate) struct StateMachine {}
+
+impl RaftLogReader<Types> for Log {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
+        &mut self,
+        _: R,
+    ) -> io::Result<Vec<Entry>> {
+        todo!()
+    }
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        todo!()
+    }
+}
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Log;
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        todo!()
+    }
+    async fn get_log_reader(&mut self) -> Log {
+        todo!()
+    }
+    async fn save_vote(&mut self, _: &Vote) -> io::Result<()> {
+        todo!()
+    }
+    async fn append<I: IntoIterator<Item = Entry> + Send>(
+        &mut self,
+        _: I,
+        _: IOFlushed<Types>,
+    ) -> io::Result<()> {
+        todo!()
+    }
+    async fn truncate_after(&mut self, _: Option<EntryId>) -> io::Result<()> {
+        todo!()
+    }
+    async fn purge(&mut self, _: EntryId) -> io::Result<()> {
+        todo!()
+    }
+}
+impl RaftSnapshotBuilder<Types> for StateMachine {
+    type SnapshotData = SnapshotData;
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        todo!()
+    }
+}
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = StateMachine;
+    async fn applied_state(&mut self) -> io::Result<(Option<EntryId>, StoredMembership)> {
+        todo!()
+    }
+    async fn apply<S>(&mut self, _: S) -> io::Result<()>
+    where
+        S: futures_util::Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+    {
+        todo!()
+    }
+    async fn get_snapshot_builder(&mut self) -> StateMachine {
+        todo!()
+    }
+    async fn install_snapshot(&mut self, _: &SnapshotMeta, _: SnapshotData) -> io::Result<()> {
+        todo!()
+    }
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        todo!()
+    }
 }

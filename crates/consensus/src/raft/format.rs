@@ -1,0 +1,173 @@
+//! Our own encoding of Raft's values, so that neither files nor messages depend on openraft.
+//!
+//! In the terms of [`codec`](crate::codec):
+//!
+//! | value | encoding |
+//! |---|---|
+//! | log id | the term and the position |
+//! | vote | a record of the term, the candidate's id, and whether a majority has granted it |
+//! | membership | a record of the sets of voters (two in a joint change), and a map from id to name |
+//! | entry | the log id, and a variant: 1 blank, 2 a command, 3 a membership |
+//! | stored membership | a record of an optional log id and a membership |
+//! | head of a snapshot | a record of an optional log id and a stored membership |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use openraft::EntryPayload;
+use openraft::type_config::alias;
+
+use super::Types;
+use crate::codec::{DecodeError, Decoded, Reader, Wire, nested, put_nested, record, variants};
+use crate::model::VoterId;
+
+/// Identifies an entry. It is openraft's `LogId`; ours identifies a whole log.
+pub(crate) type EntryId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type Payload = alias::EntryPayloadOf<Types>;
+pub(crate) type Membership = openraft::Membership<VoterId, String>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
+pub(crate) type Snapshot = alias::SnapshotOf<Types, SnapshotData>;
+/// BLAKE3.
+pub(crate) type Checksum = [u8; 32];
+
+/// The bytes of `State::encode`, with their checksum. Clones share the bytes.
+#[derive(Clone)]
+pub(crate) struct SnapshotData {
+    bytes: Arc<Vec<u8>>,
+    checksum: Checksum,
+}
+
+impl SnapshotData {
+    /// Reads all the bytes, which is too slow for the async thread.
+    pub(crate) fn new(bytes: Vec<u8>) -> SnapshotData {
+        SnapshotData { checksum: blake3::hash(&bytes).into(), bytes: Arc::new(bytes) }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn checksum(&self) -> Checksum {
+        self.checksum
+    }
+}
+
+/// Keys and values do not belong in logs.
+impl fmt::Debug for SnapshotData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a snapshot of {} bytes", self.bytes.len())
+    }
+}
+
+/// A snapshot that arrives in parts. Each is hashed as it comes, so no step takes long.
+#[derive(Default)]
+pub(crate) struct SnapshotParts {
+    bytes: Vec<u8>,
+    hasher: blake3::Hasher,
+}
+
+impl SnapshotParts {
+    /// The bytes so far.
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn push(&mut self, part: &[u8]) {
+        self.hasher.update(part);
+        self.bytes.extend_from_slice(part);
+    }
+
+    /// `None`: the parts do not have this checksum.
+    pub(crate) fn finish(self, checksum: Checksum) -> Option<SnapshotData> {
+        (self.hasher.finalize() == checksum)
+            .then(|| SnapshotData { bytes: Arc::new(self.bytes), checksum })
+    }
+}
+
+impl Wire for EntryId {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.leader_id.term, self.index).put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<EntryId> {
+        Ok(EntryId::new_term_index(counter(from, "a term")?, counter(from, "a position")?))
+    }
+}
+
+impl Wire for Vote {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_nested(out, |out| {
+            self.leader_id.term.put(out);
+            self.leader_id.voted_for.put(out);
+            self.committed.put(out);
+        });
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Vote> {
+        let from = &mut nested(from, "a vote")?;
+        let vote = Vote::new(counter(from, "a term")?, VoterId::read(from)?);
+        Ok(Vote { committed: bool::read(from)?, ..vote })
+    }
+}
+
+impl Wire for Membership {
+    fn put(&self, out: &mut Vec<u8>) {
+        let sets = self.get_joint_config().iter().map(|set| set.iter().copied().collect());
+        let names = self.nodes().map(|(id, name)| (*id, name.clone()));
+        put_nested(out, |out| {
+            sets.collect::<Vec<Vec<VoterId>>>().put(out);
+            names.collect::<BTreeMap<_, _>>().put(out);
+        });
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Membership> {
+        let from = &mut nested(from, "a membership")?;
+        let sets = Vec::<Vec<VoterId>>::read(from)?.into_iter().map(BTreeSet::from_iter).collect();
+        Membership::new(sets, BTreeMap::<VoterId, String>::read(from)?)
+            .map_err(|_| DecodeError::Invalid("a membership"))
+    }
+}
+
+impl Wire for Entry {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.log_id.put(out);
+        self.payload.put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Entry> {
+        let entry = Entry { log_id: Wire::read(from)?, payload: Wire::read(from)? };
+        match &entry.payload {
+            // Without any set of voters, every node would be a majority.
+            EntryPayload::Membership(voters) if voters.get_joint_config().is_empty() => {
+                Err(DecodeError::Invalid("a membership"))
+            }
+            _ => Ok(entry),
+        }
+    }
+}
+
+impl Wire for StoredMembership {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_nested(out, |out| {
+            self.log_id().put(out);
+            self.membership().put(out);
+        });
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<StoredMembership> {
+        let from = &mut nested(from, "a stored membership")?;
+        Ok(StoredMembership::new(Wire::read(from)?, Wire::read(from)?))
+    }
+}
+
+variants!(Payload { 1 Blank, 2 Normal(command), 3 Membership(membership) });
+record!(SnapshotMeta { last_log_id, last_membership });
+
+/// Raft adds to terms and positions, which must not overflow.
+fn counter(from: &mut Reader<'_>, what: &'static str) -> Decoded<u64> {
+    Some(from.varint(what)?).filter(|&number| number < 1 << 62).ok_or(DecodeError::Invalid(what))
+}
