@@ -869,11 +869,53 @@ pub enum Alarm {
         /// The address.
         addr: SocketAddr,
     },
+    /// This voter has known no leader with a majority for some seconds.
+    ConsensusNoQuorum {
+        /// The names of the voters that do not answer.
+        silent: Vec<String>,
+    },
+    /// The leader has a majority, but has not heard from this voter for some seconds.
+    ConsensusVoterSilent {
+        /// The name of the voter.
+        name: String,
+    },
+    /// The leader has put another voter in the place of one that was dead or wiped.
+    ConsensusVoterReplaced {
+        /// The name of the voter that was removed.
+        old: String,
+        /// The name of the voter that took its place.
+        new: String,
+    },
+    /// A voter has lost entries that it had acknowledged, so its disk was rolled back.
+    ConsensusVoterRolledBack {
+        /// The name of the voter.
+        name: String,
+    },
+    /// The cluster has a second Raft log, which this node refuses.
+    ConsensusForeignLog {
+        /// The id of that log.
+        log: String,
+    },
+    /// The file of this voter cannot be read or written. Only consensus stops.
+    ConsensusStorage {
+        /// The file, and what failed.
+        reason: String,
+    },
+    /// Strong keys and sessions use nine tenths of their limit.
+    ConsensusNearlyFull {
+        /// Their size.
+        bytes: u64,
+    },
+    /// Gossip has a key under a strong prefix. Reads of strong keys do not show it.
+    ConsensusHiddenKey {
+        /// The first such key.
+        key: Arc<[u8]>,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 32;
+    pub const KINDS: usize = 40;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -911,6 +953,14 @@ impl Alarm {
             Alarm::TooFewSeeds { .. } => 29,
             Alarm::UnreachableAddress { .. } => 30,
             Alarm::Stranger { .. } => 31,
+            Alarm::ConsensusNoQuorum { .. } => 32,
+            Alarm::ConsensusVoterSilent { .. } => 33,
+            Alarm::ConsensusVoterReplaced { .. } => 34,
+            Alarm::ConsensusVoterRolledBack { .. } => 35,
+            Alarm::ConsensusForeignLog { .. } => 36,
+            Alarm::ConsensusStorage { .. } => 37,
+            Alarm::ConsensusNearlyFull { .. } => 38,
+            Alarm::ConsensusHiddenKey { .. } => 39,
         }
     }
 }

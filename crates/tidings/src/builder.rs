@@ -64,6 +64,8 @@ pub struct Builder {
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
     keyring: Option<PathBuf>,
     plaintext: bool,
+    #[cfg(feature = "consensus")]
+    pub(crate) consensus: crate::consensus::Options,
     /// `None`: the node runs on this machine.
     #[cfg(feature = "testing")]
     network: Option<Network>,
@@ -85,6 +87,8 @@ impl Builder {
             merges: BTreeMap::new(),
             keyring: None,
             plaintext: false,
+            #[cfg(feature = "consensus")]
+            consensus: Default::default(),
             #[cfg(feature = "testing")]
             network: None,
         }
@@ -261,6 +265,8 @@ impl Builder {
             keyring: keyring_file,
             services,
             questions: Mutex::new(Some(questions)),
+            #[cfg(feature = "consensus")]
+            consensus: Default::default(),
         });
         self.ready(node, starting).await
     }
@@ -382,6 +388,8 @@ impl Builder {
         }
         config.durable = self.data_dir.is_some();
         config.check()?;
+        #[cfg(feature = "consensus")]
+        self.consensus.check(config.durable)?;
         if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {
             let expected = "1 to 128 bytes";
             return Err(StartError::Address { what: "name", value: self.name.clone(), expected });

@@ -96,6 +96,9 @@ pub enum StartError {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The node should be a voter, and has no data directory for its log.
+    #[error("a voter keeps its log on disk: expected a data directory (--data-dir DIR)")]
+    VoterWithoutDataDir,
 }
 
 impl StartError {
@@ -104,6 +107,7 @@ impl StartError {
     pub fn misuse(&self) -> bool {
         match self {
             StartError::Merge { .. } | StartError::Exposed { .. } | StartError::ClockPaused => true,
+            StartError::VoterWithoutDataDir => true,
             StartError::Keyring { .. } | StartError::Encrypted { .. } => true,
             StartError::Config(_) | StartError::Address { .. } | StartError::Refused(_) => true,
             StartError::Bind { .. } | StartError::DataDir { .. } | StartError::System { .. } => {

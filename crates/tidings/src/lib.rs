@@ -68,6 +68,9 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod aggregate;
+#[cfg(feature = "consensus")]
+#[doc(hidden)]
+pub mod consensus;
 pub mod errors;
 pub mod flags;
 pub mod kv;

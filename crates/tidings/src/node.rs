@@ -84,6 +84,8 @@ pub(crate) struct Shared {
     pub(crate) keyring: Option<(PathBuf, String)>,
     pub(crate) services: Own,
     pub(crate) questions: Mutex<Option<mpsc::Receiver<Question>>>,
+    #[cfg(feature = "consensus")]
+    pub(crate) consensus: std::sync::OnceLock<tidings_consensus::Consensus>,
 }
 
 /// Packets that this node's sockets have lost since the start.

@@ -45,6 +45,14 @@ impl Alarm {
         "too_few_seeds",
         "unreachable_address",
         "stranger",
+        "consensus_no_quorum",
+        "consensus_voter_silent",
+        "consensus_voter_replaced",
+        "consensus_voter_rolled_back",
+        "consensus_foreign_log",
+        "consensus_storage",
+        "consensus_nearly_full",
+        "consensus_hidden_key",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -143,6 +151,53 @@ impl Alarm {
             Alarm::TooFewSeeds { answered, seeds } => put_too_few_seeds(f, *answered, *seeds),
             Alarm::UnreachableAddress { name, addr } => put_unreachable(f, name, *addr),
             Alarm::Stranger { name, addr } => put_stranger(f, name, *addr),
+            _ => self.describe_consensus(f),
+        }
+    }
+
+    fn describe_consensus(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Alarm::ConsensusNoQuorum { silent } if silent.is_empty() => {
+                f.write_str("no leader has a majority, so strong requests fail: ")?;
+                f.write_str("check the network between the voters, and their disks")
+            }
+            Alarm::ConsensusNoQuorum { silent } => {
+                f.write_str("no leader has a majority, so strong requests fail: ")?;
+                write!(f, "start the voters {silent:?}, or repair the network to them")
+            }
+            Alarm::ConsensusVoterSilent { name } => {
+                write!(f, "the voter {name:?} does not answer the leader: ")?;
+                f.write_str("start it, or replace it with `tidings consensus voters set`")
+            }
+            Alarm::ConsensusVoterReplaced { old, new } if old == new => {
+                write!(f, "the voter {old:?} had lost its log, and was admitted again: ")?;
+                f.write_str("check that its data directory outlasts a restart")
+            }
+            Alarm::ConsensusVoterReplaced { old, new } => {
+                write!(f, "the spare {new:?} has replaced the voter {old:?}: ")?;
+                f.write_str("start another spare with --voter")
+            }
+            Alarm::ConsensusVoterRolledBack { name } => {
+                write!(f, "the voter {name:?} has lost entries that it had acknowledged: ")?;
+                f.write_str("after restoring a disk, delete consensus.redb before the start")
+            }
+            Alarm::ConsensusForeignLog { log } => {
+                write!(f, "the cluster has a second Raft log, {log}, which this node refuses: ")?;
+                f.write_str("compare `tidings consensus status` on the agents, and keep one log")
+            }
+            Alarm::ConsensusStorage { reason } => {
+                write!(f, "this node has stopped voting: {reason}: repair the disk and restart")
+            }
+            Alarm::ConsensusNearlyFull { bytes } => {
+                write!(f, "strong keys and sessions take {} MiB, ", bytes >> 20)?;
+                f.write_str("which is near their limit: delete keys that you do not need")
+            }
+            Alarm::ConsensusHiddenKey { key } => {
+                let key = String::from_utf8_lossy(key);
+                write!(f, "gossip has the key {key:?}, which a strong prefix hides: ")?;
+                f.write_str("upgrade its writer and give it --strong, then delete the gossip key")
+            }
+            other => f.write_str(other.name()),
         }
     }
 }

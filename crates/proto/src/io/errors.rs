@@ -190,6 +190,11 @@ pub enum CommandError {
     /// The disk failed while it stored the write. The write is undone when the disk recovers, but it
     /// may take effect if the node restarts before that.
     OutcomeUnknown,
+    /// The key is under a strong prefix, so only the Raft log can set it.
+    StrongKey {
+        /// The key.
+        key: Vec<u8>,
+    },
 }
 
 /// Why a node could not join through an address.
@@ -285,6 +290,7 @@ impl CommandError {
                 write!(f, "aggregate {name:?}: expected {expected}")
             }
             CommandError::Flag { name, refused } => write!(f, "flag {name:?}: {refused}"),
+            CommandError::StrongKey { key } => put_strong_key(f, key),
             CommandError::Reserved { keyspace } => {
                 write!(f, "keyspace {keyspace:?} is reserved: its own commands write there")
             }
@@ -322,6 +328,11 @@ impl CommandError {
 
 /// An address, if there is one, and why it cannot be joined.
 type Attempt = (Option<SocketAddr>, JoinFailure);
+
+fn put_strong_key(f: &mut fmt::Formatter<'_>, key: &[u8]) -> fmt::Result {
+    write!(f, "the key {:?} is under a strong prefix: ", String::from_utf8_lossy(key))?;
+    f.write_str("expected a write through /v1/kv or `Node::strong`, not through gossip")
+}
 
 pub(super) fn put_attempt(
     f: &mut fmt::Formatter<'_>,

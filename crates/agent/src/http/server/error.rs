@@ -138,6 +138,7 @@ fn status_of(refused: &CommandError) -> StatusCode {
         }
         CommandError::MemberAlive { .. }
         | CommandError::Kind { .. }
+        | CommandError::StrongKey { .. }
         | CommandError::Flag { refused: FlagRefused::NoStage | FlagRefused::Stopped, .. } => {
             StatusCode::CONFLICT
         }
