@@ -8,6 +8,13 @@ pub use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub const OPERATIONS_MAX: usize = 128;
 /// Keys and values of one transaction together.
 pub const TRANSACTION_BYTES_MAX: usize = 1024 * 1024;
+/// The entries that one transaction reads, counted as in [`STATE_BYTES_MAX`].
+pub const RESULT_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// One command that imports keys, as encoded.
+pub const IMPORT_BYTES_MAX: usize = 3 * TRANSACTION_BYTES_MAX / 2;
+/// Deletions that a voter remembers, and also writes. A blocking read of a prefix or of a missing
+/// key returns at once if its index is older than these deletions.
+pub const RECENT_MAX: usize = 4096;
 /// Keys, values and sessions, with their bookkeeping. A full state still accepts what shrinks it.
 pub const STATE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub const SESSIONS_MAX: usize = 16_384;

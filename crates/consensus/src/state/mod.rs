@@ -1,17 +1,47 @@
 //! The state machine: keys, sessions, lock delays and prefixes. It has no clock and no I/O.
 
+mod check;
+mod commands;
+mod delays;
+mod format;
+mod keys;
+mod operation;
+mod prefixes;
+mod recent;
+mod sessions;
+mod transaction;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::Error;
-use crate::codec::{Bytes, Decoded};
-use crate::model::{Command, Entry, Outcome, Prefix, Scope, Session, SessionId};
+pub use check::check;
 
+use crate::Error;
+use crate::codec::Bytes;
+use crate::limits::STATE_BYTES_MAX;
+use crate::model::{
+    Command, Entry, Operation, Outcome, Prefix, Scope, Session, SessionId, Transacted,
+};
+
+/// A clone shares all keys and values.
 #[derive(Clone, Debug)]
-pub struct State {}
+pub struct State {
+    base: u64,
+    index: u64,
+    keys: keys::Keys,
+    sessions: sessions::Sessions,
+    sessions_index: u64,
+    delays: delays::Delays,
+    prefixes: prefixes::Prefixes,
+    prefixes_position: u64,
+    // The rest differs between voters, so no command may depend on it.
+    writes: recent::Recent,
+    deletions: recent::Recent,
+    changes: Changes,
+}
 
 /// What the commands since the last [`State::take_changes`] have touched.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Changes {
     pub keys: Vec<Bytes>,
     /// A session or a lock delay began or ended.
@@ -19,16 +49,12 @@ pub struct Changes {
     pub prefixes: bool,
 }
 
-/// Checks the limits of one command, which do not depend on the state.
-pub fn check(command: &Command) -> Result<(), Error> {
-    todo!()
-}
-
 impl State {
     /// `base` is that of the founding.
     pub fn new(base: u64) -> State {
-        todo!()
+        State::empty(base, base)
     }
+
     /// Applies the entry at a position of the log. `None`: it is one of Raft's own.
     pub fn apply(
         &mut self,
@@ -36,61 +62,154 @@ impl State {
         term: u64,
         command: Option<&Command>,
     ) -> Result<Outcome, Error> {
-        todo!()
+        self.index = self.base.saturating_add(position);
+        let Some(command) = command else { return Ok(Outcome::Done) };
+        check(command)?;
+        self.execute(term, command)
     }
+
+    /// Answers a transaction that only reads and checks. One that writes is `Invalid`.
+    pub fn evaluate(&self, operations: &[Operation]) -> Result<Transacted, Error> {
+        if operations.iter().any(Operation::writes) {
+            let reason = "a transaction that writes must go through the log".to_owned();
+            return Err(Error::Invalid { reason });
+        }
+        check::operations(operations)?;
+        transaction::run(self, operations).map(|(transacted, _)| transacted)
+    }
+
     pub fn take_changes(&mut self) -> Changes {
-        todo!()
+        std::mem::take(&mut self.changes)
+    }
+
+    pub fn base(&self) -> u64 {
+        self.base
     }
 
     /// The strong index of the last entry that was applied.
     pub fn index(&self) -> u64 {
-        todo!()
-    }
-    /// Keys under open prefixes, in order. Keys that are still being imported stay hidden.
-    pub fn entries(&self, scope: &Scope) -> Vec<Arc<Entry>> {
-        todo!()
-    }
-    /// Whether a key in the scope was written or deleted after this index. If the deletions of that
-    /// time are forgotten, or the index is from the future, the answer is yes.
-    pub fn changed_since(&self, scope: &Scope, index: u64) -> bool {
-        todo!()
-    }
-    pub fn session(&self, id: SessionId) -> Option<&Arc<Session>> {
-        todo!()
-    }
-    pub fn sessions(&self) -> impl ExactSizeIterator<Item = &Arc<Session>> {
-        [].iter()
-    }
-    /// The index for [`Sessions`](crate::model::Sessions).
-    pub fn sessions_index(&self) -> u64 {
-        todo!()
-    }
-    /// The lock delays that run, each with the index at which it began. Withholding is one of them.
-    pub fn delays(&self) -> impl Iterator<Item = (u64, Duration)> {
-        [].into_iter()
-    }
-    pub fn withholds_locks(&self) -> bool {
-        todo!()
-    }
-    pub fn prefixes(&self) -> &[Prefix] {
-        todo!()
-    }
-    /// The position in the log of the last change to the prefixes.
-    pub fn prefixes_position(&self) -> u64 {
-        todo!()
-    }
-    pub fn key_count(&self) -> u64 {
-        todo!()
-    }
-    pub fn bytes(&self) -> u64 {
-        todo!()
+        self.index
     }
 
-    /// With a version in front. Snapshots and backups contain this.
-    pub fn encode(&self) -> Vec<u8> {
-        todo!()
+    /// Keys under open prefixes, in order. Keys that are still being imported stay hidden.
+    pub fn entries(&self, scope: &Scope) -> Vec<Arc<Entry>> {
+        if scope.is_prefix {
+            self.visible_under(&scope.key).cloned().collect()
+        } else {
+            self.visible(&scope.key).cloned().into_iter().collect()
+        }
     }
-    pub fn decode(bytes: &[u8]) -> Decoded<State> {
-        todo!()
+
+    /// All keys under open prefixes, in order.
+    pub fn all_entries(&self) -> Vec<Arc<Entry>> {
+        self.visible_under(b"").cloned().collect()
     }
+
+    /// Whether a key in the scope was written or deleted after this index. If the deletions of that
+    /// time are forgotten, the prefixes have changed since, or the index is from the future, the
+    /// answer is yes.
+    pub fn changed_since(&self, scope: &Scope, index: u64) -> bool {
+        let is_unknown = index > self.index || index < self.prefixes_index();
+        if !scope.is_prefix
+            && let Some(entry) = self.visible(&scope.key)
+        {
+            // A reader who names the index of this very entry has seen it, however old it is.
+            return index != entry.modify_index && (is_unknown || index < entry.modify_index);
+        }
+        if is_unknown || self.deletions.touched(scope, index).unwrap_or(true) {
+            return true;
+        }
+        let search = || self.visible_under(&scope.key).any(|entry| entry.modify_index > index);
+        scope.is_prefix && self.writes.touched(scope, index).unwrap_or_else(search)
+    }
+
+    pub fn session(&self, id: SessionId) -> Option<&Arc<Session>> {
+        self.sessions.get(id)
+    }
+
+    /// In the order of their ids.
+    pub fn sessions(&self) -> impl ExactSizeIterator<Item = &Arc<Session>> {
+        self.sessions.iter()
+    }
+
+    /// The index for [`Sessions`](crate::model::Sessions).
+    pub fn sessions_index(&self) -> u64 {
+        self.sessions_index
+    }
+
+    /// The lock delays that run, each with the index at which it began. Withholding is one of them.
+    pub fn delays(&self) -> impl Iterator<Item = (u64, Duration)> {
+        self.delays.iter().map(|delay| (delay.began, delay.length))
+    }
+
+    pub fn withholds_locks(&self) -> bool {
+        self.delays.withholds()
+    }
+
+    /// In the order of their bytes.
+    pub fn prefixes(&self) -> &[Prefix] {
+        self.prefixes.list()
+    }
+
+    /// The position in the log of the last change to the prefixes.
+    pub fn prefixes_position(&self) -> u64 {
+        self.prefixes_position
+    }
+
+    /// Includes keys that are still being imported.
+    pub fn key_count(&self) -> u64 {
+        self.keys.len() as u64
+    }
+
+    /// What counts towards [`STATE_BYTES_MAX`].
+    pub fn bytes(&self) -> u64 {
+        self.keys.bytes() + self.sessions.bytes() + self.delays.bytes()
+    }
+
+    fn empty(base: u64, index: u64) -> State {
+        State {
+            base,
+            index,
+            keys: Default::default(),
+            sessions: Default::default(),
+            sessions_index: base,
+            delays: Default::default(),
+            prefixes: Default::default(),
+            prefixes_position: 0,
+            writes: recent::Recent::after(index),
+            deletions: recent::Recent::after(index),
+            changes: Changes::default(),
+        }
+    }
+
+    fn prefixes_index(&self) -> u64 {
+        self.base.saturating_add(self.prefixes_position)
+    }
+
+    fn visible(&self, key: &[u8]) -> Option<&Arc<Entry>> {
+        self.keys.get(key).filter(|_| self.prefixes.is_open(key))
+    }
+
+    fn visible_under<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Arc<Entry>> {
+        self.prefixes.open_parts(prefix).into_iter().flat_map(|part| self.keys.under(part))
+    }
+
+    /// Whether a change that adds and frees this much is within the limit, or at least no growth.
+    fn has_room(&self, added: u64, freed: u64) -> bool {
+        added <= freed || self.bytes() + (added - freed) <= STATE_BYTES_MAX
+    }
+
+    fn full(&self) -> Error {
+        let reason = format!(
+            "strong keys and sessions take {} bytes and cannot grow beyond {STATE_BYTES_MAX}: \
+             delete some",
+            self.bytes()
+        );
+        Error::Full { reason }
+    }
+}
+
+/// A key or a prefix for a message.
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }

@@ -1,0 +1,91 @@
+//! The state as bytes, for snapshots and backups. Equal states give equal bytes.
+
+use std::sync::Arc;
+
+use super::State;
+use super::delays::Delay;
+use super::prefixes::Prefixes;
+use crate::codec::{DecodeError, Decoded, Wire, record};
+use crate::model::{Entry, Prefix, Session};
+
+impl State {
+    /// With a version in front. Snapshots and backups contain this.
+    pub fn encode(&self) -> Vec<u8> {
+        let stored = Stored {
+            base: self.base,
+            index: self.index,
+            prefixes_position: self.prefixes_position,
+            prefixes: self.prefixes().to_vec(),
+            sessions_index: self.sessions_index,
+            sessions: self.sessions().cloned().collect(),
+            delays: self.delays.iter().cloned().collect(),
+            entries: self.keys.under(b"").cloned().collect(),
+        };
+        let mut out = vec![FORMAT];
+        stored.put(&mut out);
+        out
+    }
+
+    /// Refuses a state whose parts contradict each other.
+    pub fn decode(bytes: &[u8]) -> Decoded<State> {
+        let stored = match bytes.split_first() {
+            Some((&FORMAT, rest)) => Stored::decode(rest)?,
+            Some(_) => return Err(DecodeError::Invalid("the format of the state")),
+            None => return Err(DecodeError::Truncated("the format of the state")),
+        };
+        let Stored { base, index, prefixes_position, sessions_index, .. } = stored;
+        let mut state = State { prefixes_position, sessions_index, ..State::empty(base, index) };
+        let is_past = |at: u64| (base..=index).contains(&at);
+        require(is_past(sessions_index) && is_past(state.prefixes_index()), "an index")?;
+        state.prefixes =
+            Prefixes::from_list(stored.prefixes).ok_or(DecodeError::Invalid("a prefix"))?;
+
+        require(stored.sessions.is_sorted_by(|a, b| a.id < b.id), "the order of sessions")?;
+        stored.sessions.into_iter().for_each(|session| state.sessions.insert(session));
+
+        require(stored.delays.is_sorted_by(|a, b| a.began < b.began), "the order of delays")?;
+        for delay in stored.delays {
+            require(is_past(delay.began), "a lock delay")?;
+            state.delays.begin(delay);
+        }
+
+        require(stored.entries.is_sorted_by(|a, b| a.key < b.key), "the order of keys")?;
+        for entry in stored.entries {
+            require(entry.modify_index != 0 && state.prefixes.covers(&entry.key), "a key")?;
+            if let Some(holder) = entry.holder {
+                let exists = state.session(holder.session).is_some();
+                require(exists && state.prefixes.is_open(&entry.key), "the holder of a key")?;
+            }
+            state.keys.insert(entry);
+        }
+        Ok(state)
+    }
+}
+
+struct Stored {
+    base: u64,
+    index: u64,
+    prefixes_position: u64,
+    prefixes: Vec<Prefix>,
+    sessions_index: u64,
+    sessions: Vec<Arc<Session>>,
+    delays: Vec<Arc<Delay>>,
+    entries: Vec<Arc<Entry>>,
+}
+
+record!(Stored {
+    base,
+    index,
+    prefixes_position,
+    prefixes,
+    sessions_index,
+    sessions,
+    delays,
+    entries
+});
+
+fn require(holds: bool, what: &'static str) -> Decoded<()> {
+    if holds { Ok(()) } else { Err(DecodeError::Invalid(what)) }
+}
+
+const FORMAT: u8 = 1;

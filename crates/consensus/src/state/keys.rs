@@ -1,0 +1,68 @@
+//! The table of keys, with the keys that each session holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use crate::model::{Bytes, Entry, SessionId};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keys {
+    entries: BTreeMap<Bytes, Arc<Entry>>,
+    held: BTreeSet<(SessionId, Bytes)>,
+    bytes: u64,
+}
+
+impl Keys {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
+        self.entries.get(key)
+    }
+
+    pub(super) fn under<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Arc<Entry>> {
+        let rest = self.entries.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        rest.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, entry)| entry)
+    }
+
+    pub(super) fn held_by(&self, session: SessionId) -> impl Iterator<Item = &Arc<Entry>> {
+        let rest = self.held.range((session, Bytes::default())..);
+        rest.take_while(move |(holder, _)| *holder == session).map(|(_, key)| &self.entries[key])
+    }
+
+    pub(super) fn insert(&mut self, entry: Arc<Entry>) {
+        if let Some(old) = self.entries.insert(entry.key.clone(), entry.clone()) {
+            self.forget(&old);
+        }
+        self.bytes += weight(&entry);
+        if let Some(holder) = entry.holder {
+            self.held.insert((holder.session, entry.key.clone()));
+        }
+    }
+
+    /// Returns whether the key existed.
+    pub(super) fn remove(&mut self, key: &[u8]) -> bool {
+        self.entries.remove(key).inspect(|old| self.forget(old)).is_some()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn forget(&mut self, old: &Entry) {
+        self.bytes -= weight(old);
+        if let Some(holder) = old.holder {
+            self.held.remove(&(holder.session, old.key.clone()));
+        }
+    }
+}
+
+/// A holder adds nothing, so that a full state still grants locks on the keys that it has.
+pub(super) fn weight(entry: &Entry) -> u64 {
+    (entry.key.len() + entry.value.len()) as u64 + BOOKKEEPING_BYTES
+}
+
+/// All voters must refuse the same commands, so this is a fixed number and not a `size_of`.
+const BOOKKEEPING_BYTES: u64 = 192;
