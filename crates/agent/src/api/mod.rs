@@ -6,6 +6,8 @@
 pub(crate) mod aggregate;
 pub(crate) mod catalog;
 pub(crate) mod conflict;
+#[cfg(feature = "consensus")]
+pub(crate) mod consensus;
 pub(crate) mod deprecated;
 pub(crate) mod events;
 pub(crate) mod flags;

@@ -75,6 +75,17 @@ pub(crate) enum Command {
     /// Back up keys and flags to a file, and restore them.
     #[command(subcommand)]
     Snapshot(backup::Snapshot),
+    /// Set up and operate the Raft log for locks, sessions and strong keys.
+    #[cfg(feature = "consensus")]
+    #[command(subcommand)]
+    Consensus(super::consensus::Consensus),
+    /// `consensus` in a build without it: prints how to get it.
+    #[cfg(not(feature = "consensus"))]
+    #[command(name = "consensus", hide = true, disable_help_flag = true)]
+    WithoutConsensus {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
     /// Compute sums, means, extremes and quantiles over all members.
     #[command(subcommand)]
     Aggregate(aggregate::Aggregate),

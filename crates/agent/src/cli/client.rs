@@ -45,6 +45,7 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
+    pub(crate) headers: header::HeaderMap,
     pub(crate) body: Bytes,
 }
 
@@ -130,11 +131,9 @@ impl Client {
         body: Bytes,
     ) -> Result<Answer, Failure> {
         let whole = async {
-            let response = self.send(method, path, body).await?;
-            let status = response.status();
-            let body = response.into_body().collect().await;
-            let body = body.map_err(|error| self.failed(&error))?.to_bytes();
-            Ok(Answer { status, body })
+            let (head, body) = self.send(method, path, body).await?.into_parts();
+            let body = body.collect().await.map_err(|error| self.failed(&error))?.to_bytes();
+            Ok(Answer { status: head.status, headers: head.headers, body })
         };
         tokio::time::timeout(self.answer_wait, whole)
             .await

@@ -25,6 +25,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "force-leave",
             "tags",
             "keys",
+            "consensus",
         ],
     ),
     ("Services", "tidings services web", &["services"]),

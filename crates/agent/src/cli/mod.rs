@@ -7,6 +7,8 @@ pub(crate) mod args;
 mod backup;
 mod client;
 mod config;
+#[cfg(feature = "consensus")]
+mod consensus;
 mod demo;
 mod event;
 mod flag;
@@ -24,6 +26,7 @@ mod leave;
 mod manual;
 mod members;
 mod monitor;
+mod private_file;
 mod progress;
 mod receipt;
 mod reload;
@@ -73,6 +76,13 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Keyspace(command) => keyspace::run(&agent?, command),
         Command::Kv(flags) => kv::run(&agent?, flags),
         Command::Snapshot(command) => backup::run(&agent?, command),
+        #[cfg(feature = "consensus")]
+        Command::Consensus(command) => consensus::run(&agent?, command),
+        #[cfg(not(feature = "consensus"))]
+        Command::WithoutConsensus { .. } => Err(Failure::Misuse(
+            "`consensus` is not in this build: run `make build`, then use target/release/tidings"
+                .to_owned(),
+        )),
         Command::Aggregate(command) => aggregate::run(&agent?, command),
         Command::Flag(command) => flag::run(&agent?, command),
         Command::Tags(flags) => tags::run(&agent?, &flags),

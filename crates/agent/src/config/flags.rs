@@ -38,6 +38,12 @@ pub(crate) struct Agent {
     /// Directory for the node's identity and data; without one nothing is written to disk.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
+    /// Let this agent be a voter of the Raft log, or a spare for one; needs --data-dir.
+    #[arg(long)]
+    pub(crate) voter: bool,
+    /// Keep the keys under PREFIX in the Raft log, or all with /; may be repeated. Give it to every agent.
+    #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) strong: Vec<String>,
     /// A tag of this node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) tag: Vec<String>,

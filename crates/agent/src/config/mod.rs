@@ -5,6 +5,7 @@ pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod flags;
 mod sources;
+pub(crate) mod strong;
 mod table;
 
 use std::collections::BTreeMap;
@@ -51,6 +52,10 @@ pub(crate) struct Settings {
     pub(crate) join: Vec<String>,
     pub(crate) profile: String,
     pub(crate) data_dir: Option<PathBuf>,
+    /// Whether this agent may keep a copy of the Raft log.
+    pub(crate) voter: bool,
+    /// The prefixes whose keys are never served from gossip, in order; `/` is all keys.
+    pub(crate) strong: Vec<String>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) log_level: LevelFilter,
     /// The file of keys that encrypt all packets.
@@ -132,6 +137,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     given.extend(from_flags(flags));
     let mut loaded = assemble(&given, failures);
     failures.extend(restrict_to_loopback(&mut loaded).err());
+    failures.extend(strong::check(&loaded).err());
     loaded
 }
 
@@ -227,6 +233,7 @@ impl Loaded {
         (self.settings.name, self.settings.bind) = (old.settings.name, old.settings.bind);
         (self.settings.advertise, self.settings.http) = (old.settings.advertise, old.settings.http);
         self.settings.data_dir = old.settings.data_dir;
+        (self.settings.voter, self.settings.strong) = (old.settings.voter, old.settings.strong);
         self.settings.datacenter = old.settings.datacenter;
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
@@ -253,6 +260,8 @@ impl Settings {
             join: Vec::new(),
             profile: "lan".to_owned(),
             data_dir: None,
+            voter: false,
+            strong: Vec::new(),
             tags: BTreeMap::new(),
             log_level: LevelFilter::INFO,
             keyring: None,

@@ -31,23 +31,19 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let table = settings();
     let flag_of = |key: &str| table.iter().find(|s| s.key == key).and_then(|s| s.flag);
     let mut given = Vec::new();
-    for (key, text) in single {
+    let switches = [
+        ("plaintext", flags.plaintext),
+        ("seed_majority", flags.seed_majority),
+        ("voter", flags.voter),
+    ];
+    let switches = switches.map(|(key, on)| (key, on.then(|| true.to_string())));
+    let lists = [("join", &flags.join), ("strong", &flags.strong)];
+    let lists = lists.map(|(key, items)| (key, (!items.is_empty()).then(|| items.join(","))));
+    let single = single.map(|(key, text)| (key, text.clone()));
+    for (key, text) in single.into_iter().chain(switches).chain(lists) {
         if let (Some(text), Some(flag)) = (text, flag_of(key)) {
-            let origin = Origin::Flag(flag);
-            given.push(SourcedValue { key: key.to_owned(), text: text.clone(), origin });
+            given.push(SourcedValue { key: key.to_owned(), text, origin: Origin::Flag(flag) });
         }
-    }
-    if flags.plaintext {
-        let (key, text) = ("plaintext".to_owned(), true.to_string());
-        given.push(SourcedValue { key, text, origin: Origin::Flag("--plaintext") });
-    }
-    if flags.seed_majority {
-        let (key, text) = ("seed_majority".to_owned(), true.to_string());
-        given.push(SourcedValue { key, text, origin: Origin::Flag("--seed-majority") });
-    }
-    if !flags.join.is_empty() {
-        let (key, text) = ("join".to_owned(), flags.join.join(","));
-        given.push(SourcedValue { key, text, origin: Origin::Flag("--join") });
     }
     for text in &flags.tag {
         let (key, text) = ("tags".to_owned(), text.clone());
@@ -234,7 +230,8 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
 }
 
 /// Settings that a file can give as an array.
-const LISTS: [&str; 5] = ["dns_clients", "dns_recursors", "dns_service_ttl", "http_hosts", "join"];
+const LISTS: [&str; 6] =
+    ["dns_clients", "dns_recursors", "dns_service_ttl", "http_hosts", "join", "strong"];
 
 /// Converts a value of the file to the text that a flag would have.
 fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {
@@ -256,7 +253,12 @@ fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Fail
                 .iter()
                 .map(|item| plain(item.get_ref(), &format!("{key} item"), origin))
                 .collect();
-            Ok(items?.join(","))
+            let items = items?;
+            // Its parts would become prefixes, which cannot be taken back.
+            match items.iter().find(|item| key == "strong" && item.contains(',')) {
+                Some(item) => Err(refuse(origin, key, item, "one prefix without a comma per item")),
+                None => Ok(items.join(",")),
+            }
         }
         other => Err(refuse(origin, key, other.type_str(), "a string, a number or a boolean")),
     }

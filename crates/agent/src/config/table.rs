@@ -9,6 +9,7 @@ use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, profile};
 
+use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, existing_path, is_key};
 use crate::text;
 
@@ -123,6 +124,8 @@ fn own_settings() -> Vec<Setting> {
         setting("data_dir", Some("--data-dir"), "the path of a directory", read_data_dir, |s| {
             s.data_dir.as_ref().map_or_else(String::new, |d| d.display().to_string())
         }),
+        setting("voter", Some("--voter"), BOOLEAN_EXPECTED, read_voter, |s| s.voter.to_string()),
+        setting("strong", Some("--strong"), PREFIX_EXPECTED, read_strong, |s| s.strong.join(",")),
         setting("cluster", Some("--cluster"), "1 to 128 bytes", read_cluster, |s| {
             s.gossip.cluster.clone()
         }),

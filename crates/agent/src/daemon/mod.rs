@@ -205,6 +205,14 @@ async fn start(settings: &Settings) -> Result<Node, Failure> {
     if settings.plaintext {
         builder = builder.plaintext();
     }
+    #[cfg(feature = "consensus")]
+    if settings.voter {
+        builder = builder.voter();
+    }
+    #[cfg(feature = "consensus")]
+    for prefix in &settings.strong {
+        builder = builder.strong(prefix.as_str());
+    }
     for (key, value) in &settings.tags {
         builder = builder.tag(key.clone(), value.clone());
     }

@@ -1,7 +1,6 @@
 //! `tidings snapshot save` and `tidings kv export`.
 
-use std::fs::File;
-use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use crate::backup::consul::Exported;
 use crate::backup::file::Writer;
 use crate::backup::record::{PlainRecord, Record, Selection};
 use crate::cli::client::Client;
+use crate::cli::private_file::PrivateFile;
 use crate::cli::progress::Progress;
 use crate::cli::{confirm, counted, output_failure};
 use crate::failure::{Failure, print_error};
@@ -29,17 +29,14 @@ pub(super) fn save(
         return write(records, io::stdout().lock(), beside_output(), output_failure).map(|_| ());
     }
     let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
-    let (folder, target) = destination(file).map_err(failed)?;
-    if source.data_dir.as_ref().is_some_and(|dir| dir.canonicalize().is_ok_and(|it| it == folder)) {
+    let partial = PrivateFile::create(file).map_err(failed)?;
+    let is_its_folder = |dir: &PathBuf| dir.canonicalize().is_ok_and(|it| it == partial.folder());
+    if source.data_dir.as_ref().is_some_and(is_its_folder) {
         return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
     }
     let records = source.records(agent, selection)?;
-    // Only its owner can read this file, and it is removed after an error.
-    let partial = tempfile::NamedTempFile::with_prefix_in(".tidings-", &folder).map_err(failed)?;
     let keys = write(records, partial.as_file(), Progress::new(), failed)?;
-    partial.as_file().sync_all().map_err(failed)?;
-    partial.persist(target).map_err(|error| failed(error.error))?;
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+    partial.persist().map_err(failed)?;
     confirm(&format!("saved {} to {}", counted(keys, "key"), file.display()))
 }
 
@@ -87,17 +84,6 @@ fn write(
     }
     writer.finish(&mut out).and_then(|()| out.flush()).map_err(failed)?;
     Ok(keys)
-}
-
-/// The folder and the path of the file to replace. A rename would destroy a link or a device.
-fn destination(file: &Path) -> io::Result<(PathBuf, PathBuf)> {
-    let target = match file.symlink_metadata() {
-        Ok(_) if file.is_file() => file.canonicalize()?,
-        Ok(_) => return Err(io::Error::other("expected a regular file, or - for standard output")),
-        Err(error) if error.kind() == ErrorKind::NotFound => std::path::absolute(file)?,
-        Err(error) => return Err(error),
-    };
-    Ok((target.parent().ok_or(ErrorKind::NotFound)?.canonicalize()?, target))
 }
 
 /// Progress that does not mix with data on the same terminal.

@@ -2,6 +2,8 @@
 
 mod aggregate;
 mod anomalies;
+#[cfg(feature = "consensus")]
+mod consensus;
 mod events;
 mod flags;
 mod keys;
@@ -38,7 +40,10 @@ pub(super) fn routes() -> Router<Arc<App>> {
             .patch(kv::native_update)
             .delete(kv::native_delete)
     };
-    Router::new()
+    let routes = Router::new();
+    #[cfg(feature = "consensus")]
+    let routes = routes.merge(consensus::routes());
+    routes
         .route("/v1/tidings/status", get(status::status))
         .route("/v1/tidings/members", get(members::members))
         .route("/v1/tidings/why/{node}", get(members::why))

@@ -1,0 +1,180 @@
+//! `tidings consensus`: founds the Raft log, shows it, and changes its prefixes and voters.
+
+mod recovery;
+mod screen;
+
+use std::path::PathBuf;
+
+use hyper::Method;
+use hyper::body::Bytes;
+
+use super::client::{Client, segment};
+use super::flags::Json;
+use super::progress::Progress;
+use super::{block_on, confirm, counted, plain, print_json, print_line, read_json, to_json};
+use crate::api::consensus as api;
+use crate::config::strong::{self, PREFIX_EXPECTED};
+use crate::failure::Failure;
+
+const ROUTE: &str = "/v1/tidings/consensus";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Consensus {
+    /// Found the log, once in the life of a cluster. Keep this out of start scripts.
+    Init {
+        #[command(flatten)]
+        voters: Names,
+        /// Move the keys that gossip has under the configured prefixes into the log.
+        #[arg(long)]
+        import: bool,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// Show the leader, the voters and the prefixes. Exits with 1 if there is no quorum.
+    Status(Json),
+    /// List and add the prefixes whose keys are in the log.
+    #[command(subcommand)]
+    Prefix(Prefix),
+    /// List the voters and spares, or choose other voters.
+    #[command(args_conflicts_with_subcommands = true)]
+    Voters {
+        #[command(subcommand)]
+        command: Option<Voters>,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// Save the content of the log to a file for `recover`.
+    Backup {
+        /// The file, which is replaced only by a complete backup; "-" is standard output.
+        file: PathBuf,
+    },
+    /// Replace a log that has lost its quorum for good. This can lose writes.
+    Recover(recovery::Flags),
+}
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Prefix {
+    /// Make the keys under a prefix strong, for good. Repeating it resumes it.
+    Add {
+        /// Such as locks/, or / for all keys.
+        #[arg(value_parser = prefix)]
+        prefix: String,
+        /// Move the keys that gossip has under it into the log.
+        #[arg(long)]
+        import: bool,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// Give up the addition of a prefix that has not opened yet.
+    Cancel {
+        #[arg(value_parser = prefix)]
+        prefix: String,
+    },
+    /// List the prefixes.
+    #[command(alias = "ls")]
+    List(Json),
+}
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Voters {
+    /// Make exactly these members the voters. The others become spares.
+    Set {
+        #[command(flatten)]
+        voters: Names,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// List the voters and spares.
+    #[command(alias = "ls")]
+    List(Json),
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Names {
+    /// Names of members that run with --voter: usually three or five.
+    #[arg(required = true, value_name = "VOTER")]
+    names: Vec<String>,
+}
+
+pub(crate) fn run(agent: &Client, command: Consensus) -> Result<(), Failure> {
+    match command {
+        Consensus::Init { voters, import, output } => {
+            let body = to_json(&api::Init { voters: voters.names, import })?;
+            show(&operate(agent, "founding the log", Method::PUT, "init", body)?, &output)
+        }
+        Consensus::Status(output) => status(agent, &output),
+        Consensus::Prefix(command) => prefixes(agent, command),
+        Consensus::Voters { command: Some(Voters::Set { voters, output }), .. } => {
+            let body = to_json(&api::Voters { voters: voters.names })?;
+            show(&operate(agent, "changing the voters", Method::PUT, "voters", body)?, &output)
+        }
+        Consensus::Voters { command: Some(Voters::List(output)), .. }
+        | Consensus::Voters { command: None, output } => {
+            list(agent, "voters", screen::voters, &output)
+        }
+        Consensus::Backup { file } => recovery::backup(agent, &file),
+        Consensus::Recover(flags) => recovery::recover(agent, &flags),
+    }
+}
+
+fn status(agent: &Client, output: &Json) -> Result<(), Failure> {
+    let json = block_on(agent.get(ROUTE))?;
+    let printed = show(&json, output);
+    // A reader that closes the output early must not hide a lost quorum.
+    screen::why_no_quorum(&read_json(&json)?).map_or(printed, |why| Err(Failure::Failed(why)))
+}
+
+fn prefixes(agent: &Client, command: Prefix) -> Result<(), Failure> {
+    match command {
+        Prefix::Add { prefix, import, output } => {
+            let path = format!("prefix?prefix={}&import={import}", segment(&prefix));
+            let doing = format!("adding {}", plain(&prefix));
+            let json = operate(agent, &doing, Method::PUT, &path, Vec::new())?;
+            if output.json {
+                return print_json(&json);
+            }
+            let api::Added { prefix, imported } = read_json(&json)?;
+            confirm(&format!("{} is strong; imported {}", plain(&prefix), counted(imported, "key")))
+        }
+        Prefix::Cancel { prefix } => {
+            let path = format!("prefix?prefix={}", segment(&prefix));
+            operate(agent, "cancelling", Method::DELETE, &path, Vec::new())?;
+            confirm(&format!("cancelled the addition of {}", plain(&prefix)))
+        }
+        Prefix::List(output) => list(agent, "prefixes", screen::prefixes, &output),
+    }
+}
+
+/// Prints one field of the status.
+fn list(
+    agent: &Client,
+    field: &str,
+    table: fn(&api::Status) -> String,
+    output: &Json,
+) -> Result<(), Failure> {
+    let json = block_on(agent.get(ROUTE))?;
+    match output.json {
+        true => print_json(&to_json(&read_json::<serde_json::Value>(&json)?[field])?),
+        false => print_line(&table(&read_json(&json)?)),
+    }
+}
+
+fn show(status: &[u8], output: &Json) -> Result<(), Failure> {
+    if output.json { print_json(status) } else { print_line(&screen::status(&read_json(status)?)) }
+}
+
+/// Sends an operation and waits for its end, which may need a copy of the whole state.
+fn operate(
+    agent: &Client,
+    doing: &str,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<Bytes, Failure> {
+    let (agent, path) = (agent.patient(), format!("{ROUTE}/{path}"));
+    block_on(Progress::new().during(doing, agent.call(method, &path, body.into())))
+}
+
+fn prefix(typed: &str) -> Result<String, String> {
+    strong::prefix(typed).ok_or_else(|| format!("expected {PREFIX_EXPECTED}"))
+}

@@ -1,0 +1,166 @@
+//! `tidings consensus backup` and `recover`.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::body::Bytes;
+use percent_encoding::percent_decode;
+
+use super::{Names, ROUTE, operate, screen};
+use crate::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
+use crate::cli::client::{Answer, Client, refused, segment};
+use crate::cli::flags::Json;
+use crate::cli::private_file::PrivateFile;
+use crate::cli::progress::Progress;
+use crate::cli::{block_on, confirm, counted, plain, print, print_json, print_line, read_json};
+use crate::failure::{Failure, print_error};
+use crate::text;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    #[command(flatten)]
+    voters: Names,
+    /// A backup; "-" reads standard input [default: the most advanced voter that answers].
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Replace the log even though it has a quorum.
+    #[arg(long)]
+    force: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    output: Json,
+}
+
+pub(super) fn backup(agent: &Client, path: &Path) -> Result<(), Failure> {
+    if path == "-" {
+        if io::stdout().is_terminal() {
+            return Err(Failure::Misuse("a backup is binary: expected a file or a pipe".into()));
+        }
+        return print(&download(agent, "backup")?.body);
+    }
+    let file = PrivateFile::create(path).map_err(|error| file_failure(path, &error))?;
+    let backup = download(agent, "backup")?.body;
+    save(file, &backup).map_err(|error| file_failure(path, &error))?;
+    confirm(&format!("saved {} to {}", counted(backup.len(), "byte"), path.display()))
+}
+
+pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    let given = flags.from.as_deref().map(read).transpose()?;
+    if !flags.force {
+        refuse_with_quorum(agent)?;
+    }
+    if !flags.yes {
+        ask(flags)?;
+    }
+    let backup = given.map_or_else(|| salvage(agent), Ok)?;
+    let voters = flags.voters.names.iter().map(|name| format!("&voter={}", segment(name)));
+    let path = format!("recover?force={}{}", flags.force, voters.collect::<String>());
+    let json = operate(agent, "founding the new log", Method::PUT, &path, backup)?;
+    if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
+}
+
+/// Spares the user a question and a file. The agent checks this again when it counts.
+fn refuse_with_quorum(agent: &Client) -> Result<(), Failure> {
+    let answer = block_on(agent.answer(Method::GET, ROUTE, Bytes::new()))?;
+    // Without a log there is no status, and a backup can be recovered all the same.
+    if answer.status.is_success()
+        && let Some(leader) = read_json::<Status>(&answer.body)?.leader
+    {
+        return Err(Failure::Failed(format!(
+            "the log has a quorum and the leader {leader:?}, so nothing was changed: `tidings \
+             consensus voters set` changes its voters, and --force replaces it"
+        )));
+    }
+    Ok(())
+}
+
+fn ask(flags: &Flags) -> Result<(), Failure> {
+    let source = match &flags.from {
+        Some(path) => format!("the backup {path:?}"),
+        None => "the copy of the most advanced voter that answers".to_owned(),
+    };
+    let effect = format!(
+        "This replaces the log with {source}. Later writes are lost, and all sessions end."
+    );
+    if !io::stdin().is_terminal() {
+        return Err(Failure::Misuse(format!("{effect} Confirm it with --yes.")));
+    }
+    let mut answer = String::new();
+    write!(io::stderr(), "{effect}\nType yes to go on: ")
+        .and_then(|()| io::stdin().read_line(&mut answer))
+        .map_err(|error| Failure::Failed(format!("cannot ask for confirmation: {error}")))?;
+    match text::word(&answer) == "yes" {
+        true => Ok(()),
+        false => Err(Failure::Failed("not confirmed, so nothing was changed".to_owned())),
+    }
+}
+
+/// Saves the survivor's copy first, because the recovery overwrites it.
+fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
+    let now = jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S%.3f");
+    let name = format!("consensus-{now}.backup");
+    let path = std::path::absolute(&name).map_err(|error| file_failure(name.as_ref(), &error))?;
+    let failed = |error| file_failure(&path, &error).after("cannot save the survivor's copy");
+    let file = PrivateFile::create(&path).map_err(failed)?;
+    let answer = download(agent, "backup?salvage")?;
+    save(file, &answer.body).map_err(failed)?;
+    let voter = answer.headers.get(SALVAGED_FROM).map_or(&[][..], |name| name.as_bytes());
+    print_error(&format!(
+        "saved the copy of {:?} to {path:?}; if the recovery fails, repeat it with --from and this file",
+        percent_decode(voter).decode_utf8_lossy()
+    ));
+    Ok(answer.body.into())
+}
+
+fn report(recovered: &Recovered) -> String {
+    let Recovered { status, kept_until, sessions_ended, locks_withheld_ms } = recovered;
+    let withheld = tidings_settings::duration::show(Duration::from_millis(*locks_withheld_ms));
+    format!(
+        "{}\n\nWrites after index {kept_until} of the old log are lost, if there were any.\n\
+         The recovery has ended {}.\n\
+         No lock is granted for {withheld}, so that former holders notice their loss first.",
+        screen::status(status),
+        counted(sessions_ended, "session"),
+    )
+}
+
+fn download(agent: &Client, path: &str) -> Result<Answer, Failure> {
+    let (agent, path) = (agent.patient(), format!("{ROUTE}/{path}"));
+    let request = agent.answer(Method::GET, &path, Bytes::new());
+    let answer = block_on(Progress::new().during("copying the state", request))?;
+    match answer.status.is_success() {
+        true => Ok(answer),
+        false => Err(refused(answer.status, plain(String::from_utf8_lossy(&answer.body).trim()))),
+    }
+}
+
+fn save(file: PrivateFile, backup: &[u8]) -> io::Result<()> {
+    file.as_file().write_all(backup)?;
+    file.persist()
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    let bad = |why: &dyn std::fmt::Display| Failure::Misuse(format!("--from {path:?}: {why}"));
+    let too_long = || bad(&format!("expected a backup of at most {BACKUP_BYTES_MAX} bytes"));
+    let source: Box<dyn Read> = if path == "-" {
+        Box::new(io::stdin().lock())
+    } else {
+        let file = File::open(text::path(path)).map_err(|error| bad(&error))?;
+        if file.metadata().is_ok_and(|it| it.len() > BACKUP_BYTES_MAX as u64) {
+            return Err(too_long());
+        }
+        Box::new(file)
+    };
+    let mut backup = Vec::new();
+    source.take(BACKUP_BYTES_MAX as u64 + 1).read_to_end(&mut backup).map_err(|it| bad(&it))?;
+    if backup.len() > BACKUP_BYTES_MAX { Err(too_long()) } else { Ok(backup) }
+}
+
+fn file_failure(path: &Path, error: &io::Error) -> Failure {
+    Failure::Failed(format!("{path:?}: {error}"))
+}

@@ -1,0 +1,187 @@
+//! `/v1/tidings/consensus`: the state of the Raft log, and the operations on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, put};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
+use tidings_consensus::{Consensus, Error};
+use tokio::time::Instant;
+
+use crate::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
+use crate::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
+use crate::http::server::body::body_until;
+use crate::http::server::query::Query;
+use crate::http::server::{ApiError, App, body_within, json};
+use crate::text;
+
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// How long a backup may take to arrive.
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(3600);
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    Router::new()
+        .route("/v1/tidings/consensus", get(status))
+        .route("/v1/tidings/consensus/init", put(init))
+        .route("/v1/tidings/consensus/prefix", put(add_prefix).delete(cancel_prefix))
+        .route("/v1/tidings/consensus/voters", put(set_voters))
+        .route("/v1/tidings/consensus/backup", get(backup))
+        .route("/v1/tidings/consensus/recover", put(recover))
+}
+
+async fn status(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    json(&shape(app.node.consensus().status().await?), query.pretty())
+}
+
+async fn init(State(app): State<Arc<App>>, query: Query, body: Body) -> Result<Response, ApiError> {
+    let api::Init { voters, import } = request(body).await?;
+    let status = detached(&app, "init", |log| async move { log.init(voters, import).await });
+    json(&shape(status.await?), query.pretty())
+}
+
+async fn add_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let ((prefix, bytes), import) = (prefix_of(&query)?, switch(&query, "import")?);
+    let add = |log: Consensus| async move { log.add_prefix(bytes, import).await };
+    let imported = detached(&app, "prefix add", add).await?;
+    json(&api::Added { prefix, imported }, query.pretty())
+}
+
+async fn cancel_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let (_, bytes) = prefix_of(&query)?;
+    detached(&app, "prefix cancel", |log| async move { log.cancel_prefix(bytes).await }).await?;
+    json(&true, false)
+}
+
+async fn set_voters(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let api::Voters { voters } = request(body).await?;
+    let status = detached(&app, "voters set", |log| async move { log.set_voters(voters).await });
+    json(&shape(status.await?), query.pretty())
+}
+
+async fn backup(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    if !switch(&query, "salvage")? {
+        return Ok((kind, app.node.consensus().backup().await?).into_response());
+    }
+    let (voter, file) = app.node.consensus().salvage().await?;
+    let voter = [(SALVAGED_FROM, utf8_percent_encode(&voter, NON_ALPHANUMERIC).to_string())];
+    Ok((kind, voter, file).into_response())
+}
+
+async fn recover(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (voters, force) = (query.all("voter").collect(), switch(&query, "force")?);
+    let announced = body.size_hint().lower();
+    if announced > BACKUP_BYTES_MAX as u64 {
+        return Err(ApiError::too_large("backup", announced, BACKUP_BYTES_MAX));
+    }
+    // Only one such body is in memory at a time.
+    let _turn = app.restoring.lock().await;
+    let file = body_until(body, BACKUP_BYTES_MAX, "backup", Instant::now() + UPLOAD_TIME_MAX);
+    let file = Vec::from(file.await?);
+    let recover = |log: Consensus| async move { log.recover(voters, file, force).await };
+    let done = detached(&app, "recover", recover).await?;
+    let recovered = api::Recovered {
+        status: shape(done.status),
+        kept_until: done.kept_until,
+        sessions_ended: done.sessions_ended,
+        locks_withheld_ms: done.locks_withheld.as_millis() as u64,
+    };
+    json(&recovered, query.pretty())
+}
+
+/// Runs an operation to its end even if the client disconnects, and logs what came of it.
+async fn detached<T, F>(
+    app: &App,
+    name: &'static str,
+    operation: impl FnOnce(Consensus) -> F,
+) -> Result<T, ApiError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Error>> + Send + 'static,
+{
+    let operation = operation(app.node.consensus().clone());
+    let task = tokio::spawn(async move {
+        let result = operation.await;
+        match &result {
+            Ok(_) => tracing::info!("consensus {name}: done"),
+            Err(error) => tracing::warn!("consensus {name}: {error}"),
+        }
+        result
+    });
+    Ok(task.await.map_err(ApiError::internal)??)
+}
+
+async fn request<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
+    let body = body_within(body, REQUEST_BYTES_MAX, "request").await?;
+    let expected = r#"expected JSON such as {"voters":["a","b","c"]}"#;
+    let bad = |error: &dyn std::fmt::Display| ApiError::bad(format!("{error}: {expected}"));
+    let body = text::read_from(&body[..], REQUEST_BYTES_MAX as u64).map_err(|it| bad(&it))?;
+    serde_json::from_str(&body).map_err(|it| bad(&it))
+}
+
+/// `force=false` must not force anything.
+fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {
+    match query.text(name).map(|value| text::word(&value)).as_deref() {
+        None | Some("false" | "0") => Ok(false),
+        Some("" | "true" | "1") => Ok(true),
+        Some(other) => Err(ApiError::bad(format!("{name}={other:?}: expected true or false"))),
+    }
+}
+
+/// The prefix as people write it, and as the log has it.
+fn prefix_of(query: &Query) -> Result<(String, Bytes), ApiError> {
+    let typed = query.bytes("prefix").unwrap_or_default();
+    let prefix = std::str::from_utf8(typed).ok().and_then(strong::prefix).ok_or_else(|| {
+        let typed = String::from_utf8_lossy(typed);
+        ApiError::bad(format!("prefix {typed:?}: expected {PREFIX_EXPECTED}"))
+    })?;
+    let bytes = prefix.trim_start_matches(ALL_KEYS).as_bytes().into();
+    Ok((prefix, bytes))
+}
+
+fn shape(status: Status) -> api::Status {
+    let prefix = |Prefix { bytes, open }| {
+        let prefix =
+            if bytes.is_empty() { ALL_KEYS.into() } else { String::from_utf8_lossy(&bytes) };
+        api::Prefix { prefix: prefix.into_owned(), open }
+    };
+    api::Status {
+        log: status.log.to_string(),
+        predecessors: status.predecessors.iter().map(ToString::to_string).collect(),
+        leader: status.leader,
+        voters: status.voters.into_iter().map(voter_shape).collect(),
+        prefixes: status.prefixes.into_iter().map(prefix).collect(),
+        term: status.term,
+        index: status.index,
+        keys: status.keys,
+        sessions: status.sessions,
+        bytes: status.bytes,
+        withholds_locks: status.withholds_locks,
+    }
+}
+
+fn voter_shape(VoterStatus { voter, role, last, applied, trouble }: VoterStatus) -> api::Voter {
+    let role = match role {
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Learner => "learner",
+        Role::Spare => "spare",
+    };
+    let (id, role) = (voter.id.to_string(), role.to_owned());
+    api::Voter { name: voter.name, id, role, last, applied, trouble }
+}
