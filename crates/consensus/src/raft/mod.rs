@@ -1,11 +1,15 @@
 //! Runs openraft. No type of openraft leaves this module, reaches the disk or crosses the network.
 
 mod format;
+mod network;
 mod replica;
 mod runtime;
 mod storage;
 
-pub(crate) use replica::{Peers, Progress, RaftError, Replica, ReplicaStatus, Timing};
+pub(crate) use network::Peers;
+#[cfg(feature = "_trials")]
+pub use network::decode_message;
+pub(crate) use replica::{Progress, RaftError, Replica, ReplicaStatus, Timing};
 pub use runtime::{Gate, Tasks};
 #[cfg(feature = "testing")]
 pub use storage::MemoryDisk;
@@ -22,4 +26,7 @@ openraft::declare_raft_types!(
         NodeId = VoterId,
         Node = String,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, VoterId>,
+        AsyncRuntime = runtime::Runtime,
 );
+
+type Raft = openraft::Raft<Types, storage::StateMachine>;

@@ -1,0 +1,136 @@
+//! Answers the messages of other replicas, and collects the parts of a snapshot.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
+use tokio::time::Instant;
+
+use super::message::{Append, Candidacy, Part, Reply, Request, agree};
+use crate::codec::Wire;
+use crate::machine::locked;
+use crate::raft::format::{Checksum, EntryId, Snapshot, SnapshotParts, Vote};
+use crate::raft::{Raft, Types};
+
+#[derive(Default)]
+pub(crate) struct Inbox {
+    /// There is room for one snapshot.
+    arriving: Mutex<Option<Arriving>>,
+}
+
+struct Arriving {
+    from: Vote,
+    checksum: Checksum,
+    parts: SnapshotParts,
+    last_part: Instant,
+}
+
+/// What a replica knew a moment ago. Its vote and its committed entry only rise.
+struct Known {
+    term: u64,
+    vote: Vote,
+    committed: Option<EntryId>,
+    last: Option<u64>,
+}
+
+impl Inbox {
+    /// `None`: the message was malformed or absurd, or Raft has stopped.
+    pub(crate) async fn answer(&self, raft: &Raft, message: &[u8]) -> Option<Vec<u8>> {
+        let reply = match Request::receive(message, *raft.node_id())? {
+            Request::Append(append) => take_entries(raft, append).await?,
+            Request::PreVote(candidacy) => voted(raft.pre_vote(candidacy.into()).await.ok()?),
+            Request::Vote(candidacy) => voted(raft.vote(candidacy.into()).await.ok()?),
+            Request::Snapshot(part) => Box::pin(self.take_part(raft, part)).await?,
+            Request::HandOver { vote, to, last } => {
+                let request = TransferLeaderRequest::new(vote, to, last);
+                Box::pin(raft.handle_transfer_leader(request)).await.ok()?.ok()?;
+                Reply::Accepted
+            }
+        };
+        Some(reply.encode())
+    }
+
+    /// Frees a snapshot of which no part has arrived for this long.
+    pub(crate) fn expire(&self, limit: Duration) {
+        locked(&self.arriving).take_if(|arriving| arriving.last_part.elapsed() > limit);
+    }
+
+    async fn take_part(&self, raft: &Raft, part: Part) -> Option<Reply> {
+        let known = Known::by(raft);
+        if part.vote.leader_id.term < known.term {
+            return Some(Reply::Superseded { vote: known.vote });
+        }
+        if !agree(part.meta.last_log_id, known.committed) {
+            return None;
+        }
+        let Some(parts) = self.collect(&part).ok()? else { return Some(Reply::Accepted) };
+        let snapshot = Snapshot { meta: part.meta, snapshot: parts.finish(part.checksum)? };
+        let vote = raft.install_full_snapshot(part.vote, snapshot).await.ok()?.vote;
+        Some(if vote == part.vote { Reply::Accepted } else { Reply::Superseded { vote } })
+    }
+
+    /// Returns all parts with the last one. Fails if the part does not continue the transfer.
+    fn collect(&self, part: &Part) -> Result<Option<SnapshotParts>, ()> {
+        let mut slot = locked(&self.arriving);
+        let (from, checksum, last_part) = (part.vote, part.checksum, Instant::now());
+        if part.offset == 0 {
+            *slot = Some(Arriving { from, checksum, parts: SnapshotParts::default(), last_part });
+        }
+        let arriving = slot.as_mut().ok_or(())?;
+        let expected = (arriving.from, arriving.checksum, arriving.parts.len() as u64);
+        if expected != (from, checksum, part.offset) {
+            return Err(());
+        }
+        arriving.parts.push(&part.bytes);
+        arriving.last_part = last_part;
+        let whole = slot.take_if(|arriving| arriving.parts.len() as u64 == part.length);
+        Ok(whole.map(|arriving| arriving.parts))
+    }
+}
+
+async fn take_entries(raft: &Raft, append: Append) -> Option<Reply> {
+    let known = Known::by(raft);
+    if append.vote.leader_id.term < known.term {
+        return Some(Reply::Superseded { vote: known.vote });
+    }
+    if !append.agrees_with(known.committed) || !agree(append.committed, known.committed) {
+        return None;
+    }
+    // Openraft would apply up to any position, so it learns only of one that this log reaches.
+    let reaches = append.previous.map(|entry| entry.index) <= known.last;
+    let leader_commit = append.committed.min(append.last()).filter(|_| reaches);
+    let Append { vote, previous: prev_log_id, entries, .. } = append;
+    let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+    match raft.append_entries(request).await.ok()? {
+        AppendEntriesResponse::Success => Some(Reply::Accepted),
+        AppendEntriesResponse::Conflict => Some(Reply::Conflict),
+        AppendEntriesResponse::HigherVote(vote) => Some(Reply::Superseded { vote }),
+        AppendEntriesResponse::PartialSuccess(_) => None, // only senders make these
+    }
+}
+
+fn voted(response: VoteResponse<Types>) -> Reply {
+    Reply::Voted { vote: response.vote, granted: response.vote_granted, last: response.last_log_id }
+}
+
+impl Known {
+    fn by(raft: &Raft) -> Known {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        Known {
+            term: metrics.current_term,
+            vote: metrics.vote,
+            committed: metrics.local_committed,
+            last: metrics.last_log_index,
+        }
+    }
+}
+
+impl From<Candidacy> for VoteRequest<Types> {
+    fn from(Candidacy { vote, last, invited }: Candidacy) -> Self {
+        VoteRequest { vote, last_log_id: last, leadership_transfer: invited }
+    }
+}

@@ -1,0 +1,339 @@
+//! Sends the messages of openraft, and checks the replies before it sees them.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use futures_util::stream::{self, Stream, StreamExt};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, stream_append_sequential};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
+
+use super::Peers;
+use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request};
+use crate::cluster::Lane;
+use crate::codec::Wire;
+use crate::machine::locked;
+use crate::model::{Voter, VoterId};
+use crate::raft::Types;
+use crate::raft::format::{Entry, EntryId, Snapshot, SnapshotData, Vote};
+
+/// The ways from one replica to the others. Clones share what they know.
+#[derive(Clone)]
+pub(crate) struct Links {
+    peers: Arc<dyn Peers>,
+    heartbeat: Duration,
+    acknowledged: Arc<Mutex<Acknowledged>>,
+}
+
+/// The way to one replica, for one task of openraft.
+pub(crate) struct Link {
+    links: Links,
+    to: Voter,
+    /// For appends. Other messages have a fixed lane.
+    lane: Lane,
+    /// The last message got no reply.
+    is_silent: bool,
+}
+
+/// What the followers have acknowledged in the last term that this replica has led.
+#[derive(Default)]
+struct Acknowledged {
+    term: u64,
+    followers: BTreeMap<VoterId, Follower>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Follower {
+    holds: Option<EntryId>,
+    rolled_back: bool,
+}
+
+type Sent<T> = Result<T, RPCError<Types>>;
+
+impl Links {
+    pub(crate) fn new(peers: Arc<dyn Peers>, heartbeat: Duration) -> Links {
+        Links { peers, heartbeat, acknowledged: Arc::default() }
+    }
+
+    /// Whether the follower has lost entries that it had acknowledged in this term.
+    pub(crate) fn is_rolled_back(&self, term: u64, id: VoterId) -> bool {
+        self.follower(term, id, |follower| follower.rolled_back)
+    }
+
+    fn follower<R>(&self, term: u64, id: VoterId, visit: impl FnOnce(&mut Follower) -> R) -> R {
+        let mut acknowledged = locked(&self.acknowledged);
+        if term < acknowledged.term {
+            return visit(&mut Follower::default());
+        }
+        if term > acknowledged.term {
+            *acknowledged = Acknowledged { term, followers: BTreeMap::new() };
+        }
+        visit(acknowledged.followers.entry(id).or_default())
+    }
+
+    fn link(&self, id: VoterId, name: &str, lane: Lane) -> Link {
+        Link {
+            links: self.clone(),
+            to: Voter { name: name.to_owned(), id },
+            lane,
+            is_silent: false,
+        }
+    }
+}
+
+impl RaftNetworkFactory<Types> for Links {
+    type Network = Link;
+
+    async fn new_client(&mut self, id: VoterId, name: &String) -> Link {
+        self.link(id, name, Lane::Replication)
+    }
+
+    async fn new_heartbeat_client(&mut self, id: VoterId, name: &String) -> Link {
+        self.link(id, name, Lane::Heartbeats)
+    }
+}
+
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Sent<AppendEntriesResponse<Types>> {
+        let AppendEntriesRequest { vote, prev_log_id: previous, mut entries, .. } = request;
+        let empty = Append { vote, previous, committed: request.leader_commit, entries: vec![] };
+        // The entries may still be waiting for a slow disk. So they are not sent again until the
+        // follower answers an empty message, which it does only after its flush.
+        if self.is_silent && !entries.is_empty() {
+            match self.append(empty.clone()).await? {
+                AppendEntriesResponse::Success => {}
+                refusal => return Ok(refusal),
+            }
+        }
+        let count = entries.len();
+        entries.truncate(fitting(&entries));
+        let append = Append { entries, ..empty };
+        let (is_whole, last) = (append.entries.len() == count, append.last());
+        Ok(match self.append(append).await? {
+            AppendEntriesResponse::Success if !is_whole => {
+                AppendEntriesResponse::PartialSuccess(last)
+            }
+            response => response,
+        })
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        stream_append_sequential(self, Box::pin(without_needless(requests)), option)
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Sent<VoteResponse<Types>> {
+        self.canvass(Request::Vote, request).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Sent<VoteResponse<Types>> {
+        self.canvass(Request::PreVote, request).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        match select(pin!(cancel), pin!(self.send_snapshot(vote, snapshot))).await {
+            Either::Left((closed, _)) => Err(closed.into()),
+            Either::Right((sent, _)) => Ok(SnapshotResponse::new(sent?)),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Sent<TransferLeaderResponse<Types>> {
+        let (vote, to) = (*request.from_leader(), *request.to_node_id());
+        let request = Request::HandOver { vote, to, last: request.last_log_id().copied() };
+        self.call(Lane::Heartbeats, request, 0).await.map(|_| Ok(()))
+    }
+
+    /// A restarted voter campaigns after three heartbeats at the earliest.
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(self.links.heartbeat)))
+    }
+}
+
+impl Link {
+    /// Waits `extra` heartbeats longer than for other messages of this size.
+    async fn call(&mut self, lane: Lane, request: Request, extra: u32) -> Sent<Reply> {
+        let message = request.encode();
+        drop(request);
+        let heartbeats = PATIENCE + extra + (message.len() / BYTES_PER_HEARTBEAT_MIN) as u32;
+        let limit = self.links.heartbeat * heartbeats;
+        let reply = self.links.peers.call(&self.to, lane, message, limit).await;
+        let reply = reply.and_then(|reply| Reply::decode(&reply).ok());
+        self.is_silent = reply.is_none();
+        reply.ok_or_else(|| unreachable("does not answer"))
+    }
+
+    async fn append(&mut self, append: Append) -> Sent<AppendEntriesResponse<Types>> {
+        let (vote, previous, last) = (append.vote, append.previous, append.last());
+        let before = self.follower(&vote, |follower| *follower);
+        if before.rolled_back {
+            return Err(unreachable("has lost entries"));
+        }
+        match self.call(self.lane, Request::Append(append), 0).await? {
+            Reply::Accepted => {
+                self.acknowledge(&vote, last);
+                Ok(AppendEntriesResponse::Success)
+            }
+            // Openraft asserts that no log shrinks.
+            Reply::Conflict if previous.is_some() && previous <= before.holds => {
+                self.follower(&vote, |follower| follower.rolled_back = true);
+                Err(unreachable("has lost entries"))
+            }
+            Reply::Conflict if previous.is_some() && self.lane == Lane::Replication => {
+                Ok(AppendEntriesResponse::Conflict)
+            }
+            reply => superseding(&vote, reply).map(AppendEntriesResponse::HigherVote),
+        }
+    }
+
+    async fn canvass(
+        &mut self,
+        kind: fn(Candidacy) -> Request,
+        request: VoteRequest<Types>,
+    ) -> Sent<VoteResponse<Types>> {
+        let VoteRequest { vote, last_log_id: last, leadership_transfer: invited } = request;
+        match self.call(Lane::Heartbeats, kind(Candidacy { vote, last, invited }), 0).await? {
+            Reply::Voted { vote, granted, last } => Ok(VoteResponse::new(vote, last, granted)),
+            _ => Err(unreachable("gives an impossible reply")),
+        }
+    }
+
+    /// Returns the vote of the follower.
+    async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot) -> Sent<Vote> {
+        let sent = self.send_parts(vote, snapshot).await;
+        if sent.is_err() {
+            // Openraft loads the snapshot for each attempt, so the next waits for a sign of life.
+            let ping = Append { vote, previous: None, committed: None, entries: vec![] };
+            while self.append(ping.clone()).await.is_err() {
+                tokio::time::sleep(self.links.heartbeat).await;
+            }
+        }
+        sent
+    }
+
+    async fn send_parts(&mut self, vote: Vote, snapshot: Snapshot) -> Sent<Vote> {
+        let Snapshot { meta, snapshot: data } = snapshot;
+        let (checksum, length) = (data.checksum(), data.bytes().len());
+        for offset in (0..length.max(1)).step_by(PART_BYTES) {
+            let end = length.min(offset + PART_BYTES);
+            let part = Part {
+                vote,
+                meta: meta.clone(),
+                checksum,
+                length: length as u64,
+                offset: offset as u64,
+                bytes: data.bytes()[offset..end].into(),
+            };
+            // The follower installs the snapshot before it answers the last part.
+            let extra =
+                if end == length { INSTALLING + length / BYTES_PER_HEARTBEAT_MIN } else { 0 };
+            match self.call(Lane::Replication, Request::Snapshot(part), extra as u32).await? {
+                Reply::Accepted => {}
+                reply => return superseding(&vote, reply),
+            }
+        }
+        self.acknowledge(&vote, meta.last_log_id);
+        Ok(vote)
+    }
+
+    fn acknowledge(&self, vote: &Vote, entry: Option<EntryId>) {
+        self.follower(vote, |follower| follower.holds = follower.holds.max(entry));
+    }
+
+    fn follower<R>(&self, vote: &Vote, visit: impl FnOnce(&mut Follower) -> R) -> R {
+        self.links.follower(vote.leader_id.term, self.to.id, visit)
+    }
+}
+
+/// After each commit, openraft sends a request without entries, and new entries would have to wait
+/// for its reply. So it waits briefly for them instead, and is dropped if they come.
+fn without_needless(
+    requests: impl Stream<Item = AppendEntriesRequest<Types>> + Unpin,
+) -> impl Stream<Item = AppendEntriesRequest<Types>> {
+    stream::unfold(requests.fuse(), |mut requests| async {
+        let mut request = requests.next().await?;
+        let deadline = tokio::time::Instant::now() + LINGER;
+        while request.entries.is_empty()
+            && let Ok(Some(next)) = tokio::time::timeout_at(deadline, requests.next()).await
+        {
+            request = next;
+        }
+        Some((request, requests))
+    })
+}
+
+/// How many of the entries one message takes: at least one, and further ones up to `PART_BYTES`.
+fn fitting(entries: &[Entry]) -> usize {
+    if entries.len() <= 1 {
+        return entries.len();
+    }
+    let mut encoded = Vec::new();
+    let fit = entries.iter().take_while(|entry| {
+        entry.put(&mut encoded);
+        encoded.len() <= PART_BYTES
+    });
+    fit.count().max(1)
+}
+
+/// The vote that ends the leadership of `own`, if the reply has one.
+fn superseding(own: &Vote, reply: Reply) -> Sent<Vote> {
+    match reply {
+        // A follower's word must not make this replica the leader of a later term.
+        Reply::Superseded { vote } if vote.leader_id.term > own.leader_id.term => {
+            let is_own = vote.leader_id.voted_for == own.leader_id.voted_for;
+            if is_own { Err(unreachable("names this replica in a later term")) } else { Ok(vote) }
+        }
+        _ => Err(unreachable("gives an impossible reply")),
+    }
+}
+
+fn unreachable(reason: &str) -> RPCError<Types> {
+    Unreachable::from_string(reason).into()
+}
+
+/// The bytes of a part of a snapshot, and of a batch of entries.
+const PART_BYTES: usize = ENTRIES_BYTES_MAX / 4;
+/// The heartbeats that a reply may take, which includes a flush.
+const PATIENCE: u32 = 20;
+/// The further heartbeats that the installation of a small snapshot may take.
+const INSTALLING: usize = 30;
+/// The slowest network or disk for which deadlines leave time.
+const BYTES_PER_HEARTBEAT_MIN: usize = 32 * 1024;
+const LINGER: Duration = Duration::from_millis(1);
