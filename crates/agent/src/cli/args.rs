@@ -21,7 +21,7 @@ use super::lab::{advise, plan, sim::Sim};
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
 
-/// Gossip: membership, failure detection and shared keys without a coordinator.
+/// Membership, discovery and shared keys by gossip; locks and compare-and-set by Raft.
 #[derive(Parser, Debug)]
 #[command(name = "tidings", version, max_term_width = 100)]
 pub(crate) struct Args {

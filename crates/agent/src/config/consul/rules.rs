@@ -76,10 +76,32 @@ const RULES: &[(&str, Rule)] = &[
     ("dns_config.service_ttl", Special(Kind::ServiceTtl)),
     ("service services check checks", Special(Kind::Services)),
     (
-        "server bootstrap bootstrap_expect autopilot performance non_voting_server read_replica \
-         raft_* ports.server server_name server_rejoin_age_max leave_drain_time rpc rpc_* \
+        "server",
+        Needless(
+            "discovery and ordinary keys need no servers; for locks and sessions, set `voter` on \
+             three or five agents, and `strong` on all",
+        ),
+    ),
+    (
+        "bootstrap bootstrap_expect",
+        Needless(
+            "discovery waits for no leader; for locks and sessions, run `tidings consensus init` once",
+        ),
+    ),
+    (
+        "autopilot non_voting_server read_replica",
+        Needless(
+            "surplus agents with `voter` are spares, which replace a dead voter by themselves",
+        ),
+    ),
+    (
+        "performance raft_*",
+        Needless("the `profile` sets the timers of Raft, and the rest is fixed"),
+    ),
+    (
+        "ports.server server_name server_rejoin_age_max leave_drain_time rpc rpc_* \
          primary_datacenter protocol",
-        Needless("all agents are equal, without servers or a leader"),
+        Needless("all agents, voters too, reach each other on the gossip port"),
     ),
     (
         "retry_interval retry_max rejoin_after_leave",
@@ -163,7 +185,7 @@ const RULES: &[(&str, Rule)] = &[
         "enable_agent_tls_for_checks",
         Unsupported("checks send no client certificate; use a script check that does"),
     ),
-    ("session_ttl_min", Unsupported("there are no sessions; keep Consul for locks")),
+    ("session_ttl_min", Unsupported("the TTL of a session is always at least 10s")),
     (
         "limits check_output_max_size default_query_time max_query_time",
         Unsupported("these limits are fixed; clients can shorten a query with `wait`"),

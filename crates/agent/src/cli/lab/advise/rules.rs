@@ -124,6 +124,7 @@ pub(super) struct Advice {
 }
 
 const GUIDE: &str = "docs/concepts/gossip-or-consensus.md";
+const RAFT: &str = "docs/operating/consensus.md";
 const DETECTION: &str = "docs/internals/protocol/detection.md";
 const MEMBERSHIP: &str = "docs/internals/protocol/membership.md";
 const STATE: &str = "docs/internals/protocol/state.md";
@@ -209,50 +210,50 @@ const RULES: [Rule; 16] = {
         Rule {
             need: Quotas,
             fits: Consensus,
-            why: "during a network partition, each side would spend the rest of the quota; a \
-                  strict limit needs a majority",
-            see: GUIDE,
+            why: "during a network partition, each side would spend the rest of the quota; keep \
+                  the rest in a strong key, and lower it by compare-and-set",
+            see: RAFT,
         },
         Rule {
             need: UniqueNames,
             fits: Consensus,
-            why: "during a network partition, each side could assign the same name; only a \
-                  majority can prevent that",
-            see: GUIDE,
+            why: "during a network partition, each side could assign the same name; claim it as \
+                  a strong key, with `tidings kv put --cas 0`",
+            see: RAFT,
         },
         Rule {
             need: CompareAndSet,
             fits: Consensus,
             why: "it guarantees that no other node wrote in the meantime, which only a \
-                  majority can know; gossip notices a conflict later and discards one write",
-            see: GUIDE,
+                  majority can know; use `tidings kv put --cas INDEX` on a strong key",
+            see: RAFT,
         },
         Rule {
             need: LeaderElection,
             fits: Consensus,
-            why: "during a network partition, each side would elect a leader; only a majority \
-                  prevents a second one",
-            see: GUIDE,
+            why: "during a network partition, each side would elect a leader; let the holder of \
+                  a lock lead, with `tidings lock` or a session of Consul's API",
+            see: RAFT,
         },
         Rule {
             need: Locks,
             fits: Consensus,
-            why: "during a network partition, each side would grant the lock; use consensus \
-                  with leases and fencing tokens",
-            see: GUIDE,
+            why: "during a network partition, each side would grant the lock; use \
+                  `tidings lock`, and let the protected resource check its fencing token",
+            see: RAFT,
         },
         Rule {
             need: Transactions,
             fits: Consensus,
-            why: "all nodes must see the changes together and in the same order; gossip has \
-                  no common order",
-            see: GUIDE,
+            why: "all nodes must see the changes together and in the same order, which gossip \
+                  lacks; use `/v1/txn` on strong keys",
+            see: RAFT,
         },
         Rule {
             need: OrderedLog,
             fits: Consensus,
-            why: "all nodes must agree on each position of the log, which is the definition \
-                  of consensus",
+            why: "all nodes must agree on each position of the log; Tidings keeps only the latest \
+                  value of a strong key, so use a system such as Kafka or NATS JetStream",
             see: GUIDE,
         },
     ]
@@ -371,8 +372,9 @@ fn reasons(asked: &Requirements, recommendation: Recommendation) -> Vec<String> 
     }
     if agrees {
         reasons.push(
-            "consensus: run three or five servers for any number of nodes; a minority of them may \
-             crash. Tidings does not include consensus: use etcd, ZooKeeper or Consul's servers"
+            "consensus: start three or five agents with --voter and all agents with --strong PREFIX, \
+             then run `tidings consensus init` once. A minority of the voters may crash; without a \
+             majority, only sessions and the keys under these prefixes stop"
                 .to_owned(),
         );
         if asked.coordinator.is_none() {
