@@ -20,6 +20,9 @@ pub(crate) struct Entry {
     pub(crate) key_b64: Option<String>,
     pub(crate) flags: u64,
     pub(crate) value: Option<String>,
+    /// The session that holds a strong key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session: Option<String>,
     pub(crate) create_index: u64,
     pub(crate) modify_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]

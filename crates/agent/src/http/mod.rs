@@ -46,9 +46,12 @@ pub(crate) fn start(
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
         }
         // A task like the connections, so the runtime treats them equally.
-        let _ =
-            tokio::spawn(serve(listener, Pipeline::new(app, routes(), kv::quick_read), files_max))
-                .await;
+        let _ = tokio::spawn(serve(
+            listener,
+            Pipeline::new(app, routes(), kv::consul::quick_read),
+            files_max,
+        ))
+        .await;
     };
     let thread = std::thread::Builder::new().name("http".to_owned());
     thread.spawn(move || runtime.block_on(answer))?;

@@ -1,6 +1,8 @@
 //! The API of Consul, with the fields that its clients expect.
 
 mod agent;
+#[cfg(feature = "consensus")]
+mod bodies;
 mod catalog;
 mod coordinates;
 mod events;
@@ -13,8 +15,12 @@ mod members;
 mod monitor;
 mod selection;
 mod services;
+#[cfg(feature = "consensus")]
+mod sessions;
 mod shape;
 mod status;
+#[cfg(feature = "consensus")]
+mod txn;
 mod unimplemented;
 
 use std::sync::Arc;
@@ -28,8 +34,11 @@ use super::server::{App, gzip};
 pub(super) use unimplemented::no_endpoint;
 
 pub(super) fn routes() -> Router<Arc<App>> {
-    let kv_methods = || get(kv::consul_read).put(kv::consul_write).delete(kv::consul_delete);
-    Router::new()
+    let kv_methods = || get(kv::consul::read).put(kv::consul::write).delete(kv::consul::delete);
+    let routes = Router::new();
+    #[cfg(feature = "consensus")]
+    let routes = routes.merge(sessions::routes()).merge(txn::routes());
+    routes
         .route("/v1/agent/members", get(members::members))
         .route("/v1/agent/monitor", get(monitor::monitor))
         .route("/v1/agent/self", get(agent::this_agent))

@@ -12,7 +12,7 @@ use tidings::flags::{Flag, FlagChange, Share, ValueType};
 
 use crate::api::flags::{self as api, AlarmRequest, SetRequest, StageRequest};
 use crate::api::writers::Writers;
-use crate::http::kv::written;
+use crate::http::kv::native::written;
 use crate::http::server::query::Query;
 use crate::http::server::receipt::ReceiptRequest;
 use crate::http::server::{ApiError, App, body_within, json};

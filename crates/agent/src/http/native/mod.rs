@@ -35,10 +35,10 @@ pub(super) use watch::follow;
 
 pub(super) fn routes() -> Router<Arc<App>> {
     let native_kv = || {
-        get(kv::native_read)
-            .put(kv::native_write)
-            .patch(kv::native_update)
-            .delete(kv::native_delete)
+        get(kv::native::read)
+            .put(kv::native::write)
+            .patch(kv::native::update)
+            .delete(kv::native::delete)
     };
     let routes = Router::new();
     #[cfg(feature = "consensus")]
@@ -71,10 +71,10 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/flags/{name}/rollback", put(flags::roll_back))
         .route("/v1/tidings/flags/{name}/alarm", put(flags::alarm))
         .route("/v1/tidings/snapshot", get(snapshot::save).put(snapshot::restore))
-        .route("/v1/tidings/conflicts", get(kv::conflicts))
+        .route("/v1/tidings/conflicts", get(kv::native::conflicts))
         .route("/v1/tidings/keyspace", get(keyspace::list))
         .route("/v1/tidings/keyspace/{name}", get(keyspace::one).put(keyspace::declare))
-        .route("/v1/tidings/kv", get(kv::keyspaces))
+        .route("/v1/tidings/kv", get(kv::native::keyspaces))
         .route("/v1/tidings/kv/{keyspace}", native_kv())
         .route("/v1/tidings/kv/{keyspace}/", native_kv())
         .route("/v1/tidings/kv/{keyspace}/{*key}", native_kv())

@@ -43,6 +43,8 @@ pub(crate) struct App {
     /// Added to indexes that count from the start, so that they do not fall over a restart.
     pub(crate) index_base: u64,
     pub(crate) keys: keys::Keys,
+    #[cfg(feature = "consensus")]
+    pub(crate) sums: super::sums::Sums,
     pub(crate) listings: listing::Listings,
     /// Two restores at once would both add what a counter lacks.
     pub(crate) restoring: tokio::sync::Mutex<()>,
@@ -94,6 +96,8 @@ impl App {
             feed: feed::Feed::default(),
             watch_missed: AtomicU64::new(0),
             index_base,
+            #[cfg(feature = "consensus")]
+            sums: super::sums::Sums::default(),
             listings: listing::Listings::default(),
             restoring: tokio::sync::Mutex::default(),
         }
@@ -109,6 +113,14 @@ impl App {
     pub(crate) fn has_joined(&self) -> bool {
         let joined = pin!(self.node.joined()).poll(&mut Context::from_waker(Waker::noop()));
         matches!(joined, Poll::Ready(Ok(())))
+    }
+
+    /// Whether this agent knows a log, is a voter, or has strong prefixes.
+    pub(crate) fn uses_consensus(&self) -> bool {
+        #[cfg(feature = "consensus")]
+        return self.node.consensus().is_used();
+        #[cfg(not(feature = "consensus"))]
+        false
     }
 
     /// The name that clients of Consul expect.

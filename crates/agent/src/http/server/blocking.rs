@@ -49,6 +49,9 @@ pub(crate) struct ReadResult<T> {
 }
 
 impl Wait {
+    #[cfg(feature = "consensus")]
+    pub(crate) const NONE: Wait = Wait { index: 0, wait: Duration::ZERO };
+
     pub(crate) fn parse(query: &Query) -> Result<Wait, ApiError> {
         let index = match query.text("index").filter(|text| !text.is_empty()) {
             Some(text) => text.parse().map_err(|_| ApiError::bad("Invalid index"))?,
@@ -127,6 +130,14 @@ impl Wait {
     /// Whether the client has named an index. If not, it never waits.
     pub(crate) fn may_block(self) -> bool {
         self.index != 0
+    }
+
+    /// The same query for the Raft log, whose indexes are equal on all agents.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn in_log(self) -> Option<tidings_consensus::service::Wait> {
+        let limit = || self.wait + jitter(self.wait);
+        self.may_block()
+            .then(|| tidings_consensus::service::Wait { index: self.index, limit: limit() })
     }
 
     /// How long the client waits for a change of data that has this index now.

@@ -50,6 +50,12 @@ pub(crate) struct Footprint {
     chunk_bytes: usize,
 }
 
+/// The extension of an answer that has only read from the Raft log. Without room it becomes 500,
+/// because clients abandon their locks after 503.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "consensus"), expect(dead_code))]
+pub(crate) struct StrongRead;
+
 /// The part of the budget that one answer holds.
 pub(crate) struct Charge {
     _data: Arc<OwnedSemaphorePermit>,
@@ -67,6 +73,17 @@ impl Footprint {
             data_bytes += size_of::<EntryView>();
             largest = largest.max(entry.value.as_ref().map_or(0, |value| value.len()));
         }
+        Footprint::new(data_bytes, largest, shared)
+    }
+
+    /// Of an answer with its own copy of entries of these sizes.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn of_copies(sizes: impl Iterator<Item = usize>) -> Footprint {
+        let (sum, largest) = sizes.fold((0, 0), |(sum, most), size| (sum + size, size.max(most)));
+        Footprint::new(sum, largest, None)
+    }
+
+    fn new(data_bytes: usize, largest: usize, shared: Option<u64>) -> Footprint {
         // One chunk is being sent and the next one is prepared, both in base64.
         Footprint { data_bytes, shared, chunk_bytes: 2 * CHUNK_BYTES + 3 * largest }
     }
@@ -113,17 +130,15 @@ impl Budget {
         if let Some(charge) = self.try_charge(footprint) {
             return charge.attach(response);
         }
-        // The answer to a write cannot be made again, and must not get lost.
-        let Some(mut head) = repeatable else { return response };
+        let is_strong = response.extensions().get::<StrongRead>().is_some();
+        let Some(mut head) = repeatable else {
+            // The answer to a write cannot be made again, and must not get lost.
+            return if is_strong { no_room(is_strong) } else { response };
+        };
         drop(response);
         // The box keeps every other request small.
         let repeat = Box::pin(async move {
-            let Some(charge) = self.charge(footprint).await else {
-                let text = "other clients are still reading large answers: try again";
-                let refusal = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text);
-                let retry_after = Some(STALL_CONTENDED_MAX);
-                return ApiError { retry_after, ..refusal }.into_response();
-            };
+            let Some(charge) = self.charge(footprint).await else { return no_room(is_strong) };
             head.uri = without_blocking(&head.uri);
             let Ok(response) = handle(Request::from_parts(head, Body::empty())).await;
             charge.attach(response)
@@ -189,6 +204,13 @@ pub(crate) async fn stalled(mut latest: watch::Receiver<Weak<Charge>>, activity:
         }
     }
     std::future::pending::<()>().await;
+}
+
+fn no_room(is_strong: bool) -> Response {
+    let status =
+        if is_strong { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::SERVICE_UNAVAILABLE };
+    let refusal = ApiError::new(status, "other clients are still reading large answers: try again");
+    ApiError { retry_after: Some(STALL_CONTENDED_MAX), ..refusal }.into_response()
 }
 
 /// A blocking query has waited already when it is repeated. Of two parameters, the first counts.

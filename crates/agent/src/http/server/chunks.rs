@@ -29,8 +29,19 @@ pub(crate) fn json_list<T: Serialize + Send + Unpin + 'static>(
     items: impl Iterator<Item = T> + Send + Unpin + 'static,
     pretty: bool,
 ) -> io::Result<Body> {
+    json_list_between("", items, "", pretty)
+}
+
+/// The same as a part of a larger document.
+pub(crate) fn json_list_between<T: Serialize + Send + Unpin + 'static>(
+    mut before: &'static str,
+    items: impl Iterator<Item = T> + Send + Unpin + 'static,
+    after: &'static str,
+    pretty: bool,
+) -> io::Result<Body> {
     let (mut items, mut opening) = (items.peekable(), b'[');
     body(move |out| {
+        out.extend_from_slice(std::mem::take(&mut before).as_bytes());
         out.push(std::mem::replace(&mut opening, b','));
         match items.next() {
             Some(item) if pretty => {
@@ -43,7 +54,10 @@ pub(crate) fn json_list<T: Serialize + Send + Unpin + 'static>(
             Some(item) => serde_json::to_writer(&mut *out, &item)?,
             None => {}
         }
-        out.extend(items.peek().is_none().then_some(b']'));
+        if items.peek().is_none() {
+            out.push(b']');
+            out.extend_from_slice(after.as_bytes());
+        }
         Ok(items.peek().is_some())
     })
 }

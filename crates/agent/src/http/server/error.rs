@@ -9,7 +9,7 @@ use tidings::flags::FlagRefused;
 use tidings::kv::Dot;
 use tidings::{Error, Stopped};
 
-use super::session;
+use super::{App, session};
 
 /// An error for the client.
 #[derive(Debug)]
@@ -40,11 +40,16 @@ impl ApiError {
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     }
 
-    pub(crate) fn needs_consensus(what: &str) -> ApiError {
-        let text = format!(
-            "{what} needs consensus: this agent replicates by gossip and has no consensus provider; \
-             see docs/concepts/gossip-or-consensus.md"
-        );
+    pub(crate) fn needs_consensus(app: &App, what: &str) -> ApiError {
+        let advice = if app.uses_consensus() {
+            "use /v1/kv under a strong prefix, and add one with `tidings consensus prefix add PREFIX`"
+        } else if cfg!(feature = "consensus") {
+            "start three agents with --voter and --strong PREFIX, then run `tidings consensus init`"
+        } else {
+            "this agent was built without the feature `consensus`"
+        };
+        let text =
+            format!("{what} needs consensus: {advice}; see docs/concepts/gossip-or-consensus.md");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, text)
     }
 }

@@ -29,6 +29,7 @@ use crate::failure::Failure;
 const OPEN: [&str; 3] = ["/", "/healthz", "/readyz"];
 /// Dashboards of other sites may read these, and may link to the start page.
 const READ_BY_ANY_SITE: [&str; 4] = ["/", "/healthz", "/readyz", "/metrics"];
+pub(crate) const TRANSACTIONS: &str = "/v1/txn";
 /// The body of a refused request is read if it is this short and arrives in time.
 const REFUSED_BYTES_MAX: u64 = 64 * 1024;
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
@@ -68,6 +69,10 @@ impl Guard {
     }
 
     fn check(&self, request: &Parts) -> Result<(), ApiError> {
+        self.check_for(request, if request.method.is_safe() { Access::Read } else { Access::Write })
+    }
+
+    fn check_for(&self, request: &Parts, needed: Access) -> Result<(), ApiError> {
         let (path, headers) = (request.uri.path(), &request.headers);
         let presented = if self.tokens.is_some() { presented(request) } else { Vec::new() };
         let granted = self.tokens.as_ref().and_then(|tokens| tokens.grant(&presented));
@@ -78,7 +83,6 @@ impl Guard {
         if OPEN.contains(&path) {
             return Ok(());
         }
-        let needed = if request.method.is_safe() { Access::Read } else { Access::Write };
         let refused = match (&self.tokens, granted) {
             (None, _) => match proxy_header(headers) {
                 None => return Ok(()),
@@ -146,7 +150,17 @@ impl Guard {
 
 /// Checks a request against the current rules.
 pub(super) fn check(app: &App, request: &Parts) -> Result<(), ApiError> {
-    app.guard.lock().unwrap_or_else(PoisonError::into_inner).check(request)
+    let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
+    // Only the body tells whether a transaction writes, so its handler calls `check_write`.
+    match request.uri.path() == TRANSACTIONS && app.uses_consensus() {
+        true => guard.check_for(request, Access::Read),
+        false => guard.check(request),
+    }
+}
+
+#[cfg(feature = "consensus")]
+pub(crate) fn check_write(app: &App, request: &Parts) -> Result<(), ApiError> {
+    app.guard.lock().unwrap_or_else(PoisonError::into_inner).check_for(request, Access::Write)
 }
 
 /// Many clients read a refusal only after they have sent their body. Waiting for a long one would

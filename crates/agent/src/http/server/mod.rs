@@ -20,6 +20,10 @@ pub(super) mod receipt;
 pub(super) mod reload;
 pub(super) mod serve;
 pub(super) mod session;
+#[cfg(feature = "consensus")]
+pub(super) mod strong;
+#[cfg(feature = "consensus")]
+pub(super) mod sums;
 pub(super) mod value;
 
 pub(crate) use app::{AgentInfo, App};

@@ -1,0 +1,15 @@
+//! Keys over HTTP: Consul's `/v1/kv`, and every keyspace under `/v1/tidings/kv`.
+//!
+//! Both have the same rules for keys on gossip. Only `/v1/kv` reaches strong keys.
+
+pub(super) mod consul;
+mod gossip;
+pub(super) mod native;
+mod render;
+#[cfg(feature = "consensus")]
+mod spanning;
+#[cfg(feature = "consensus")]
+pub(super) mod strong;
+
+/// The keyspace that `/v1/kv` uses.
+const CONSUL_KEYSPACE: &str = "kv";

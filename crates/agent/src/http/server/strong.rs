@@ -1,0 +1,62 @@
+//! What the handlers of strong keys, sessions and transactions share.
+
+use std::sync::Arc;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use tidings_consensus::service::Consistency;
+
+use super::body::json_body;
+use super::budget::Footprint;
+use super::query::Query;
+use super::{ApiError, App, blocking};
+
+/// The state of an agent that uses consensus. Any other one answers 501.
+pub(crate) struct UsingConsensus(pub(crate) Arc<App>);
+
+impl FromRequestParts<Arc<App>> for UsingConsensus {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, ApiError> {
+        match app.uses_consensus() {
+            true => Ok(UsingConsensus(Arc::clone(app))),
+            false => Err(ApiError::needs_consensus(app, parts.uri.path())),
+        }
+    }
+}
+
+/// An agent without consensus answers 501 to every method.
+pub(crate) async fn wrong_method(_: UsingConsensus) -> StatusCode {
+    StatusCode::METHOD_NOT_ALLOWED
+}
+
+/// The consistency that a client asks for.
+pub(crate) fn consistency(query: &Query, default: Consistency) -> Consistency {
+    match (query.has("stale"), query.has("consistent")) {
+        (true, _) => Consistency::Stale,
+        (_, true) => Consistency::Linearizable,
+        _ => default,
+    }
+}
+
+/// The headers of an answer from the log.
+pub(crate) fn headers(index: u64, consistency: Consistency) -> HeaderMap {
+    const EFFECTIVE: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
+    let mut headers = blocking::headers(index);
+    if consistency == Consistency::Linearizable {
+        headers.insert(EFFECTIVE, const { HeaderValue::from_static("consistent") });
+    }
+    headers
+}
+
+/// An answer in JSON that counts for the budget if it is rendered in chunks.
+pub(crate) fn listed(body: Body, footprint: Footprint) -> Response {
+    let mut response = json_body(body);
+    if response.body().size_hint().exact().is_none() {
+        response.extensions_mut().insert(footprint);
+    }
+    response
+}
