@@ -3,7 +3,7 @@
 use crate::codec::variants;
 use crate::model::SessionId;
 
-/// Only after [`Error::OutcomeUnknown`] may a write have taken effect.
+/// Only after [`Error::OutcomeUnknown`] or [`Error::Stopped`] may a write have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
@@ -54,7 +54,7 @@ variants!(Error {
 
 fn silence(silent: &[String]) -> String {
     match silent {
-        [] => "the voters answer, but no leader has a majority yet".to_owned(),
+        [] => "no leader had a majority in time".to_owned(),
         [one] => format!("the voter {one:?} does not answer"),
         _ => {
             let names: Vec<String> = silent.iter().map(|name| format!("{name:?}")).collect();

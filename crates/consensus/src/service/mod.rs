@@ -1,147 +1,137 @@
 //! The consensus of one node: requests, the duties of a voter, and operations.
+//!
+//! | role | modules |
+//! |---|---|
+//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
+//! | a voter | its file (`seat`), its answers (`member`), its `duties`, `timers` and `voters` |
+//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, all by `survey` |
+
+mod answering;
+mod backup;
+mod contact;
+mod duties;
+mod forwarding;
+mod founding;
+mod knowledge;
+mod links;
+mod member;
+mod messages;
+mod options;
+mod prefixes;
+mod recovery;
+mod seat;
+mod serving;
+mod shared;
+mod status;
+mod survey;
+mod timers;
+mod times;
+mod voters;
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use tokio::time::Instant;
+
+use self::messages::{Answer, Found, Subject, Task};
+pub use self::options::{
+    Consistency, Counters, Place, SessionScope, Settings, VoterCounters, Wait,
+};
+use self::shared::Shared;
+use self::survey::Absent;
 use crate::Error;
-use crate::cluster::{Cluster, Stream};
-use crate::model::*;
-use crate::raft::{Location, Tasks};
-
-pub struct Settings {
-    /// Where a voter keeps its log. Other nodes have none.
-    pub voter: Option<Location>,
-    /// The configured strong prefixes. An empty one covers all keys.
-    pub prefixes: Vec<Bytes>,
-    /// What was last given to [`Cluster::remember`].
-    pub remembered: Option<Vec<u8>>,
-    /// 100 ms, or five times that in a wide network. All other times are multiples of it.
-    pub heartbeat: Duration,
-    /// How long a voter must be both failed and silent before a spare replaces it.
-    pub replace_after: Duration,
-    /// Entries between two snapshots.
-    pub snapshot_entries: u64,
-    /// A planted fault: voters answer linearizable reads from their own copy.
-    #[cfg(feature = "_trials")]
-    pub stale_reads: bool,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            voter: None,
-            prefixes: Vec::new(),
-            remembered: None,
-            heartbeat: Duration::from_millis(100),
-            replace_after: Duration::from_secs(600),
-            snapshot_entries: 10_000,
-            #[cfg(feature = "_trials")]
-            stale_reads: false,
-        }
-    }
-}
-
-/// Where the keys of a scope live. Configured and closing prefixes count as strong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    Gossip,
-    Strong,
-    /// Only for a prefix: it contains a strong one, and other keys too.
-    Both,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consistency {
-    Linearizable,
-    /// Linearizable if there is a quorum; otherwise the copy of any voter.
-    Preferred,
-    /// The copy of any voter.
-    Stale,
-}
-
-/// A blocking query: waits at most `limit` for a change after `index`, and then reads. If the
-/// quorum is lost, a linearizable one fails before the leader can end a session of this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wait {
-    pub index: u64,
-    pub limit: Duration,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SessionScope {
-    All,
-    One(SessionId),
-    Node(String),
-}
-
-/// For metrics: what this node knows without asking.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Requests that began on this node, and those of them that failed in these two ways.
-    pub requests: u64,
-    pub no_quorum: u64,
-    pub outcome_unknown: u64,
-    pub voter: Option<VoterCounters>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VoterCounters {
-    pub leads: bool,
-    pub has_leader: bool,
-    pub term: u64,
-    pub last: u64,
-    pub applied: u64,
-    pub voters: u64,
-    /// On the leader: the voters that have not answered for some seconds.
-    pub silent: u64,
-    pub keys: u64,
-    pub sessions: u64,
-    pub bytes: u64,
-}
+use crate::cluster::{Cluster, Health, Stream};
+use crate::machine::locked;
+use crate::model::{
+    Bytes, Command, Directory, Listing, Operation, Outcome, Recovered, Scope, Session, SessionId,
+    SessionSpec, Sessions, Status, Transacted,
+};
+use crate::raft::Tasks;
 
 /// A cheap handle. On a node that is no voter, nothing runs until a request arrives.
 ///
 /// Without a quorum, every request fails within 28 heartbeats.
 #[derive(Clone)]
-pub struct Consensus {}
+pub struct Consensus(Arc<Shared>);
 
 impl Consensus {
-    /// Fails only if the remembered record is unreadable. A voter opens its file first; if that
-    /// fails, it raises an alarm and runs as any other node.
+    /// Fails only if the remembered record is unreadable. A voter opens its file in the background;
+    /// if that fails, it raises an alarm and runs as any other node.
     pub async fn start(
         cluster: Arc<dyn Cluster>,
         tasks: Tasks,
         settings: Settings,
     ) -> Result<Consensus, String> {
-        Ok(Consensus {})
+        Shared::start(cluster, tasks, settings).map(Consensus)
     }
-    /// Hands over the leadership, closes the file and ends all tasks. `Tasks::end` is a crash.
-    pub async fn stop(&self) {}
-    /// Serves a stream that another node has opened, until it ends. Dropping the future closes it.
-    pub async fn serve(&self, stream: Stream) {}
-    /// Takes a record of [`Cluster::publish`], whenever gossip has a new one, and at the start.
-    pub fn learn(&self, record: &[u8]) {}
 
-    /// This is cheap, and takes no lock in a cluster without strong prefixes.
-    pub fn place(&self, key: &[u8], is_prefix: bool) -> Place {
-        Place::Gossip
+    /// Hands over the leadership, closes the file and ends all tasks. `Tasks::end` is a crash.
+    pub async fn stop(&self) {
+        self.0.tasks.run(self.0.seat.order(seat::Order::Close)).await;
+        self.0.tasks.end();
     }
+
+    /// Serves a stream that another node has opened, until it ends. Dropping the future closes it.
+    pub async fn serve(&self, stream: Stream) {
+        let serving = serving::serve(stream, self.0.heartbeat, |request| self.0.answer(request));
+        self.0.tasks.run(serving).await;
+    }
+
+    /// Takes a record of [`Cluster::publish`], whenever gossip has a new one, and at the start.
+    pub fn learn(&self, record: &[u8]) {
+        self.0.learn(record);
+    }
+
+    /// This is cheap, and takes no lock in a cluster without a log.
+    pub fn place(&self, key: &[u8], is_prefix: bool) -> Place {
+        self.0.knowledge.place(key, is_prefix)
+    }
+
     /// Completes when the answers of `place` may have changed since this call.
     pub fn next_places(&self) -> impl Future<Output = ()> + Send + use<> {
-        std::future::pending()
+        self.0.knowledge.next_change()
     }
+
     /// Whether this node knows a log, is a voter, or has configured prefixes.
     pub fn is_used(&self) -> bool {
-        false
+        let Shared { knowledge, seat, .. } = &*self.0;
+        seat.is_voter() || !knowledge.configured.is_empty() || knowledge.directory().is_some()
     }
+
+    /// The record that this node knows.
+    pub fn directory(&self) -> Option<Directory> {
+        self.0.knowledge.directory().as_deref().cloned()
+    }
+
+    /// All prefixes that `place` treats as strong, in order, without those that another contains.
+    pub fn prefixes(&self) -> Vec<Bytes> {
+        let knowledge = &self.0.knowledge;
+        prefixes::outermost(knowledge.prefixes(&knowledge.directory()).cloned())
+    }
+
     pub fn counters(&self) -> Counters {
-        Counters::default()
+        self.0.counters()
     }
 
     /// A transaction that only reads and checks writes nothing to the log.
     pub async fn transact(&self, operations: Vec<Operation>) -> Result<Transacted, Error> {
-        todo!()
+        self.request(async {
+            let outcome = if operations.iter().any(Operation::writes) {
+                self.0.propose(Command::Transact(operations)).await?
+            } else {
+                crate::state::check(&Command::Transact(operations.clone()))?;
+                match self.0.ask_leader(|| Task::Evaluate(operations.clone())).await? {
+                    Answer::Outcome(outcome) => outcome,
+                    other => return Err(other.unexpected()),
+                }
+            };
+            match outcome {
+                Outcome::Transacted(transacted) => Ok(transacted),
+                other => Err(Answer::Outcome(other).unexpected()),
+            }
+        })
+        .await
     }
+
     /// For a scope in `Place::Both`, this gives the strong part.
     pub async fn read(
         &self,
@@ -149,56 +139,111 @@ impl Consensus {
         consistency: Consistency,
         wait: Option<Wait>,
     ) -> Result<Listing, Error> {
-        todo!()
+        let of = Subject::Keys { needs: self.0.knowledge.needs(&scope), scope };
+        match self.request(self.0.read(of, consistency, wait)).await? {
+            Found::Keys(listing) => Ok(listing),
+            Found::Sessions(_) => Err(Answer::Done.unexpected()),
+        }
     }
+
     /// Refuses a node that is not alive, and checks that are missing or critical, as `Invalid`.
     pub async fn create_session(&self, spec: SessionSpec) -> Result<Arc<Session>, Error> {
-        todo!()
+        self.request(async {
+            self.0.directory()?;
+            check_health(&*self.0.cluster, &spec)?;
+            // The lease of this node begins before the leader's timer for the session does.
+            let _interest = self.0.keep_contact(Instant::now());
+            let id = SessionId(self.0.random()?);
+            let outcome = self.0.propose(Command::CreateSession { id, spec }).await?;
+            self.0.contact.note_session();
+            match outcome {
+                Outcome::Session(session) => Ok(session),
+                other => Err(Answer::Outcome(other).unexpected()),
+            }
+        })
+        .await
     }
+
     /// Fails with `UnknownSession` if the session has ended.
     pub async fn renew_session(&self, id: SessionId) -> Result<Arc<Session>, Error> {
-        todo!()
+        match self.request(self.0.ask_leader(|| Task::Renew(id))).await? {
+            Answer::Session(session) => Ok(session),
+            other => Err(other.unexpected()),
+        }
     }
+
     pub async fn destroy_session(&self, id: SessionId) -> Result<(), Error> {
-        todo!()
+        self.request(self.0.propose(Command::DestroySession { id })).await.map(drop)
     }
+
     pub async fn sessions(
         &self,
         scope: SessionScope,
         consistency: Consistency,
         wait: Option<Wait>,
     ) -> Result<Sessions, Error> {
-        todo!()
+        match self.request(self.0.read(Subject::Sessions(scope), consistency, wait)).await? {
+            Found::Sessions(sessions) => Ok(sessions),
+            Found::Keys(_) => Err(Answer::Done.unexpected()),
+        }
     }
 
     /// Asks all voters and spares, so it works without a quorum too.
     pub async fn status(&self) -> Result<Status, Error> {
-        todo!()
+        self.operation(self.0.status()).await
     }
+
     /// Founds the log, and opens the configured prefixes of this node and of the voters. Repeating
     /// an interrupted call resumes it; after a complete one, it fails with `Conflict`.
     pub async fn init(&self, voters: Vec<String>, import: bool) -> Result<Status, Error> {
-        todo!()
+        self.operation(self.0.init(&voters, import)).await?;
+        self.status().await
     }
+
     /// Returns how many gossip keys it has imported.
     pub async fn add_prefix(&self, prefix: Bytes, import: bool) -> Result<u64, Error> {
-        todo!()
+        self.operation(self.0.add_prefix(prefix, import)).await
     }
+
     pub async fn cancel_prefix(&self, prefix: Bytes) -> Result<(), Error> {
-        todo!()
+        self.operation(async {
+            self.0.propose(Command::CancelPrefix { prefix }).await?;
+            let learn = messages::Request::Learn(self.0.latest_directory().await?);
+            // Members that are away hear of it by gossip.
+            self.0.ask_all(&learn, Absent::Skip).await.map(drop)
+        })
+        .await
     }
+
     pub async fn set_voters(&self, voters: Vec<String>) -> Result<Status, Error> {
-        todo!()
+        let names = voters::checked_names(&voters)?;
+        self.operation(async {
+            match self.0.ask_leader(|| Task::SetVoters(names.clone())).await? {
+                Answer::Directory(directory) => self.0.hear_all([&directory]),
+                other => return Err(other.unexpected()),
+            }
+            // If the leader was among those that left, this waits for the next one.
+            self.0.latest_directory().await?;
+            self.0.status().await
+        })
+        .await
     }
+
     /// A linearizable copy of the state, as a file with a version and a checksum.
     pub async fn backup(&self) -> Result<Vec<u8>, Error> {
-        todo!()
+        match self.operation(self.0.ask_leader(|| Task::Backup)).await? {
+            Answer::Bytes(file) => Ok(file.to_vec()),
+            other => Err(other.unexpected()),
+        }
     }
+
     /// The same kind of file, without a quorum: all entries of the most advanced voter that answers.
     /// Also returns its name.
     pub async fn salvage(&self) -> Result<(String, Vec<u8>), Error> {
-        todo!()
+        let (name, file) = self.operation(self.0.salvage()).await?;
+        Ok((name, file.to_vec()))
     }
+
     /// Founds a successor log with the content of a backup. Without `force`, it fails with
     /// `Conflict` while the present log has a quorum.
     pub async fn recover(
@@ -207,6 +252,52 @@ impl Consensus {
         backup: Vec<u8>,
         force: bool,
     ) -> Result<Recovered, Error> {
-        todo!()
+        self.operation(self.0.recover(&voters, backup, force)).await
     }
+
+    async fn request<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        locked(&self.0.counters).requests += 1;
+        let result = self.operation(work).await;
+        match &result {
+            Err(Error::NoQuorum { .. }) => locked(&self.0.counters).no_quorum += 1,
+            Err(Error::OutcomeUnknown { .. }) => locked(&self.0.counters).outcome_unknown += 1,
+            // The prefix is configured on this node, but the log lacks it.
+            Err(Error::NotStrong { key }) => {
+                if let Some(prefix) = self.0.knowledge.prefix_of(key.as_bytes()) {
+                    return Err(Error::NotOpen { prefix: knowledge::shown(&prefix) });
+                }
+            }
+            _ => {}
+        }
+        result
+    }
+
+    /// The work is boxed, so that the futures of callers stay small.
+    fn operation<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        let work = Box::pin(work);
+        async { self.0.tasks.run(work).await.unwrap_or(Err(Error::Stopped)) }
+    }
+}
+
+/// A session that would end at once is refused.
+fn check_health(cluster: &dyn Cluster, spec: &SessionSpec) -> Result<(), Error> {
+    let (node, invalid) = (&spec.node, |reason| Err(Error::Invalid { reason }));
+    match cluster.member(node).map(|member| member.health) {
+        None => return invalid(format!("Missing node registration: {node:?} is no member")),
+        Some(Health::Failed | Health::Left) if spec.follows_node => {
+            return invalid(format!("Check 'serfHealth' is in critical state: {node:?} is gone"));
+        }
+        Some(_) => {}
+    }
+    for check in spec.node_checks.iter().chain(&spec.service_checks) {
+        match cluster.check_passes(node, check) {
+            None => return invalid(format!("Missing check {check:?} registration")),
+            Some(false) => return invalid(format!("Check {check:?} is in critical state")),
+            Some(true) => {}
+        }
+    }
+    Ok(())
 }

@@ -91,6 +91,17 @@ impl Tasks {
         .await
     }
 
+    /// Runs long work on another thread, so that it delays no probe. The test network has none.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, crate::Error> {
+        match self.0.gate {
+            Some(_) => Ok(work()),
+            None => self.0.runtime.spawn_blocking(work).await.map_err(|_| crate::Error::Stopped),
+        }
+    }
+
     /// Ends all tasks at once; none of them is polled again.
     pub fn end(&self) {
         self.0.ended.store(true, Ordering::SeqCst);

@@ -1,0 +1,96 @@
+//! Gives each request of another node, or of this one, to the part that answers it.
+
+use std::sync::Arc;
+
+use super::knowledge::Heard;
+use super::messages::{Answer, Hello, Refusal, Reply, Request, VERSION};
+use super::seat::Order;
+use super::{Shared, backup};
+use crate::Error;
+use crate::model::{Directory, LogId, VoterId};
+
+impl Shared {
+    pub(super) async fn answer(&self, request: Request) -> Reply {
+        match request {
+            Request::Raft { log, voter, message } => {
+                let answer = self.seat.enter(log, voter)?.replica.answer(&message).await;
+                answer.map(|bytes| Answer::Bytes(bytes.into())).ok_or(Refusal::NotVoter)
+            }
+            #[cfg(feature = "_trials")]
+            Request::Leader { log, task: super::messages::Task::Read(read) }
+                if self.stale_reads =>
+            {
+                self.seat.member_of(log)?.read(read, false).await
+            }
+            Request::Leader { log, task } => self.seat.member_of(log)?.lead(self, task).await,
+            Request::Stale { log, read } => {
+                let member = self.seat.copy_of(log).ok_or(Refusal::NotVoter)?;
+                match read {
+                    Some(read) => member.read(read, false).await,
+                    None => Ok(Answer::Done),
+                }
+            }
+            // These are rare, so their futures should not enlarge those of all others.
+            Request::Hello => Box::pin(self.hello()).await,
+            Request::Learn(directory) => Box::pin(self.confirm(directory)).await,
+            Request::Salvage { log, voter } => Box::pin(self.salvage_own(log, voter)).await,
+            Request::Accept { voter, founding } => {
+                done(self.seat.order(|done| Order::Accept(voter, founding, done)).await)
+            }
+            Request::Discard { log, voter, begun } => {
+                done(self.seat.order(|done| Order::Discard { log, voter, begun, done }).await)
+            }
+            Request::Initialize { log, voter } => {
+                let member = self.seat.enter(log, voter)?;
+                let initialized =
+                    Box::pin(member.replica.initialize(&member.founding.voters)).await;
+                initialized.map_err(blocked)?;
+                Ok(Answer::Done)
+            }
+        }
+    }
+
+    async fn hello(&self) -> Reply {
+        let voter = self.seat.order(Order::Lend).await.map(|store| store.map(|store| store.id()));
+        let mut copy = None;
+        if let Some(member) = self.seat.member() {
+            copy = Some(member.describe().await);
+            self.hear_all(&member.directory());
+        }
+        Ok(Answer::Hello(Arc::new(Hello {
+            version: VERSION,
+            directory: self.knowledge.directory().as_deref().cloned(),
+            configured: self.knowledge.configured.clone(),
+            voter,
+            copy,
+        })))
+    }
+
+    /// From the answer on, this node writes nothing to gossip under the prefixes of the directory.
+    async fn confirm(&self, directory: Directory) -> Reply {
+        if self.hear(&directory) == Heard::Foreign {
+            let reason = format!("it belongs to another log, {}", self.directory()?.founding.log);
+            return Err(Error::Conflict { reason }.into());
+        }
+        self.remember().await.map_err(blocked)?;
+        Ok(Answer::Bytes(self.cluster.written().await.map_err(blocked)?))
+    }
+
+    async fn salvage_own(&self, log: LogId, voter: VoterId) -> Reply {
+        let store = self.seat.order(Order::Lend).await.ok_or(Refusal::NotVoter)?;
+        let store = store.map_err(blocked)?;
+        let founding = store.founding().filter(|it| it.log == log && store.id() == voter);
+        let founding = founding.ok_or(Refusal::NotVoter)?;
+        let (last, state) = store.salvage().await.map_err(blocked)?.ok_or(Refusal::NotVoter)?;
+        let backup = self.tasks.compute(backup::encode(founding, state)).await?;
+        Ok(Answer::Salvaged { last, backup })
+    }
+}
+
+pub(super) fn blocked(reason: String) -> Error {
+    Error::Blocked { reason }
+}
+
+fn done(outcome: Option<Result<(), Refusal>>) -> Reply {
+    outcome.ok_or(Refusal::NotVoter)?.map(|()| Answer::Done)
+}

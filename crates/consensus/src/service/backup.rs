@@ -1,0 +1,38 @@
+//! The file of a backup: a line that names it, a version, the founding, the state, and a checksum.
+
+use crate::Error;
+use crate::codec::{Reader, Wire};
+use crate::model::{Bytes, Founding};
+use crate::state::State;
+
+/// The work is returned, because a large state takes too long for the task of a node.
+pub(super) fn encode(founding: Founding, state: State) -> impl FnOnce() -> Bytes + Send {
+    move || {
+        let mut file = [MAGIC, &[VERSION]].concat();
+        founding.put(&mut file);
+        file.append(&mut state.encode());
+        let checksum = blake3::hash(&file);
+        file.extend_from_slice(checksum.as_bytes());
+        file.into()
+    }
+}
+
+pub(super) fn decode(file: &[u8]) -> Result<(Founding, State), Error> {
+    let invalid =
+        |why: &str| Error::Invalid { reason: format!("the backup cannot be read: {why}") };
+    match file.strip_prefix(MAGIC).map(<[u8]>::first) {
+        None => return Err(invalid("expected a file from `tidings consensus backup`")),
+        Some(Some(&version)) if version != VERSION => {
+            return Err(invalid(&format!("it has format {version}, which needs a later release")));
+        }
+        Some(_) => {}
+    }
+    let whole = file.split_last_chunk().filter(|(content, sum)| blake3::hash(content) == **sum);
+    let content = whole.and_then(|(content, _)| content.get(MAGIC.len() + 1..));
+    let mut from = Reader::new(content.ok_or_else(|| invalid("it is cut off or damaged"))?);
+    let decoded = Founding::read(&mut from).and_then(|it| Ok((it, State::decode(from.rest())?)));
+    decoded.map_err(|error| invalid(&error.to_string()))
+}
+
+const MAGIC: &[u8] = b"tidings consensus backup\n";
+const VERSION: u8 = 1;

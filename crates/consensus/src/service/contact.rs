@@ -1,0 +1,210 @@
+//! Finds the leader, and keeps in contact with it while this node has sessions or waiting requests.
+//!
+//! Each confirmed contact extends a lease, counted from the moment of sending. The leader ends the
+//! sessions of a failed node only after a longer silence, so their holders notice first.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::Shared;
+use super::messages::{Answer, Refusal, Request, Task};
+use super::times::{CONTACT_BEATS, DOUBT_BEATS, LEASE_BEATS};
+use crate::machine::locked;
+use crate::model::LogId;
+
+#[derive(Default)]
+pub(super) struct Contact {
+    state: Mutex<State>,
+    /// Wakes the task, because a request needs a leader now.
+    needed: Notify,
+    found: Notify,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Leader {
+    pub(super) name: Arc<str>,
+    pub(super) log: LogId,
+    pub(super) term: u64,
+}
+
+/// Keeps the contact up.
+pub(super) struct Interest<'a>(&'a Contact);
+
+#[derive(Default)]
+struct State {
+    /// With the time of its last answer. `None` while the task searches.
+    leader: Option<(Leader, Instant)>,
+    /// When the lease began; `None` while no task runs.
+    lease: Option<Instant>,
+    interests: usize,
+    /// The last time at which this node is known to have had sessions.
+    had_sessions: Option<Instant>,
+    /// When each voter last answered, or the leader vouched for it.
+    answered: BTreeMap<String, Instant>,
+}
+
+impl Contact {
+    /// The leader has answered a request.
+    pub(super) fn heard_from(&self, leader: &Leader) {
+        if let Some((_, heard)) = locked(&self.state).leader.as_mut().filter(|it| it.0 == *leader) {
+            *heard = Instant::now();
+        }
+    }
+
+    /// The leader has refused a request, or could not be reached.
+    pub(super) fn forget(&self, leader: &Leader) {
+        locked(&self.state).leader.take_if(|(known, _)| known == leader);
+    }
+
+    /// Completes when a leader other than this one is confirmed.
+    pub(super) async fn replaced(&self, leader: &Leader) {
+        loop {
+            let found = self.found.notified();
+            if locked(&self.state).leader.as_ref().is_some_and(|(known, _)| known != leader) {
+                return;
+            }
+            found.await;
+        }
+    }
+
+    /// The contact stays up until the leader says that this node has no sessions any more.
+    pub(super) fn note_session(&self) {
+        locked(&self.state).had_sessions = Some(Instant::now());
+    }
+}
+
+impl Shared {
+    /// Starts the contact if necessary. Its lease then counts from `since`.
+    pub(super) fn keep_contact(self: &Arc<Self>, since: Instant) -> Interest<'_> {
+        let mut state = locked(&self.contact.state);
+        state.interests += 1;
+        if state.lease.is_none() {
+            state.lease = Some(since);
+            self.tasks.spawn(self.clone().run_contact());
+        }
+        Interest(&self.contact)
+    }
+
+    /// The leader, if it has answered lately. A write to one that is long gone would have an unknown
+    /// outcome.
+    pub(super) fn recent_leader(&self) -> Option<Leader> {
+        let state = locked(&self.contact.state);
+        let (leader, heard) = state.leader.as_ref()?;
+        (heard.elapsed() < self.beats(2 * CONTACT_BEATS)).then(|| leader.clone())
+    }
+
+    /// Needs an [`Interest`].
+    pub(super) async fn next_leader(&self) -> Leader {
+        loop {
+            let found = self.contact.found.notified();
+            if let Some(leader) = self.recent_leader() {
+                return leader;
+            }
+            self.contact.needed.notify_one();
+            found.await;
+        }
+    }
+
+    /// Completes when the lease has run out. Needs an [`Interest`].
+    pub(super) async fn lease_lost(&self) {
+        let end = || locked(&self.contact.state).lease.map(|at| at + self.beats(LEASE_BEATS));
+        while let Some(end) = end().filter(|end| *end > Instant::now()) {
+            sleep_until(end).await;
+        }
+    }
+
+    /// The voters that have not answered lately.
+    pub(super) fn silent_voters(&self) -> Vec<String> {
+        let (directory, state) = (self.knowledge.directory(), locked(&self.contact.state));
+        let is_recent = |at: &Instant| at.elapsed() < self.beats(3 * CONTACT_BEATS);
+        let voters = directory.iter().flat_map(|directory| &directory.voters);
+        let silent = voters.filter(|voter| !state.answered.get(&voter.name).is_some_and(is_recent));
+        let mut names: Vec<String> = silent.map(|voter| voter.name.clone()).collect();
+        names.dedup();
+        names
+    }
+
+    async fn run_contact(self: Arc<Self>) {
+        loop {
+            let (known, began) = (self.recent_leader(), Instant::now());
+            let asked =
+                async { self.touch(&known.as_ref()?.name, known.as_ref()?.log, false).await };
+            if !matches!(timeout(self.beats(DOUBT_BEATS), asked).await, Ok(Some(()))) {
+                locked(&self.contact.state).leader = None;
+                self.search().await;
+            }
+            while self.recent_leader().is_some() {
+                tokio::select! {
+                    biased;
+                    () = sleep_until(began + self.beats(CONTACT_BEATS)) => break,
+                    () = self.contact.needed.notified() => {}
+                }
+            }
+            let mut state = locked(&self.contact.state);
+            if state.interests == 0 && state.had_sessions.is_none() {
+                state.lease = None;
+                return;
+            }
+        }
+    }
+
+    /// Asks all voters until one is confirmed as leader, the voters change, or a lease has passed.
+    async fn search(&self) {
+        let changed = self.knowledge.next_change();
+        let directory = self.knowledge.directory();
+        let voters = directory.iter().flat_map(|it| it.voters.iter().map(|v| (v, it.founding.log)));
+        let ask = async |name: &str, log| {
+            while self.touch(name, log, true).await.is_none() {
+                sleep(self.heartbeat).await;
+            }
+        };
+        let mut asking = FuturesUnordered::new();
+        for (voter, log) in voters {
+            asking.push(ask(&voter.name, log));
+        }
+        tokio::select! {
+            biased;
+            Some(()) = asking.next() => {}
+            () = changed => {}
+            () = sleep(self.beats(LEASE_BEATS)) => {}
+        }
+    }
+
+    /// Returns something if a majority has confirmed this voter as leader.
+    async fn touch(&self, name: &str, log: LogId, patient: bool) -> Option<()> {
+        let task = Task::Contact { node: self.cluster.name().to_owned(), patient };
+        let sent = Instant::now();
+        let reply = self.ask(name, Request::Leader { log, task }, self.beats(LEASE_BEATS)).await;
+        let (directory, now) = (self.knowledge.directory()?, Instant::now());
+        let mut state = locked(&self.contact.state);
+        if let Ok(Err(Refusal::NotLeader)) = reply {
+            state.answered.insert(name.to_owned(), now);
+        }
+        let Ok(Ok(Answer::Contact { term, has_sessions, silent })) = reply else { return None };
+        if directory.founding.log != log {
+            return None;
+        }
+        let heard = directory.voters.iter().filter(|voter| !silent.contains(&voter.name));
+        state.answered = heard.map(|voter| (voter.name.clone(), now)).collect();
+        state.leader = Some((Leader { name: name.into(), log, term }, now));
+        state.lease = state.lease.max(Some(sent));
+        match has_sessions {
+            true => state.had_sessions = state.had_sessions.max(Some(sent)),
+            // A session that began meanwhile may be missing from this answer.
+            false => drop(state.had_sessions.take_if(|at| *at < sent)),
+        }
+        self.contact.found.notify_waiters();
+        Some(())
+    }
+}
+
+impl Drop for Interest<'_> {
+    fn drop(&mut self) {
+        locked(&self.0.state).interests -= 1;
+    }
+}

@@ -1,0 +1,265 @@
+//! Calls to other members. All calls to one member on one lane share a stream, which opens with the
+//! first call, and closes when it is idle or its peer is silent.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::messages::{Kind, Reply, Request};
+use crate::cluster::{Cluster, Lane, Receiver, Sender};
+use crate::codec::Wire;
+use crate::limits::STATE_BYTES_MAX;
+use crate::machine::locked;
+use crate::raft::Tasks;
+
+#[derive(Clone)]
+pub(super) struct Links {
+    cluster: Arc<dyn Cluster>,
+    tasks: Tasks,
+    heartbeat: Duration,
+    open: Arc<Mutex<BTreeMap<(String, Lane), Arc<Link>>>>,
+}
+
+/// A call that waits for its reply. Dropping it cancels it.
+pub(super) struct Call {
+    link: Arc<Link>,
+    number: u64,
+    reply: oneshot::Receiver<Result<Vec<u8>, Lost>>,
+}
+
+/// Why a call has no reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lost {
+    /// The request has not left this node, and never will.
+    NotSent,
+    /// The member was built without consensus.
+    Unsupported,
+    /// The request may have arrived.
+    Sent,
+}
+
+struct Link {
+    lane: Lane,
+    calls: Mutex<Calls>,
+    has_work: Notify,
+}
+
+#[derive(Default)]
+struct Calls {
+    waiting: BTreeMap<u64, Waiting>,
+    /// The number of the next call, and of the first one that is not sent yet.
+    next: u64,
+    unsent: u64,
+    /// Frames that are no calls.
+    signals: Vec<Vec<u8>>,
+    /// When this node began to wait for a sign of life, and the bytes that it has sent since.
+    unanswered: Option<(Instant, usize)>,
+}
+
+struct Waiting {
+    /// The request until it is sent, and then the parts of the reply.
+    bytes: Vec<u8>,
+    reply: oneshot::Sender<Result<Vec<u8>, Lost>>,
+}
+
+impl Links {
+    pub(super) fn new(cluster: Arc<dyn Cluster>, tasks: Tasks, heartbeat: Duration) -> Links {
+        Links { cluster, tasks, heartbeat, open: Arc::default() }
+    }
+
+    pub(super) fn call(&self, name: &str, lane: Lane, request: &Request) -> Call {
+        // A link takes no call after it has left this map, so none can wait for a closed link.
+        let mut open = locked(&self.open);
+        let link = open.entry((name.to_owned(), lane)).or_insert_with(|| {
+            let link = Arc::new(Link { lane, calls: Mutex::default(), has_work: Notify::new() });
+            self.tasks.spawn(self.clone().run(name.to_owned(), link.clone()));
+            link
+        });
+        let (mut calls, (reply, replied)) = (locked(&link.calls), oneshot::channel());
+        let number = calls.next;
+        calls.next += 1;
+        let mut bytes = Kind::Call.head(number);
+        request.put(&mut bytes);
+        calls.waiting.insert(number, Waiting { bytes, reply });
+        link.has_work.notify_one();
+        Call { link: link.clone(), number, reply: replied }
+    }
+
+    /// Closes the stream to a member unless a call waits. An operation that asks thousands of
+    /// members must not keep as many sockets.
+    pub(super) fn close_if_idle(&self, name: &str, lane: Lane) {
+        let mut open = locked(&self.open);
+        let key = (name.to_owned(), lane);
+        if open.get(&key).is_some_and(|link| locked(&link.calls).waiting.is_empty()) {
+            open.remove(&key);
+        }
+    }
+
+    async fn run(self, name: String, link: Arc<Link>) {
+        let connecting = self.cluster.connect(&name, link.lane);
+        let error = match timeout(self.heartbeat * CONNECT_BEATS, connecting).await {
+            Err(_) => io::ErrorKind::TimedOut.into(),
+            Ok(Err(error)) => error,
+            Ok(Ok(stream)) => tokio::select! {
+                biased;
+                Err(error) = link.receive(stream.receiver) => error,
+                Err(error) = link.send(stream.sender) => error,
+                error = self.watch(&name, &link) => error,
+            },
+        };
+        tracing::debug!("the {:?} stream to {name:?} has ended: {error}", link.lane);
+        if self.is_listed(&name, &link) {
+            locked(&self.open).remove(&(name, link.lane));
+        }
+        let mut calls = locked(&link.calls);
+        for (number, call) in std::mem::take(&mut calls.waiting) {
+            let lost = match error.kind() {
+                _ if number < calls.unsent => Lost::Sent,
+                io::ErrorKind::Unsupported => Lost::Unsupported,
+                _ => Lost::NotSent,
+            };
+            let _ = call.reply.send(Err(lost)); // the caller has just given up
+        }
+    }
+
+    /// Returns when the stream should be closed. TCP alone would wait for minutes, and after a
+    /// partition it would be slow to try again.
+    async fn watch(&self, name: &str, link: &Arc<Link>) -> io::Error {
+        let (mut used, mut last_call) = (Instant::now(), 0);
+        while self.is_listed(name, link) {
+            sleep(self.heartbeat * WATCH_BEATS).await;
+            let mut calls = locked(&link.calls);
+            let is_busy = !calls.waiting.is_empty();
+            if is_busy || calls.next != last_call {
+                (used, last_call) = (Instant::now(), calls.next);
+            }
+            if let Some((since, bytes)) = calls.unanswered {
+                let transfer = self.heartbeat * (bytes / BYTES_PER_BEAT_MIN) as u32;
+                if since.elapsed() > self.heartbeat * SILENCE_BEATS + transfer {
+                    return io::ErrorKind::TimedOut.into();
+                }
+            }
+            if is_busy || calls.unanswered.is_some() {
+                calls.signals.push(Kind::Ping.head(0));
+                link.has_work.notify_one();
+            }
+            drop(calls);
+            if used.elapsed() > self.heartbeat * IDLE_BEATS {
+                self.close_if_idle(name, link.lane);
+            }
+        }
+        io::Error::other("it is idle")
+    }
+
+    fn is_listed(&self, name: &str, link: &Arc<Link>) -> bool {
+        let open = locked(&self.open);
+        open.get(&(name.to_owned(), link.lane)).is_some_and(|listed| Arc::ptr_eq(listed, link))
+    }
+}
+
+impl Link {
+    async fn send(&self, mut sender: Box<dyn Sender>) -> io::Result<()> {
+        loop {
+            let frames = locked(&self.calls).take_frames();
+            if frames.is_empty() {
+                self.has_work.notified().await;
+            } else {
+                sender.send(&frames).await?;
+            }
+        }
+    }
+
+    async fn receive(&self, mut receiver: Box<dyn Receiver>) -> io::Result<()> {
+        let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+        loop {
+            let frame = receiver.receive().await?;
+            let (kind, number, part) = Kind::split(&frame).map_err(|e| invalid(e.to_string()))?;
+            let mut calls = locked(&self.calls);
+            calls.unanswered = None;
+            let is_reply = matches!(kind, Kind::Part | Kind::LastPart) && number < calls.unsent;
+            let Some(call) = calls.waiting.get_mut(&number).filter(|_| is_reply) else { continue };
+            if call.bytes.len() + part.len() > REPLY_BYTES_MAX {
+                return Err(invalid(format!("a reply of more than {REPLY_BYTES_MAX} bytes")));
+            }
+            call.bytes.extend_from_slice(part);
+            if kind == Kind::LastPart
+                && let Some(call) = calls.waiting.remove(&number)
+            {
+                let _ = call.reply.send(Ok(call.bytes)); // the caller has just given up
+            }
+        }
+    }
+}
+
+impl Calls {
+    /// From here on, these calls count as sent.
+    fn take_frames(&mut self) -> Vec<Vec<u8>> {
+        let (mut frames, mut bytes) = (std::mem::take(&mut self.signals), 0);
+        for (number, call) in self.waiting.range_mut(self.unsent..) {
+            bytes += call.bytes.len();
+            frames.push(std::mem::take(&mut call.bytes));
+            self.unsent = number + 1;
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        if !frames.is_empty() {
+            self.unanswered.get_or_insert_with(|| (Instant::now(), 0)).1 += bytes;
+        }
+        frames
+    }
+}
+
+impl Call {
+    /// Do not call this again after it has returned.
+    pub(super) async fn reply(&mut self) -> Result<Reply, Lost> {
+        let bytes = (&mut self.reply).await.unwrap_or(Err(Lost::Sent))?;
+        Reply::decode(&bytes).map_err(|error| {
+            tracing::warn!("the reply of a member cannot be read: {error}");
+            Lost::Sent
+        })
+    }
+
+    pub(super) async fn within(mut self, limit: Duration) -> Result<Reply, Lost> {
+        match timeout(limit, self.reply()).await {
+            Ok(reply) => reply,
+            Err(_) => Err(self.cancel()),
+        }
+    }
+
+    /// Gives up, and returns whether the request may have arrived.
+    pub(super) fn cancel(&mut self) -> Lost {
+        let mut calls = locked(&self.link.calls);
+        let waited = calls.waiting.remove(&self.number).is_some();
+        if self.number >= calls.unsent {
+            return Lost::NotSent;
+        }
+        // Only forwarded reads wait for long, so only they are worth a frame.
+        if waited && self.link.lane == Lane::Forwarding {
+            calls.signals.push(Kind::Cancel.head(self.number));
+            self.link.has_work.notify_one();
+        }
+        Lost::Sent
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.cancel();
+    }
+}
+
+// Times are in heartbeats.
+const CONNECT_BEATS: u32 = 10;
+const WATCH_BEATS: u32 = 10;
+const SILENCE_BEATS: u32 = 25;
+pub(super) const IDLE_BEATS: u32 = 600;
+/// The slowest network on which a long message does not count as silence.
+const BYTES_PER_BEAT_MIN: usize = 8 * 1024;
+const BATCH_BYTES: usize = 256 * 1024;
+/// A listing of all keys, or a backup.
+const REPLY_BYTES_MAX: usize = 2 * STATE_BYTES_MAX as usize;

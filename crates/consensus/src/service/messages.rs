@@ -1,0 +1,256 @@
+//! What nodes ask each other, and the frames that carry it on a stream.
+
+use std::sync::Arc;
+
+use super::{SessionScope, Wait};
+use crate::Error;
+use crate::codec::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
+use crate::model::{
+    Command, Directory, Founding, Listing, LogId, Operation, Outcome, Scope, Session, SessionId,
+    Sessions, Voter, VoterId,
+};
+
+/// The newest kinds of commands that this release applies. A release that adds one raises this, and
+/// proposes the new kind only when the [`Hello`] of every voter has its version.
+pub(super) const VERSION: u64 = 1;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Hello,
+    /// Stores the directory, and asks for a mark of the member's writes to gossip.
+    Learn(Directory),
+    /// Takes part in a log from now on.
+    Accept {
+        voter: VoterId,
+        founding: Founding,
+    },
+    /// Leaves a log and takes a new id. Without `begun`, only if the log has never run.
+    Discard {
+        log: LogId,
+        voter: VoterId,
+        begun: bool,
+    },
+    Initialize {
+        log: LogId,
+        voter: VoterId,
+    },
+    Salvage {
+        log: LogId,
+        voter: VoterId,
+    },
+    Raft {
+        log: LogId,
+        voter: VoterId,
+        message: Bytes,
+    },
+    Leader {
+        log: LogId,
+        task: Task,
+    },
+    /// Reads the copy of any voter. Without a read, it only asks whether there is one.
+    Stale {
+        log: LogId,
+        read: Option<Read>,
+    },
+}
+
+/// What only the leader can do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    /// The only task that must not be sent twice.
+    Propose(Arc<Command>),
+    Evaluate(Vec<Operation>),
+    Read(Read),
+    Renew(SessionId),
+    /// The node lives. With `patient`, a follower waits a little in case that it is elected.
+    Contact {
+        node: String,
+        patient: bool,
+    },
+    Directory,
+    SetVoters(Vec<String>),
+    Backup,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Read {
+    pub(super) of: Subject,
+    pub(super) wait: Option<Wait>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// The read fails unless each of `needs` is under an open prefix.
+    Keys {
+        scope: Scope,
+        needs: Vec<Bytes>,
+    },
+    Sessions(SessionScope),
+}
+
+pub(super) type Reply = Result<Answer, Refusal>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Done,
+    Bytes(Bytes),
+    Hello(Arc<Hello>),
+    Outcome(Outcome),
+    /// `changed` is false if a blocking read has only run out of time.
+    Found {
+        found: Found,
+        changed: bool,
+    },
+    Session(Arc<Session>),
+    Contact {
+        term: u64,
+        has_sessions: bool,
+        silent: Vec<String>,
+    },
+    Directory(Directory),
+    /// A backup, with the term and the position of its last entry.
+    Salvaged {
+        last: (u64, u64),
+        backup: Bytes,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    Keys(Listing),
+    Sessions(Sessions),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The node is not this voter, or does not keep this log. Nothing happened.
+    NotVoter,
+    /// Nothing happened.
+    NotLeader,
+    /// The command is in the log, and may still commit.
+    Unknown,
+    Error(Error),
+}
+
+/// What a member knows and is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Hello {
+    pub(super) version: u64,
+    pub(super) directory: Option<Directory>,
+    pub(super) configured: Vec<Bytes>,
+    /// The id of its file, or why it cannot use the file; `None` if it was not started as a voter.
+    pub(super) voter: Option<Result<VoterId, String>>,
+    pub(super) copy: Option<Copy>,
+}
+
+/// A voter's copy of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Copy {
+    pub(super) founding: Founding,
+    /// The log has run, so the founding is more than a proposal.
+    pub(super) begun: bool,
+    /// A majority has just confirmed that.
+    pub(super) leads: bool,
+    pub(super) learners: Vec<Voter>,
+    pub(super) term: u64,
+    pub(super) last: u64,
+    pub(super) applied: u64,
+    pub(super) keys: u64,
+    pub(super) sessions: u64,
+    pub(super) bytes: u64,
+    pub(super) withholds_locks: bool,
+}
+
+/// A message on a stream is one byte for its kind, the number of its call, and its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Call = 1,
+    Cancel = 2,
+    /// Asks for a sign of life, which is a frame of the same kind.
+    Ping = 3,
+    /// A part of a reply. Parts of several replies may alternate.
+    Part = 4,
+    LastPart = 5,
+}
+
+impl Kind {
+    /// The content follows this.
+    pub(super) fn head(self, call: u64) -> Vec<u8> {
+        let mut frame = vec![self as u8];
+        call.put(&mut frame);
+        frame
+    }
+
+    pub(super) fn split(frame: &[u8]) -> Decoded<(Kind, u64, &[u8])> {
+        let mut from = Reader::new(frame);
+        let number = from.u8("the kind of a frame")?;
+        let kinds = [Kind::Call, Kind::Cancel, Kind::Ping, Kind::Part, Kind::LastPart];
+        let kind = kinds.into_iter().find(|kind| *kind as u8 == number);
+        let kind = kind.ok_or(DecodeError::Invalid("the kind of a frame"))?;
+        Ok((kind, u64::read(&mut from)?, from.rest()))
+    }
+}
+
+impl Answer {
+    /// The error for an answer that does not fit its request.
+    pub(super) fn unexpected(self) -> Error {
+        Error::Blocked { reason: "a member has answered another question than ours".to_owned() }
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        Refusal::Error(error)
+    }
+}
+
+variants!(Request {
+    1 Hello,
+    2 Learn(directory),
+    3 Accept { voter, founding },
+    4 Discard { log, voter, begun },
+    5 Initialize { log, voter },
+    6 Salvage { log, voter },
+    7 Raft { log, voter, message },
+    8 Leader { log, task },
+    9 Stale { log, read },
+});
+variants!(Task {
+    1 Propose(command),
+    2 Evaluate(operations),
+    3 Read(read),
+    4 Renew(session),
+    5 Contact { node, patient },
+    6 Directory,
+    7 SetVoters(names),
+    8 Backup,
+});
+record!(Read { of, wait });
+variants!(Subject { 1 Keys { scope, needs }, 2 Sessions(scope) });
+variants!(Answer {
+    1 Done,
+    2 Bytes(bytes),
+    3 Hello(hello),
+    4 Outcome(outcome),
+    5 Found { found, changed },
+    6 Session(session),
+    7 Contact { term, has_sessions, silent },
+    8 Directory(directory),
+    9 Salvaged { last, backup },
+});
+variants!(Found { 1 Keys(listing), 2 Sessions(sessions) });
+variants!(Refusal { 1 NotVoter, 2 NotLeader, 3 Unknown, 4 Error(error) });
+record!(Hello { version, directory, configured, voter, copy });
+record!(Copy {
+    founding,
+    begun,
+    leads,
+    learners,
+    term,
+    last,
+    applied,
+    keys,
+    sessions,
+    bytes,
+    withholds_locks
+});

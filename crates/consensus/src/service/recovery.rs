@@ -1,0 +1,124 @@
+//! Replaces a log that has lost its quorum for good by a successor with the content of a backup.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::answering::blocked;
+use super::founding::is_in_use;
+use super::messages::{Answer, Hello, Request};
+use super::prefixes::outermost;
+use super::survey::{Absent, explain};
+use super::times::COPY_BEATS;
+use super::voters::checked_names;
+use super::{Shared, backup};
+use crate::Error;
+use crate::limits::LOCK_DELAY_MAX;
+use crate::model::{Behavior, Bytes, Entry, Founding, LogId, Recovered, SessionSpec};
+use crate::state::State;
+
+impl Shared {
+    /// The backup of the voter whose last entry has the highest term and position. By Raft's rule for
+    /// elections, no other survivor has a committed entry that it lacks.
+    pub(super) async fn salvage(&self) -> Result<(String, Bytes), Error> {
+        let (log, mut best) = (self.directory()?.founding.log, None);
+        for (name, hello) in self.greet_voters().await? {
+            let Some(Hello { voter: Some(Ok(voter)), copy: Some(copy), .. }) = hello.as_deref()
+            else {
+                continue;
+            };
+            if copy.founding.log != log || copy.last == 0 {
+                continue;
+            }
+            let request = Request::Salvage { log, voter: *voter };
+            match explain(&name, self.ask(&name, request, self.beats(COPY_BEATS)).await)? {
+                Answer::Salvaged { last, backup } => {
+                    if best.as_ref().is_none_or(|(best, _)| last > *best) {
+                        best = Some((last, (name, backup)));
+                    }
+                }
+                other => return Err(other.unexpected()),
+            }
+        }
+        let none = "no voter with a copy of the log answers: start one, or recover from a backup";
+        best.map(|(_, salvaged)| salvaged).ok_or_else(|| blocked(none.to_owned()))
+    }
+
+    pub(super) async fn recover(
+        self: &Arc<Self>,
+        names: &[String],
+        file: Vec<u8>,
+        force: bool,
+    ) -> Result<Recovered, Error> {
+        let names = checked_names(names)?;
+        let (origin, state) = self.tasks.compute(move || backup::decode(&file)).await??;
+        self.voters_named(&names).await?;
+        let hellos = self.greet_all(Absent::Skip).await?;
+        let directories = || hellos.iter().filter_map(|(_, hello)| hello.directory.as_ref());
+        self.hear_all(directories());
+        // A successor without an open prefix is what an interrupted recovery leaves.
+        if !force && self.latest_directory().await.is_ok_and(|latest| is_in_use(&latest)) {
+            let reason = "the log has a quorum, so it needs no recovery: replace voters with \
+                          `tidings consensus voters set`, or pass --force to go back to this backup";
+            return Err(Error::Conflict { reason: reason.to_owned() });
+        }
+        let known = directories().flat_map(|directory| &directory.prefixes);
+        let open = known.chain(state.prefixes()).filter(|prefix| prefix.open);
+        let prefixes = outermost(open.map(|prefix| prefix.bytes.clone()));
+
+        let copies = hellos.iter().filter_map(|(_, hello)| Some(&hello.copy.as_ref()?.founding));
+        let mut old: Vec<&Founding> = directories().map(|it| &it.founding).chain(copies).collect();
+        old.push(&origin);
+        old.sort_by_key(|founding| founding.base);
+        let base = old.iter().map(|founding| founding.base).fold(state.index(), u64::max);
+        let base = self.cluster.wall_us().max(base.saturating_add(BASE_STEP));
+        for (name, hello) in hellos.iter().filter(|(name, _)| names.contains(name)) {
+            self.discard_copy(name, hello, true).await?;
+        }
+        let (log, voters) = (LogId(self.random_id()?), self.voters_named(&names).await?);
+        self.found(Founding { log, base, voters, predecessors: lineage(&old) }, Absent::Skip)
+            .await?;
+
+        let closed = self.close_prefixes(&prefixes).await?;
+        self.ask_all(&Request::Learn(closed), Absent::Skip).await?;
+        let released = |entry: Arc<Entry>| match entry.holder {
+            Some(_) => Arc::new(Entry { holder: None, modify_index: 0, ..Entry::clone(&entry) }),
+            None => entry,
+        };
+        let kept = state.all_entries().into_iter().filter(|entry| survives(&state, entry));
+        self.import(&kept.map(released).collect::<Vec<_>>()).await?;
+        let locks_withheld = time_to_withhold(&state);
+        self.open_prefixes(&prefixes, Some(locks_withheld)).await?;
+        Ok(Recovered {
+            status: self.status().await?,
+            kept_until: state.index(),
+            sessions_ended: state.sessions().len() as u64,
+            locks_withheld,
+        })
+    }
+}
+
+/// All logs that any member still follows, so that each of them accepts the successor.
+fn lineage(foundings: &[&Founding]) -> Vec<LogId> {
+    let mut logs = Vec::new();
+    for log in foundings.iter().flat_map(|it| it.predecessors.iter().chain([&it.log])) {
+        if !logs.contains(log) {
+            logs.push(*log);
+        }
+    }
+    logs
+}
+
+/// A recovery ends all sessions, and some sessions take their keys with them.
+fn survives(state: &State, entry: &Entry) -> bool {
+    let session = entry.holder.and_then(|holder| state.session(holder.session));
+    session.is_none_or(|session| session.spec.behavior == Behavior::Release)
+}
+
+/// Holders in the old log may go on until their sessions would have ended there.
+fn time_to_withhold(state: &State) -> Duration {
+    let lasts = |spec: &SessionSpec| 2 * spec.ttl.unwrap_or_default() + spec.lock_delay;
+    state.sessions().map(|session| lasts(&session.spec)).fold(LOCK_DELAY_MAX, Duration::max)
+}
+
+/// If the clock is behind, the new base still leaves room for so many entries after the backup.
+const BASE_STEP: u64 = 1_000_000;

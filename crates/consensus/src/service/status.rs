@@ -1,0 +1,125 @@
+//! Collects the status of the log from its voters, and the counters of this node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::join_all;
+
+use super::messages::{Answer, Copy, Hello, Request};
+use super::times::{LEASE_BEATS, VOTER_SILENCE_BEATS};
+use super::{Counters, Shared, VoterCounters};
+use crate::Error;
+use crate::cluster::Health;
+use crate::model::{Directory, Role, Status, Voter, VoterStatus};
+
+/// `None` for a member that does not answer.
+type Greeted = (String, Option<Arc<Hello>>);
+
+impl Shared {
+    pub(super) async fn status(&self) -> Result<Status, Error> {
+        let hellos = self.greet_voters().await?;
+        let directory = self.directory()?;
+        let copies = hellos.iter().filter_map(|(name, hello)| {
+            let copy = hello.as_ref()?.copy.as_ref()?;
+            (copy.founding.log == directory.founding.log).then_some((name, copy))
+        });
+        let best = copies.max_by_key(|(_, copy)| (copy.leads, copy.term, copy.applied));
+        let leader = best.filter(|(_, copy)| copy.leads);
+        let of_best = |field: fn(&Copy) -> u64| best.map_or(0, |(_, copy)| field(copy));
+        let mut voters: Vec<VoterStatus> =
+            hellos.iter().flat_map(|greeted| rows(&directory, leader, greeted)).collect();
+        voters.sort_by(|a, b| a.voter.name.cmp(&b.voter.name));
+        Ok(Status {
+            log: directory.founding.log,
+            predecessors: directory.founding.predecessors.clone(),
+            leader: leader.map(|(name, _)| name.clone()),
+            voters,
+            prefixes: directory.prefixes.clone(),
+            term: of_best(|copy| copy.term),
+            index: directory.founding.base.saturating_add(of_best(|copy| copy.applied)),
+            keys: of_best(|copy| copy.keys),
+            sessions: of_best(|copy| copy.sessions),
+            bytes: of_best(|copy| copy.bytes),
+            withholds_locks: best.is_some_and(|(_, copy)| copy.withholds_locks),
+        })
+    }
+
+    /// Asks the voters and the spares, and learns their directories.
+    pub(super) async fn greet_voters(&self) -> Result<Vec<Greeted>, Error> {
+        let directory = self.knowledge.directory();
+        let listed = directory.iter().flat_map(|it| &it.voters).map(|voter| voter.name.clone());
+        let members = self.cluster.members().into_iter();
+        let offering = members.filter(|it| it.offers.is_some() && it.health == Health::Alive);
+        let names: BTreeSet<String> = listed.chain(offering.map(|it| it.name)).collect();
+        let greet = |name: String| async move {
+            let failed = self.cluster.member(&name).is_some_and(|it| it.health == Health::Failed);
+            let limit = self.beats(if failed { LEASE_BEATS / 5 } else { LEASE_BEATS - 5 });
+            match self.ask(&name, Request::Hello, limit).await {
+                Ok(Ok(Answer::Hello(hello))) => (name, Some(hello)),
+                _ => (name, None),
+            }
+        };
+        let hellos = join_all(names.into_iter().map(greet)).await;
+        let directories = hellos.iter().filter_map(|(_, hello)| hello.as_ref()?.directory.as_ref());
+        self.hear_all(directories);
+        self.directory().map(|_| hellos)
+    }
+
+    pub(super) fn counters(&self) -> Counters {
+        let voter = self.seat.member().map(|member| {
+            let (status, leads) = (member.replica.status(), member.replica.leading().is_some());
+            let silent = member.silent(&status, VOTER_SILENCE_BEATS).len() as u64;
+            member.state(|state| VoterCounters {
+                leads,
+                has_leader: leads || !status.leads && member.has_quorum.load(Ordering::Relaxed),
+                term: status.term,
+                last: status.last,
+                applied: status.applied,
+                voters: status.voters.len() as u64,
+                silent,
+                keys: state.key_count(),
+                sessions: state.sessions().len() as u64,
+                bytes: state.bytes(),
+            })
+        });
+        Counters { voter, ..crate::machine::locked(&self.counters).clone() }
+    }
+}
+
+/// A wiped voter has two rows until it is replaced: its old id, and its new one.
+fn rows(
+    directory: &Directory,
+    leader: Option<(&String, &Copy)>,
+    (name, hello): &Greeted,
+) -> Vec<VoterStatus> {
+    let file = hello.as_ref().map(|hello| &hello.voter);
+    let copy = hello.as_ref().and_then(|hello| hello.copy.as_ref());
+    let copy = copy.filter(|copy| copy.founding.log == directory.founding.log);
+    let mut voters: Vec<Voter> =
+        directory.voters.iter().filter(|voter| voter.name == *name).cloned().collect();
+    let listed = voters.len();
+    if let Some(Some(Ok(id))) = file
+        && voters.iter().all(|voter| voter.id != *id)
+    {
+        voters.push(Voter { name: name.clone(), id: *id });
+    }
+    let row = |(at, voter): (usize, Voter)| {
+        let trouble = match file {
+            None => Some("does not answer".to_owned()),
+            Some(None) => Some("was started without --voter".to_owned()),
+            Some(Some(Err(reason))) => Some(reason.clone()),
+            Some(Some(Ok(id))) => (*id != voter.id).then(|| "has lost its log".to_owned()),
+        };
+        let role = match leader {
+            Some((leader, _)) if leader == name && trouble.is_none() => Role::Leader,
+            _ if at < listed => Role::Follower,
+            Some((_, leader)) if leader.learners.contains(&voter) => Role::Learner,
+            _ => Role::Spare,
+        };
+        let copy = copy.filter(|_| trouble.is_none() && role != Role::Spare);
+        let (last, applied) = copy.map_or((0, 0), |copy| (copy.last, copy.applied));
+        VoterStatus { voter, role, last, applied, trouble }
+    };
+    voters.into_iter().enumerate().map(row).collect()
+}
