@@ -50,12 +50,13 @@ impl Machine {
         result
     }
 
-    /// Installs a snapshot.
-    pub fn replace(&self, state: State) {
-        *locked(&self.state) = state;
+    /// Installs a snapshot. Returns the old state, because freeing a large one takes long.
+    pub fn replace(&self, state: State) -> State {
+        let old = std::mem::replace(&mut *locked(&self.state), state);
         let mut waiting = locked(&self.waiting);
         waiting.others.notify_waiters();
         waiting.wake_all();
+        old
     }
 
     /// Completes when a key in the scope may have changed since this call.

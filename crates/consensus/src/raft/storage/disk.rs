@@ -1,0 +1,175 @@
+//! What the store needs from a disk: a few named values, a table of entries, and one snapshot.
+
+use std::fmt::Display;
+use std::ops::Range;
+
+use tokio::sync::oneshot;
+
+use crate::cluster::Later;
+use crate::codec::Wire;
+use crate::model::{Founding, VoterId};
+use crate::raft::format::{Entry, EntryId, Snapshot, Vote};
+
+/// No method blocks. Each queues its work when it is called, not when its future is polled.
+pub(super) trait Disk: Send + Sync {
+    /// A line for the operator that names the file.
+    fn fault(&self, reason: &str) -> String;
+    /// Stores the changes together, after all earlier ones, and calls back when they are durable.
+    fn write(&self, changes: Vec<Change>, done: Done);
+    /// Reads entries that are durable. Later writes do not affect the result.
+    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, String>>;
+    /// Durably replaces the snapshot.
+    fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), String>>;
+    /// The last snapshot that is durable.
+    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>>;
+    /// Runs long work where it delays neither the async thread nor the log.
+    fn offload(&self, work: Box<dyn FnOnce() + Send>);
+    /// Completes the queued writes and frees the disk.
+    fn close(&self) -> Later<'static, ()>;
+}
+
+pub(super) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
+
+impl dyn Disk {
+    /// Completes when these changes and all earlier ones are durable.
+    pub(super) fn store(&self, changes: Vec<Change>) -> Later<'static, Result<(), String>> {
+        let (done, stored) = oneshot::channel();
+        self.write(changes, Box::new(|result| drop(done.send(result))));
+        Box::pin(async { stored.await.unwrap_or_else(|_| Err(CLOSED.to_owned())) })
+    }
+
+    /// For changes that nobody waits for. If they fail, the next write reports it.
+    pub(super) fn queue(&self, changes: Vec<Change>) {
+        self.write(changes, Box::new(drop));
+    }
+
+    pub(super) fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Later<'static, Result<T, String>> {
+        let (done, result) = oneshot::channel();
+        self.offload(Box::new(|| drop(done.send(work()))));
+        Box::pin(async { result.await.map_err(|_| CLOSED.to_owned()) })
+    }
+}
+
+pub(super) enum Change {
+    Set(Slot, Vec<u8>),
+    /// An encoded entry, with its position.
+    Append(u64, Vec<u8>),
+    Remove(Range<u64>),
+}
+
+impl Change {
+    pub(super) fn set(slot: Slot, value: &impl Wire) -> Change {
+        Change::Set(slot, value.encode())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Slot {
+    Id,
+    Founding,
+    Vote,
+    /// An entry that is known to be committed.
+    Committed,
+    /// The last entry that was removed because a snapshot covers it.
+    Purged,
+}
+
+impl Slot {
+    /// Its key in the file.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Slot::Id => "id",
+            Slot::Founding => "founding",
+            Slot::Vote => "vote",
+            Slot::Committed => "committed",
+            Slot::Purged => "purged",
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Opening {
+    /// The id, if a new file is made.
+    pub(super) fresh: VoterId,
+    /// Sets an existing file aside.
+    pub(super) anew: bool,
+}
+
+/// What a disk held when it was opened.
+pub(super) struct Opened {
+    pub(super) id: VoterId,
+    pub(super) founding: Option<Founding>,
+    pub(super) vote: Option<Vote>,
+    pub(super) committed: Option<EntryId>,
+    pub(super) purged: Option<EntryId>,
+    pub(super) last: Option<EntryId>,
+    /// Of all entries.
+    pub(super) bytes: u64,
+}
+
+impl Opened {
+    pub(super) fn decode(
+        slot: impl Fn(Slot) -> Result<Option<Vec<u8>>, String>,
+        last_entry: Option<&[u8]>,
+        bytes: u64,
+    ) -> Result<Opened, String> {
+        let purged = decoded(slot(Slot::Purged)?.as_deref())?;
+        Ok(Opened {
+            id: decoded(slot(Slot::Id)?.as_deref())?.ok_or_else(|| damaged("it has no id"))?,
+            founding: decoded(slot(Slot::Founding)?.as_deref())?,
+            vote: decoded(slot(Slot::Vote)?.as_deref())?,
+            committed: decoded(slot(Slot::Committed)?.as_deref())?,
+            purged,
+            last: decoded::<Entry>(last_entry)?.map(|entry| entry.log_id).or(purged),
+            bytes,
+        })
+    }
+}
+
+/// Consecutive entries up to a limit of encoded bytes. The first one always fits.
+pub(super) struct Batch {
+    pub(super) entries: Vec<Entry>,
+    room: usize,
+    is_full: bool,
+}
+
+impl Batch {
+    pub(super) fn new(bytes_max: usize) -> Batch {
+        Batch { entries: Vec::new(), room: bytes_max, is_full: false }
+    }
+
+    /// Reserves room for the next entry. After one has been refused, all are.
+    pub(super) fn admits(&mut self, bytes: usize) -> bool {
+        self.is_full |= bytes > self.room && !self.entries.is_empty();
+        self.room = self.room.saturating_sub(bytes);
+        !self.is_full
+    }
+
+    /// Adds an entry from the disk. Returns false if the batch is full.
+    pub(super) fn decode(&mut self, bytes: &[u8]) -> Result<bool, String> {
+        if !self.admits(bytes.len()) {
+            return Ok(false);
+        }
+        let entry = Entry::decode(bytes).map_err(damaged)?;
+        if let Some(last) = self.entries.last()
+            && last.log_id.index + 1 != entry.log_id.index
+        {
+            return Err(damaged(format_args!("entry {} is missing", last.log_id.index + 1)));
+        }
+        self.entries.push(entry);
+        Ok(true)
+    }
+}
+
+pub(super) fn damaged(reason: impl Display) -> String {
+    format!("the file is damaged ({reason}): move it away, and this voter starts as a new one")
+}
+
+fn decoded<T: Wire>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
+    bytes.map(T::decode).transpose().map_err(damaged)
+}
+
+pub(super) const CLOSED: &str = "the file of this voter is closed";

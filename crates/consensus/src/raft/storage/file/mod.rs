@@ -1,0 +1,157 @@
+//! The real disk of a voter. One thread serves the log, and commits all writes that are waiting in
+//! one transaction. Another handles snapshots, so that they never delay the log.
+
+mod database;
+mod directory;
+mod place;
+mod scratch;
+mod snapshot;
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::thread::{self, JoinHandle};
+
+use tokio::sync::oneshot;
+
+use self::directory::{DATABASE, Files, Lock, SNAPSHOT};
+use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening};
+use crate::cluster::Later;
+use crate::model::VoterId;
+use crate::raft::format::Snapshot;
+
+/// The async side of the two threads. Dropping it ends them.
+struct FileDisk {
+    directory: PathBuf,
+    id: VoterId,
+    jobs: mpsc::Sender<Job>,
+    /// `None` ends the thread.
+    long_work: mpsc::Sender<Option<Work>>,
+}
+
+type Work = Box<dyn FnOnce() + Send>;
+
+enum Job {
+    Write(Vec<Change>, Done),
+    Read(Range<u64>, Batch, oneshot::Sender<Result<Batch, String>>),
+    /// The sender is dropped when the files are free.
+    Close(oneshot::Sender<()>),
+}
+
+pub(super) async fn open(
+    directory: &Path,
+    opening: Opening,
+) -> Result<(Arc<dyn Disk>, Opened), String> {
+    let (jobs, inbox) = mpsc::channel();
+    let (long_work, backlog) = mpsc::channel::<Option<Work>>();
+    let helper = spawn("tidings-snap", || backlog.into_iter().map_while(|w| w).for_each(|w| w()))?;
+    let (done, result) = oneshot::channel();
+    let (at, end_helper) = (directory.to_owned(), long_work.clone());
+    spawn("tidings-log", move || match directory::open(&at, opening) {
+        Err(reason) => drop(done.send(Err(reason))),
+        Ok((files, lock, opened)) => {
+            let _ = done.send(Ok(opened)); // if nobody waits, no job comes either
+            let closed = serve(files, &inbox);
+            end(helper, &end_helper, lock);
+            drop((inbox, closed));
+        }
+    })?;
+    let gave_up = || named(directory, DATABASE, "the storage engine gave up on it");
+    let opened = result.await.unwrap_or_else(|_| Err(gave_up()))?;
+    let disk = FileDisk { directory: directory.to_owned(), id: opened.id, jobs, long_work };
+    Ok((Arc::new(disk), opened))
+}
+
+/// Returns those who wait for the files to be free.
+fn serve(mut files: Files, inbox: &mpsc::Receiver<Job>) -> Vec<oneshot::Sender<()>> {
+    let (mut changes, mut waiting, mut closed) = (Vec::new(), Vec::new(), Vec::new());
+    while closed.is_empty()
+        && let Ok(first) = inbox.recv()
+    {
+        for job in std::iter::once(first).chain(inbox.try_iter().take(JOBS_PER_COMMIT_MAX)) {
+            match job {
+                Job::Write(more, done) => {
+                    changes.extend(more);
+                    waiting.push(done);
+                }
+                Job::Read(range, batch, reply) => drop(reply.send(files.read(range, batch))),
+                Job::Close(reply) => closed.push(reply),
+            }
+        }
+        let result = files.commit(&changes);
+        changes.clear();
+        waiting.drain(..).for_each(|done| done(result.clone()));
+    }
+    closed
+}
+
+/// A snapshot that is being written must not outlive the lock.
+fn end(helper: JoinHandle<()>, long_work: &mpsc::Sender<Option<Work>>, lock: Lock) {
+    if long_work.send(None).is_err() | helper.join().is_err() {
+        tracing::error!("the thread for snapshots has ended too early");
+    }
+    drop(lock);
+}
+
+/// Work for a thread that has ended is dropped with its sender, which tells the one who waits.
+impl Disk for FileDisk {
+    fn fault(&self, reason: &str) -> String {
+        named(&self.directory, DATABASE, reason)
+    }
+
+    fn write(&self, changes: Vec<Change>, done: Done) {
+        if let Err(mpsc::SendError(Job::Write(_, done))) = self.jobs.send(Job::Write(changes, done))
+        {
+            done(Err(CLOSED.to_owned()));
+        }
+    }
+
+    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, String>> {
+        let (reply, result) = oneshot::channel();
+        let _ = self.jobs.send(Job::Read(range, batch, reply));
+        Box::pin(async { result.await.unwrap_or_else(|_| Err(CLOSED.to_owned())) })
+    }
+
+    fn save_snapshot(&self, new: Snapshot) -> Later<'static, Result<(), String>> {
+        self.on_snapshot(move |directory, id| snapshot::save(directory, id, &new))
+    }
+
+    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>> {
+        self.on_snapshot(snapshot::load)
+    }
+
+    fn offload(&self, work: Work) {
+        let _ = self.long_work.send(Some(work));
+    }
+
+    fn close(&self) -> Later<'static, ()> {
+        let (reply, closed) = oneshot::channel();
+        let _ = self.jobs.send(Job::Close(reply));
+        Box::pin(async { closed.await.unwrap_or(()) })
+    }
+}
+
+impl FileDisk {
+    fn on_snapshot<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path, VoterId) -> Result<T, String> + Send + 'static,
+    ) -> Later<'static, Result<T, String>> {
+        let (directory, id) = (self.directory.clone(), self.id);
+        let result = (self as &dyn Disk).compute(move || {
+            work(&directory, id).map_err(|reason| named(&directory, SNAPSHOT, &reason))
+        });
+        Box::pin(async { result.await? })
+    }
+}
+
+fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(body);
+    spawned.map_err(|error| format!("cannot start a thread for the Raft log: {error}"))
+}
+
+fn named(directory: &Path, file: &str, reason: &str) -> String {
+    format!("{}: {reason}", directory.join(file).display())
+}
+
+/// So that a steady stream of reads cannot delay a commit for long.
+const JOBS_PER_COMMIT_MAX: usize = 1024;

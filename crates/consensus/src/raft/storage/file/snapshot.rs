@@ -1,0 +1,92 @@
+//! The file `consensus.snapshot`. It is apart from the log, so that writing it holds no lock there.
+//!
+//! ```text
+//! 16 bytes  "tidings snapshot"
+//!  4 bytes  the format, little-endian
+//!  4 bytes  the length of the head, little-endian
+//!           the head: a record of the voter's id, Raft's head of the snapshot, and the
+//!           checksum of the state
+//! 32 bytes  the checksum of the head
+//!           the state, to the end of the file
+//! ```
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use super::database::{FORMAT, check_format};
+use super::directory::{self, SNAPSHOT, text};
+use crate::codec::{Wire, record};
+use crate::model::VoterId;
+use crate::raft::format::{Checksum, Snapshot, SnapshotData, SnapshotMeta};
+
+struct Head {
+    voter: VoterId,
+    meta: SnapshotMeta,
+    checksum: Checksum,
+}
+
+record!(Head { voter, meta, checksum });
+
+pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> Result<(), String> {
+    let data = &snapshot.snapshot;
+    let head = Head { voter, meta: snapshot.meta.clone(), checksum: data.checksum() }.encode();
+    let (format, length) = (FORMAT.to_le_bytes(), (head.len() as u32).to_le_bytes());
+    let front = [&MAGIC[..], &format, &length, &head, blake3::hash(&head).as_bytes()].concat();
+    let write = |mut file: File| {
+        file.write_all(&front)?;
+        for (number, part) in data.bytes().chunks(FLUSH_BYTES).enumerate() {
+            if number > 0 {
+                file.sync_data()?;
+            }
+            file.write_all(part)?;
+        }
+        file.sync_all()
+    };
+    directory::replace(directory, SNAPSHOT, |file| write(file).map_err(text))
+}
+
+pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>, String> {
+    let mut file = match File::open(directory.join(SNAPSHOT)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(text)?,
+    };
+    if take(&mut file)? != *MAGIC {
+        return Err(damaged("it is no snapshot"));
+    }
+    check_format(u32::from_le_bytes(take(&mut file)?))?;
+    let (length, mut head) = (u32::from_le_bytes(take(&mut file)?), Vec::new());
+    (&file).take(length.into()).read_to_end(&mut head).map_err(text)?;
+    if blake3::hash(&head) != take::<32>(&mut file)? {
+        return Err(damaged("its head has the wrong checksum"));
+    }
+    let head = Head::decode(&head).map_err(|error| damaged(&error.to_string()))?;
+    if head.voter != voter {
+        return Err(damaged(&format!("it is of the voter {}, expected {voter}", head.voter)));
+    }
+    let mut state = Vec::new();
+    file.read_to_end(&mut state).map_err(text)?;
+    let data = SnapshotData::new(state);
+    if data.checksum() != head.checksum {
+        return Err(damaged("its state has the wrong checksum"));
+    }
+    Ok(Some(Snapshot { meta: head.meta, snapshot: data }))
+}
+
+fn take<const N: usize>(file: &mut File) -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    match file.read_exact(&mut bytes) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(damaged("it ends early")),
+        read => read.map(|()| bytes).map_err(text),
+    }
+}
+
+fn damaged(reason: &str) -> String {
+    format!(
+        "the file is damaged ({reason}): move consensus.redb away, and this voter starts as a new one"
+    )
+}
+
+const MAGIC: &[u8; 16] = b"tidings snapshot";
+/// A flush of the log can have to wait for one of this file, so none may be large.
+const FLUSH_BYTES: usize = 4 * 1024 * 1024;
