@@ -1,8 +1,10 @@
 //! Starts a node: checks the settings, binds the sockets, opens the data directory, and then runs
 //! the core. With a data directory, a node has started when its reserved numbers are on disk.
 
+mod advertised;
+
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
@@ -12,14 +14,14 @@ use tidings_proto::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX};
 use tidings_proto::{Config, Identity, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::advertised::{Advertised, advertised};
 use crate::departure::{Departure, DepartureWatch};
 use crate::disk::{Disk, Recovered};
-use crate::driver::addresses::OwnAddress;
 use crate::driver::{Driver, DriverRequest, Parts};
 use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
 use crate::merge::{Hook, Hooks};
-use crate::net::{self, Losses};
+use crate::net::Losses;
 use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
 use crate::secure::keyring::Keyring;
@@ -199,6 +201,16 @@ impl Builder {
     /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
     /// then looks for its cluster; [`Node::joined`] waits for that.
     pub async fn start(self) -> Result<Node, StartError> {
+        let (node, starting, known) = self.launch().await?;
+        let ready = self.ready(&node, starting, known).await;
+        if ready.is_err() {
+            node.stop().await;
+        }
+        ready.map(|()| node)
+    }
+
+    /// Starts the node's task. Also returns what the data directory knows about the Raft log.
+    async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
         let (config, bind, advertise) = self.checked()?;
         let keyring = self.read_keyring(bind, &config.cluster)?;
         let host = self.host(bind)?;
@@ -214,7 +226,6 @@ impl Builder {
         let (id_out, id) = watch::channel(identity.id);
         let (ended_out, ended) = watch::channel(None);
         let (synced_out, synced) = watch::channel(false);
-        let keyring_file = self.keyring.clone().map(|file| (file, config.cluster.clone()));
         let (leaving, services) = (Departure::default(), Follower::default());
         let (links, addr) = (services.links(), address.shown.subscribe());
         let (questions_out, questions) = mpsc::channel(questions::WAITING_MAX);
@@ -245,15 +256,13 @@ impl Builder {
         driver.expect(self.keyspaces.clone());
         driver.join();
         let publisher = self.publisher(links, leaving.subscribe(), &driver_requests, &id);
-        let (services, mirror) = (publisher.start(driver.offers()), driver.mirror());
-        host.runs(tokio::spawn(driver.run(ended_out)).abort_handle(), driver_requests.downgrade());
         let node = Node::from_shared(Shared {
             name: self.name.clone(),
             addr,
             host,
             id,
             driver_requests,
-            mirror,
+            mirror: driver.mirror(),
             registry,
             watch_buffer: self.watch_buffer,
             indexes,
@@ -262,13 +271,15 @@ impl Builder {
             losses,
             leaving,
             hooks: self.hooks(),
-            keyring: keyring_file,
-            services,
+            keyring: self.keyring.clone().map(|file| (file, self.cluster_name().to_owned())),
+            services: publisher.start(driver.offers()),
             questions: Mutex::new(Some(questions)),
+            streams: driver.streams(),
             #[cfg(feature = "consensus")]
-            consensus: Default::default(),
+            consensus: driver.consensus.shared.clone(),
         });
-        self.ready(node, starting).await
+        node.run(driver, ended_out);
+        Ok((node, starting, recovered.known))
     }
 
     /// How this node introduces itself to the others.
@@ -287,17 +298,27 @@ impl Builder {
         Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })
     }
 
-    /// Waits until the disk has the first reserved numbers.
+    /// Waits until the disk has the first reserved numbers, and starts what needs them.
+    #[cfg_attr(not(feature = "consensus"), allow(unused_variables))]
     async fn ready(
-        self,
-        node: Node,
-        starting: oneshot::Receiver<Result<(), DataDirFault>>,
-    ) -> Result<Node, StartError> {
-        if let (Ok(Err(reason)), Some(path)) = (starting.await, self.data_dir) {
-            node.stop().await;
-            return Err(StartError::DataDir { path, reason });
+        &self,
+        node: &Node,
+        starting: Starting,
+        known: Option<Vec<u8>>,
+    ) -> Result<(), StartError> {
+        let dir = self.data_dir.as_deref();
+        if let (Ok(Err(reason)), Some(path)) = (starting.await, dir) {
+            return Err(StartError::DataDir { path: path.to_owned(), reason });
         }
-        Ok(node)
+        node.shared().streams.start([
+            #[cfg(feature = "consensus")]
+            self.consensus.start(node, &self.config, dir, known).await?,
+        ]);
+        Ok(())
+    }
+
+    fn cluster_name(&self) -> &str {
+        self.cluster.as_ref().unwrap_or(&self.config.cluster)
     }
 
     fn publisher(
@@ -344,7 +365,7 @@ impl Builder {
         keyring: &Keyring,
         fresh_id: NodeId,
     ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
-        let cluster = self.cluster.as_ref().unwrap_or(&self.config.cluster);
+        let cluster = self.cluster_name();
         let (disk, recovered) = open_disk(host, self.data_dir.clone(), cluster, fresh_id).await?;
         match (self.check_last_key(keyring, recovered.last_key), disk) {
             (Ok(()), disk) => Ok((disk, recovered)),
@@ -412,55 +433,15 @@ impl Builder {
     }
 }
 
+/// Says when the first reserved numbers are on disk.
+type Starting = oneshot::Receiver<Result<(), DataDirFault>>;
+
 fn check_keyspace(name: &str) -> Result<(), StartError> {
     if name.is_empty() || name.len() > KEYSPACE_BYTES_MAX || is_reserved(name) {
         let expected = "1 to 64 bytes without a leading dot";
         return Err(StartError::Address { what: "keyspace", value: name.to_owned(), expected });
     }
     Ok(())
-}
-
-/// If the port is missing, the bound one is used.
-#[derive(Clone, Copy, Debug)]
-struct Advertised {
-    ip: IpAddr,
-    port: Option<u16>,
-}
-
-impl Advertised {
-    fn parse(text: &str) -> Result<Advertised, StartError> {
-        let parsed = match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
-            (Ok(addr), _) => {
-                Some(Advertised { ip: addr.ip(), port: Some(addr.port()).filter(|&p| p != 0) })
-            }
-            (_, Ok(ip)) => Some(Advertised { ip, port: None }),
-            _ => None,
-        };
-        parsed.filter(|a| !a.ip.is_unspecified()).ok_or_else(|| StartError::Address {
-            what: "advertised address",
-            value: text.to_owned(),
-            expected: "IP:PORT or IP that others can reach",
-        })
-    }
-}
-
-fn advertised(
-    host: &Host,
-    wanted: Option<Advertised>,
-    bound: SocketAddr,
-    seeds: &Seeds,
-) -> OwnAddress {
-    match wanted {
-        _ if !host.is_real() => OwnAddress::following_routes(bound),
-        Some(a) => OwnAddress::fixed(SocketAddr::new(a.ip, a.port.unwrap_or(bound.port()))),
-        None if bound.ip().is_unspecified() => {
-            let seeds = seeds.found.addrs.iter().map(SocketAddr::ip);
-            let ip = net::route::choose(|to| host.source_towards(to), None, seeds, []);
-            let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
-            OwnAddress::following_routes(SocketAddr::new(ip, bound.port()))
-        }
-        None => OwnAddress::fixed(bound),
-    }
 }
 
 async fn open_disk(
@@ -475,8 +456,8 @@ async fn open_disk(
             .await
             .map(|(disk, recovered)| (Some(disk), recovered)),
         None => {
-            let (replaces, pairs, last_key) = (None, Vec::new(), None);
-            Ok((None, Recovered { id: fresh_id, replaces, pairs, last_key }))
+            let (replaces, pairs, last_key, known) = (None, Vec::new(), None, None);
+            Ok((None, Recovered { id: fresh_id, replaces, pairs, last_key, known }))
         }
     }
 }

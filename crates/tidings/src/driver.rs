@@ -6,6 +6,7 @@ mod clock;
 mod connections;
 pub(crate) mod keys;
 mod renewal;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use tidings_proto::base::policy::Policy;
 use tidings_proto::io::{
     Alarm, Command, CommandError, CommandId, Event, Input, Outbox, Output, Persist, Reply,
-    RequestError, RequestId, Stats,
+    RequestId, Stats,
 };
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::membership::facts::FactStore;
@@ -32,18 +33,19 @@ use self::addresses::OwnAddress;
 use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
+use self::streams::Lasting;
 use crate::alarms::AlarmLog;
-use crate::disk::{Disk, DiskEvent};
+use crate::disk::{Disk, DiskEvent, Remember};
 use crate::errors::DataDirFault;
 use crate::host::{Bound, Datagrams, Host, Listener};
 use crate::members::hide_reserved_tags;
 use crate::mirror::{Mirror, MirrorWriter};
 use crate::net::Losses;
+use crate::net::lasting::Streams;
 use crate::net::stream::{self, Incoming, Received, Unanswered};
 use crate::net::udp::DATAGRAM_BYTES_MAX;
-use crate::questions::{self, Question};
+use crate::questions::Question;
 use crate::secure::keyring::Keyring;
-use crate::secure::packet::Dropped;
 use crate::secure::{LastKey, Security};
 use crate::seeds::Seeds;
 use crate::services::{Follower, Offers};
@@ -67,6 +69,8 @@ pub(crate) enum DriverRequest {
     /// Reports an alarm from outside the core.
     Report(Alarm),
     Keys(KeyRequest),
+    #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
+    Remember(Remember),
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
     /// Asks the program on another node. Without an answer, `reply` is dropped.
@@ -129,6 +133,7 @@ pub(crate) struct Driver {
     listener: Listener,
     accept_after: Option<Instant>,
     connections: Connections,
+    lasting: Lasting,
     incoming: mpsc::Receiver<Incoming>,
     incoming_tx: mpsc::Sender<Incoming>,
     answers: BTreeMap<RequestId, oneshot::Sender<Vec<u8>>>,
@@ -169,6 +174,8 @@ pub(crate) struct Driver {
     id: watch::Sender<NodeId>,
     services: Follower,
     questions: mpsc::Sender<Question>,
+    #[cfg(feature = "consensus")]
+    pub(crate) consensus: crate::consensus::Attachment,
 
     timer: Timer,
     ending: Option<Ended>,
@@ -181,8 +188,7 @@ struct Waiting {
 
 impl Driver {
     pub(crate) fn new(parts: Parts) -> Result<Driver, CommandError> {
-        let (host, bound) = (parts.host, parts.bound);
-        let clock = Clock::new(host.clone());
+        let (clock, host, bound) = (Clock::new(parts.host.clone()), parts.host, parts.bound);
         let now = clock.now();
         let snapshot = Snapshot { pairs: parts.pairs, members: None };
         let core = tidings_proto::Node::new(
@@ -195,20 +201,26 @@ impl Driver {
         )?;
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
-        let mut driver = Driver {
+        let security =
+            Security::new(parts.keyring, &cluster, me.id, me.incarnation, parts.last_key);
+        let lasting = Streams::new(host.clone(), &me.name, &cluster, security.streams.clone());
+        let driver = Driver {
+            #[cfg(feature = "consensus")]
+            consensus: crate::consensus::Attachment::new(&host, &parts.seed),
             host,
             core,
             tuner: Tuner::default(),
             clock,
             outbox: Outbox::default(),
             identity: parts.identity,
-            security: Security::new(parts.keyring, &cluster, me.id, me.incarnation, parts.last_key),
+            security,
             key_watch: KeyWatch::new(parts.last_key),
             datagrams: bound.datagrams,
             buffer: vec![0; DATAGRAM_BYTES_MAX],
             listener: bound.listener,
             accept_after: None,
             connections: Connections::default(),
+            lasting: Lasting(Arc::new(lasting)),
             incoming,
             incoming_tx,
             answers: BTreeMap::new(),
@@ -242,10 +254,14 @@ impl Driver {
             timer: bound.timer,
             ending: None,
         };
-        driver.mirror.restart(&driver.core.view());
-        driver.feed(Input::Tick);
-        driver.services.restart(&driver.core.view());
-        Ok(driver)
+        Ok(driver.begin())
+    }
+
+    fn begin(mut self) -> Driver {
+        self.mirror.restart(&self.core.view());
+        self.feed(Input::Tick);
+        self.services.restart(&self.core.view());
+        self
     }
 
     pub(crate) fn mirror(&self) -> Arc<Mirror> {
@@ -283,6 +299,7 @@ impl Driver {
         self.subscribers.close();
         self.driver_requests.close();
         self.connections.shutdown().await;
+        self.lasting.0.close().shutdown().await;
         self.requests.shutdown().await;
         self.asking.shutdown().await;
         let disk = self.disk.take();
@@ -366,120 +383,6 @@ impl Driver {
         true
     }
 
-    fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut busy = !self.withheld.is_empty();
-        for (id, to) in std::mem::take(&mut self.withheld) {
-            self.find_address_for(to);
-            self.feed(Input::Response { id, result: Err(RequestError::Broken) });
-        }
-        for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(Some(done)) = self.requests.poll_join_next(cx) else { break };
-            busy = true;
-            let Ok((id, result)) = done else { continue };
-            match &result {
-                Ok(Received { fresh, encrypts, .. }) => {
-                    fresh.iter().for_each(|fresh| self.security.correct(*fresh));
-                    encrypts.iter().for_each(|key| self.security.follow(*key));
-                }
-                Err(unanswered) => {
-                    unanswered.refused.iter().for_each(|(why, peer)| self.on_refused(*why, *peer));
-                }
-            }
-            let result = result.as_ref().map(|received| &received.bytes[..]).map_err(|e| e.why);
-            self.feed(Input::Response { id, result });
-        }
-        busy
-    }
-
-    fn poll_incoming(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut busy = false;
-        for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(Some(incoming)) = self.incoming.poll_recv(cx) else { break };
-            busy = true;
-            let Some(incoming) = self.route_question(incoming) else { continue };
-            let id = RequestId(self.number());
-            if self.answers.len() >= ANSWERS_MAX {
-                self.answers.retain(|_, answer| !answer.is_closed());
-            }
-            self.answers.insert(id, incoming.answer);
-            let Incoming { from, message: Received { bytes, fresh, .. }, .. } = incoming;
-            if let Some(fresh) = fresh {
-                self.security.correct(fresh);
-            }
-            self.find_address_for(from);
-            self.feed(Input::Request { from, sender: None, id, bytes: &bytes });
-        }
-        busy
-    }
-
-    /// Gives a question to the program; returns requests to the core.
-    fn route_question(&self, incoming: Incoming) -> Option<Incoming> {
-        let cluster = &self.core.view().settings().cluster;
-        let Some(text) = questions::open(&incoming.message.bytes, cluster) else {
-            return Some(incoming);
-        };
-        let Incoming { from, answer, .. } = incoming;
-        // If the program does not take questions, the connection closes without an answer.
-        let _ = self.questions.try_send(Question { from, text, answer });
-        None
-    }
-
-    fn ask(
-        &mut self,
-        to: SocketAddr,
-        text: &[u8],
-        limit: Duration,
-        reply: oneshot::Sender<Vec<u8>>,
-    ) {
-        while self.asking.try_join_next().is_some() {}
-        let cluster = &self.core.view().settings().cluster;
-        let message = questions::seal(text, cluster, self.identity.id);
-        let (host, keys) = (self.host.clone(), self.security.streams.clone());
-        self.asking.spawn(async move {
-            if let Ok(answer) = stream::exchange(&host, to, message, keys, limit).await {
-                let _ = reply.send(answer.bytes); // the caller gave up
-            }
-        });
-    }
-
-    /// Accepts at most one connection. Its peer has proven nothing yet and costs as much as many
-    /// datagrams, so a flood of connections must not delay them.
-    fn poll_accept(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut busy = false;
-        for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(dropped) = self.connections.poll_ended(cx) else { break };
-            busy = true;
-            if let Some((why, from)) = dropped {
-                self.on_dropped(why, from);
-            }
-        }
-        if self.accept_after.is_some_and(|at| at > Instant::now()) {
-            return busy;
-        }
-        self.accept_after = None;
-        if !self.connections.has_capacity() {
-            return busy;
-        }
-        match self.listener.poll_accept(cx) {
-            Poll::Pending => return busy,
-            Poll::Ready(Ok((stream, from))) => {
-                let (incoming_tx, losses) = (self.incoming_tx.clone(), self.losses.clone());
-                let (host, keys) = (self.host.clone(), self.security.streams.clone());
-                let replaced = self.connections.add(from, |progress| {
-                    stream::serve(stream, from, host, keys, incoming_tx, losses, progress)
-                });
-                if let Some(from) = replaced {
-                    self.on_dropped(Dropped::Unproven, from);
-                }
-            }
-            Poll::Ready(Err(e)) => {
-                tracing::warn!("cannot accept a connection: {e}");
-                self.accept_after = Some(Instant::now() + ACCEPT_PAUSE);
-            }
-        }
-        true
-    }
-
     fn poll_disk(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(upto) = self.forgotten.take() {
             self.feed(Input::Persisted { upto });
@@ -541,6 +444,10 @@ impl Driver {
                     self.publish(Event::Alarm(alarm), now);
                 }
                 Some(DriverRequest::Keys(request)) => self.answer_keys(request),
+                Some(DriverRequest::Remember(remember)) => match &mut self.disk {
+                    Some(disk) => disk.remember(remember),
+                    None => remember.store(|_| Ok(())),
+                },
                 Some(DriverRequest::Seeds(seeds)) => {
                     let before = std::mem::replace(&mut self.seeds, *seeds);
                     // Otherwise the next core gets them.
@@ -664,6 +571,8 @@ impl Driver {
 
     fn publish(&mut self, mut event: Event, now: Now) {
         self.services.note(&event, self.identity.id);
+        #[cfg(feature = "consensus")]
+        self.consensus.note(&event);
         match &mut event {
             Event::Member { change, member } => {
                 tracing::info!(name = member.name, addr = %member.addr, "{}", change.as_str());
@@ -725,9 +634,13 @@ impl Driver {
         command: Command,
         reply: Option<oneshot::Sender<Result<Reply, CommandError>>>,
     ) {
-        if self.replies.len() >= REPLIES_MAX {
+        let allowed =
+            if self.replies.len() < REPLIES_MAX { Ok(()) } else { Err(CommandError::Busy) };
+        #[cfg(feature = "consensus")]
+        let allowed = allowed.and_then(|()| self.consensus.check(&command));
+        if let Err(refused) = allowed {
             if let Some(reply) = reply {
-                let _ = reply.send(Err(CommandError::Busy));
+                let _ = reply.send(Err(refused));
             }
             return;
         }
@@ -806,17 +719,12 @@ impl Driver {
 }
 
 const DATAGRAMS_PER_TURN: usize = 64;
-const STREAMS_PER_TURN: usize = 16;
 const REQUESTS_PER_TURN: usize = 32;
 /// Time for work of users in one turn, however many of them wait.
 const REQUEST_TIME_PER_TURN: Duration = Duration::from_millis(5);
 const TURNS_BEFORE_YIELD: u32 = 32;
 /// Requests that were read and wait for the loop.
 const INCOMING_WAITING_MAX: usize = 32;
-/// Responses that connections still wait for. If there are more, those whose connection is closed
-/// are dropped.
-const ANSWERS_MAX: usize = 2 * stream::CONNECTIONS_MAX;
 /// Commands without a reply. If there are more, new ones are refused as busy.
 const REPLIES_MAX: usize = 8192;
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const OUTBOX_BYTES_KEPT: usize = 64 * 1024;

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use tidings_proto::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::WeakSender;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -27,9 +27,18 @@ use crate::timer::Timer;
 /// A connection to another node. There are few, so they may cost an allocation.
 pub(crate) type Connection = Box<dyn ByteStream>;
 
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Prepares the connection to stay open.
+    fn make_lasting(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
+impl ByteStream for TcpStream {
+    fn make_lasting(&self) -> io::Result<()> {
+        stream::make_lasting(self)
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Host {

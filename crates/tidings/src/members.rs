@@ -88,6 +88,10 @@ impl serde::Serialize for Members {
     }
 }
 
+/// The tag in which a node that can be a voter announces the id of its file, in hexadecimal.
+#[cfg(feature = "consensus")]
+pub(crate) const VOTER_TAG: &str = ".voter";
+
 /// Tags with a leading dot belong to this library. Users can neither set nor see them.
 pub(crate) fn is_reserved_tag(name: &str) -> bool {
     name.starts_with('.')

@@ -21,6 +21,9 @@ pub(crate) struct Mirror {
     members: Mutex<Members>,
     flags: Mutex<BTreeMap<String, Arc<Flag>>>,
     pub(crate) keys: ChangeQueue,
+    /// The ids that members offer as voters. Their tag is hidden in `members`.
+    #[cfg(feature = "consensus")]
+    voters: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl Mirror {
@@ -34,6 +37,28 @@ impl Mirror {
 
     pub(crate) fn flags(&self) -> Vec<Arc<Flag>> {
         locked(&self.flags).values().cloned().collect()
+    }
+}
+
+#[cfg(feature = "consensus")]
+impl Mirror {
+    pub(crate) fn voter(&self, member: NodeId) -> Option<u64> {
+        locked(&self.voters).get(&member).copied()
+    }
+
+    /// `new` takes the slot of `old`, which may have moved to another one.
+    fn copy_voter(&self, view: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
+        let mut voters = locked(&self.voters);
+        if let Some(old) = old.filter(|old| voters.contains_key(&old.id))
+            && view.facts(old.id).is_none()
+        {
+            voters.remove(&old.id);
+        }
+        let Some(new) = new else { return };
+        match new.tag(crate::members::VOTER_TAG).and_then(|id| u64::from_str_radix(id, 16).ok()) {
+            Some(id) => voters.insert(new.id, id),
+            None => voters.remove(&new.id),
+        };
     }
 }
 
@@ -85,9 +110,11 @@ impl MirrorWriter {
 
     fn copy_members(&mut self, view: &View<'_>, members: &mut Members) {
         for (slot, mut member) in view.members_since(self.member_index) {
-            member.iter_mut().for_each(hide_reserved_tags);
             let slot = slot as usize;
             self.slots.resize(self.slots.len().max(slot + 1), None);
+            #[cfg(feature = "consensus")]
+            self.shared.copy_voter(view, self.slots[slot].as_deref(), member.as_ref());
+            member.iter_mut().for_each(hide_reserved_tags);
             if self.slots[slot].as_deref() != member.as_ref() {
                 let old = std::mem::replace(&mut self.slots[slot], member.map(Arc::new));
                 members.replace(old.as_ref(), self.slots[slot].clone());

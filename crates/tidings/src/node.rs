@@ -17,7 +17,7 @@ use crate::aggregate::Aggregate;
 use crate::builder::Builder;
 use crate::departure::{Departure, DepartureWatch};
 use crate::driver::keys::KeyRequest;
-use crate::driver::{DriverRequest, Ended};
+use crate::driver::{Driver, DriverRequest, Ended};
 use crate::errors::{Error, JoinError, RekeyError, Stopped};
 use crate::flags::Flags;
 use crate::host::Host;
@@ -26,6 +26,7 @@ use crate::members::{Members, is_reserved_tag};
 use crate::merge::Hooks;
 use crate::mirror::Mirror;
 use crate::net::Losses;
+use crate::net::lasting::Streams;
 use crate::questions::Question;
 use crate::secure::keyring::Keyring;
 use crate::secure::{KeyStatus, Rekeyed};
@@ -84,8 +85,9 @@ pub(crate) struct Shared {
     pub(crate) keyring: Option<(PathBuf, String)>,
     pub(crate) services: Own,
     pub(crate) questions: Mutex<Option<mpsc::Receiver<Question>>>,
+    pub(crate) streams: Arc<Streams>,
     #[cfg(feature = "consensus")]
-    pub(crate) consensus: std::sync::OnceLock<tidings_consensus::Consensus>,
+    pub(crate) consensus: Arc<crate::consensus::Attached>,
 }
 
 /// Packets that this node's sockets have lost since the start.
@@ -108,6 +110,12 @@ impl Node {
 
     pub(crate) fn from_shared(shared: Shared) -> Node {
         Node { shared: Arc::new(shared) }
+    }
+
+    /// Spawns the task of this node.
+    pub(crate) fn run(&self, driver: Driver, ended: watch::Sender<Option<Ended>>) {
+        let task = tokio::spawn(driver.run(ended)).abort_handle();
+        self.shared.host.runs(task, self.shared.driver_requests.downgrade());
     }
 
     /// The identity of this node's state. It changes only if another node has the same one.
@@ -317,6 +325,8 @@ impl Node {
     pub async fn leave(&self) -> Result<(), Error> {
         // The node leaves even if a lease cannot be released.
         let _ = tokio::time::timeout(LEASES_WAIT, self.shared.leaving.announce()).await;
+        #[cfg(feature = "consensus")]
+        self.stop_consensus().await;
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
         self.command(Command::Leave).await.map(|_| ())
@@ -434,6 +444,8 @@ impl Node {
     /// Stops the node without leaving the cluster. Afterwards, its sockets are closed, and its data
     /// directory is free and holds what the node had received.
     pub async fn stop(&self) {
+        #[cfg(feature = "consensus")]
+        self.stop_consensus().await;
         let _ = self.shared.driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
         self.stopped().await;
     }

@@ -14,6 +14,8 @@ pub const POLICIES: &str = ".keyspaces";
 /// The keyspace that holds the services that nodes offer. Each key begins with the identity of its
 /// owner.
 pub const SERVICES: &str = ".services";
+/// The keyspace that says which Raft logs exist, with one key for each. Only the library writes it.
+pub const LOGS: &str = ".consensus";
 /// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
 pub const CORRECTIONS_TAG: &str = ".stale";
 

@@ -45,6 +45,8 @@ pub struct Facts {
 pub const EXTENDED_SINCE: u8 = 3;
 /// The first version that relays updates along the shared tree.
 pub const TREE_SINCE: u8 = EXTENDED_SINCE;
+/// The first version that answers the opening of a lasting stream.
+pub const STREAMS_SINCE: u8 = EXTENDED_SINCE;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 

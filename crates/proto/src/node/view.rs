@@ -234,6 +234,12 @@ impl<'a> View<'a> {
         last.filter(|entry| entry.is_live()).map(|entry| entry.dot)
     }
 
+    /// The last local write to a keyspace that waits for the disk.
+    pub fn last_unpublished(&self, keyspace: &str) -> Option<Dot> {
+        let pending = self.node.replica.unpublished().filter(|entry| *entry.keyspace == *keyspace);
+        pending.last().map(|entry| entry.dot)
+    }
+
     /// The live entries whose key starts with `prefix`, in key order.
     pub fn entries(&self, keyspace: &str, prefix: &[u8]) -> impl Iterator<Item = EntryView> + 'a {
         let live = |kept: &&Kept| kept.entry.is_live();
@@ -394,6 +400,11 @@ impl<'a> View<'a> {
 
     pub fn vector(&self) -> Vec<(NodeId, u64)> {
         self.node.replica.store().vector().prefixes().collect()
+    }
+
+    /// The number up to which this node has all writes of a writer.
+    pub fn upto(&self, writer: NodeId) -> u64 {
+        self.node.replica.store().vector().upto(writer)
     }
 
     /// Whether this node has applied the write, or one that superseded it.

@@ -66,6 +66,9 @@ pub mod kind {
     pub const EXCHANGED: u8 = 46;
     pub const TREE: u8 = 47;
     pub const FILTER: u8 = 48;
+    /// Begin a lasting stream. The library handles them, not the core.
+    pub const OPEN_STREAM: u8 = 49;
+    pub const STREAM_VERDICT: u8 = 50;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

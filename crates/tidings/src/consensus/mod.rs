@@ -1,10 +1,27 @@
 //! Runs the crate `tidings-consensus` on a node. This exists for the agent, so any release may
 //! change it.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `options` | the methods of the builder |
+//! | `start` | the start, and the settings that follow from those of the node |
+//! | `cluster` | the node as consensus sees it |
+//! | `streams` | the protocol of consensus among the lasting streams |
+//! | `gossip` | the records of logs, and Consul's keys on their way into the log |
+//! | `known` | the format of what a node remembers |
+//! | `attachment` | the part that runs in the node's loop |
 
+mod attachment;
+mod cluster;
+mod gossip;
+mod known;
 mod options;
+mod start;
+mod streams;
 
 use tidings_consensus::Consensus;
 
+pub(crate) use self::attachment::{Attached, Attachment};
 pub(crate) use self::options::Options;
 pub use self::options::parse_prefix;
 use crate::node::Node;
@@ -15,5 +32,12 @@ impl Node {
     #[doc(hidden)]
     pub fn consensus(&self) -> &Consensus {
         self.shared().consensus.get().expect("the start has set it")
+    }
+
+    /// Hands over the leadership and frees the voter's file.
+    pub(crate) async fn stop_consensus(&self) {
+        if let Some(consensus) = self.shared().consensus.get() {
+            consensus.stop().await;
+        }
     }
 }

@@ -12,6 +12,7 @@
 //! DIR/tidings.redb  the data file (see `database`)
 //! DIR/numbers       the numbers that were reserved while the disk was full
 //! DIR/encrypted     the key that encrypts; the file exists once this node has encrypted a packet
+//! DIR/consensus.*   what the node knows about the Raft log, and the file of a voter
 //! ```
 //!
 //! Only the owner can read any of this.
@@ -30,7 +31,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::database::{Changes, DataFile, NewIdentity, Stored};
 use super::quota::SectorQuota;
 use super::sector::Sector;
-use super::{Closing, Disk, DiskEvent, Recovered, last_key, private};
+use super::{Closing, Disk, DiskEvent, Recovered, Remember, known, last_key, private};
 use crate::errors::{DataDirFault, StartError};
 use crate::secure::LastKey;
 use crate::watch::locked;
@@ -100,6 +101,10 @@ impl Disk for DataDir {
         self.mailbox.put(|batch| batch.last_key = Some(key));
     }
 
+    fn remember(&mut self, remember: Remember) {
+        self.mailbox.put(|batch| batch.to_remember.push(remember));
+    }
+
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
         let event = self.events.poll_recv(cx);
         if let Poll::Ready(Some(DiskEvent::Failed { .. })) = event {
@@ -139,6 +144,7 @@ struct Batch {
     span: Option<(u64, u64)>,
     renewal: Option<NewIdentity>,
     last_key: Option<Option<LastKey>>,
+    to_remember: Vec<Remember>,
     closing: bool,
     /// A commit failed and the core does not know it yet, so its transactions are dropped.
     refused: bool,
@@ -164,7 +170,7 @@ impl Batch {
 
     fn is_empty(&self) -> bool {
         let nothing = self.span.is_none() && self.renewal.is_none() && self.last_key.is_none();
-        nothing && !self.closing
+        nothing && self.to_remember.is_empty() && !self.closing
     }
 }
 
@@ -210,6 +216,9 @@ impl Writer {
             if let Some(key) = batch.last_key {
                 self.files.remember_key(key);
             }
+            for remember in batch.to_remember.drain(..) {
+                remember.store(|content| known::write(&self.files.dir, &content));
+            }
             self.last = batch.span.map_or(self.last, |(_, last)| last);
             match self.files.commit(&batch).and_then(|()| self.report(&batch)) {
                 Ok(()) => {}
@@ -230,7 +239,8 @@ impl Writer {
         }
         if let Some((id, replaces)) = done.renewal {
             let pairs = self.files.data.pairs()?;
-            let recovered = Recovered { id, replaces: Some(replaces), pairs, last_key: None };
+            let replaces = Some(replaces);
+            let recovered = Recovered { id, replaces, pairs, last_key: None, known: None };
             self.send_event(DiskEvent::Renewed(recovered));
         }
         Ok(())
@@ -333,7 +343,8 @@ impl Files {
         if let Some(sector) = &mut sector {
             pairs.extend(sector.pair()?);
         }
-        let recovered = Recovered { id, replaces, pairs, last_key: last_key::read(dir)? };
+        let (last_key, known) = (last_key::read(dir)?, known::read(dir)?);
+        let recovered = Recovered { id, replaces, pairs, last_key, known };
         let identity = identity(&path)?;
         Ok((Files { data, sector, dir: dir.to_owned(), identity, _lock: lock }, recovered))
     }

@@ -5,6 +5,8 @@ pub(crate) mod database;
 #[cfg(feature = "disk")]
 pub(crate) mod files;
 #[cfg(feature = "disk")]
+mod known;
+#[cfg(feature = "disk")]
 mod last_key;
 #[cfg(feature = "disk")]
 mod overlay;
@@ -15,11 +17,13 @@ pub(crate) mod quota;
 #[cfg(feature = "disk")]
 mod sector;
 
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
+use tokio::sync::oneshot;
 
 use crate::errors::DataDirFault;
 use crate::secure::LastKey;
@@ -35,6 +39,9 @@ pub(crate) trait Disk: Send {
     /// Stores which key encrypts; `None`: this node sends plaintext.
     fn remember_key(&mut self, key: Option<LastKey>);
 
+    /// Queues a new content for [`KNOWN_FILE`].
+    fn remember(&mut self, remember: Remember);
+
     /// The next result, or `None` if the writer died. After a failure, transactions that are queued
     /// from now on are stored again.
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<DiskEvent>>;
@@ -44,6 +51,23 @@ pub(crate) trait Disk: Send {
 }
 
 pub(crate) type Closing = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Holds what a node knows about the Raft log, whether or not it is a voter.
+#[cfg_attr(not(any(feature = "disk", feature = "consensus")), allow(dead_code))]
+pub(crate) const KNOWN_FILE: &str = "consensus.known";
+
+/// A new content for [`KNOWN_FILE`], and who waits until it is durable.
+#[derive(Debug)]
+pub(crate) struct Remember {
+    pub(crate) content: Vec<u8>,
+    pub(crate) done: oneshot::Sender<io::Result<()>>,
+}
+
+impl Remember {
+    pub(crate) fn store(self, write: impl FnOnce(Vec<u8>) -> io::Result<()>) {
+        let _ = self.done.send(write(self.content)); // the caller gave up
+    }
+}
 
 /// Results that the writer sends to the loop.
 #[derive(Debug)]
@@ -68,4 +92,6 @@ pub(crate) struct Recovered {
     pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
     /// `None`: this node never encrypted a packet.
     pub(crate) last_key: Option<LastKey>,
+    /// The content of [`KNOWN_FILE`].
+    pub(crate) known: Option<Vec<u8>>,
 }

@@ -32,7 +32,10 @@ pub(super) fn file() -> OpenOptions {
 /// Makes a directory and its files private, because older versions did not. If the directory
 /// contains files of other programs, it keeps its mode: it could be `/tmp`.
 pub(super) fn tighten(dir: &Path) {
-    let is_ours = |name: &Path| FILES.iter().any(|file| name == Path::new(file));
+    let is_ours = |name: &Path| {
+        FILES.iter().any(|file| name == Path::new(file))
+            || name.to_str().is_some_and(|name| name.starts_with("consensus."))
+    };
     let only_ours = fs::read_dir(dir).is_ok_and(|mut entries| {
         entries.all(|entry| entry.is_ok_and(|entry| is_ours(Path::new(&entry.file_name()))))
     });

@@ -1,5 +1,6 @@
 //! The address of a node: one port for TCP and UDP.
 
+pub(crate) mod lasting;
 #[cfg(target_os = "linux")]
 mod refusals;
 pub(crate) mod route;

@@ -1,5 +1,5 @@
-//! Requests and responses over TCP: one exchange per connection. Each message starts with its
-//! length (4 bytes, little-endian), and its size and time are limited.
+//! Requests and responses over TCP: one exchange per connection, unless it opens a lasting stream.
+//! Each message starts with its length (4 bytes, little-endian), and its size and time are limited.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tidings_proto::io::RequestError;
 use tidings_proto::limits::STREAM_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,9 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Losses;
+use super::lasting::Streams;
 use crate::host::{Connection, Host};
 use crate::secure::StreamKeys;
-use crate::secure::handshake::{self, CHALLENGE_BYTES, Challenge, Message, Proven};
+use crate::secure::handshake::{self, Agreed, CHALLENGE_BYTES, Challenge, Message, Proven};
 use crate::secure::keyring::KeyId;
 use crate::secure::packet::{Dropped, FreshNumber};
 
@@ -62,27 +63,34 @@ pub(crate) async fn exchange(
     keys: StreamKeys,
     limit: Duration,
 ) -> Result<Received, Unanswered> {
-    let whole = async {
-        let mut stream = connect_to(host, to).await?;
-        if !keys.ring.keys.is_empty() {
-            let challenge = ask_for_challenge(&mut stream).await.map_err(broken)?;
-            if challenge.shared_key(&keys.ring).is_some() {
-                let received = exchange_encrypted(&mut stream, &message, &keys, &challenge).await;
-                return Ok(received?);
-            }
-            if !(keys.plain && challenge.accepts_plain()) {
-                show_newest_key(&mut stream, &keys, &challenge).await;
-                let theirs = challenge.keys().last().map_or(Dropped::Plain, Dropped::UnknownKey);
-                return Err(Unanswered {
-                    why: RequestError::NoSharedKey,
-                    refused: Some((theirs, to)),
-                });
-            }
-            stream = connect_to(host, to).await?;
+    let asked = timeout(limit, ask(host, to, &message, &keys)).await;
+    asked.unwrap_or(Err(RequestError::Timeout.into())).map(|(_, response, _)| response)
+}
+
+/// Makes an exchange, and also returns its connection, with its key if it is encrypted.
+pub(super) async fn ask(
+    host: &Host,
+    to: SocketAddr,
+    message: &[u8],
+    keys: &StreamKeys,
+) -> Result<(Connection, Received, Option<Agreed>), Unanswered> {
+    let mut stream = connect_to(host, to).await?;
+    if !keys.ring.keys.is_empty() {
+        let challenge = ask_for_challenge(&mut stream).await.map_err(broken)?;
+        if let Some(key) = challenge.shared_key(&keys.ring).cloned() {
+            let agreed = Agreed { key, challenge };
+            let received = exchange_encrypted(&mut stream, message, keys, &agreed).await?;
+            return Ok((stream, received, Some(agreed)));
         }
-        Ok(exchange_plain(&mut stream, &message).await?)
-    };
-    timeout(limit, whole).await.unwrap_or(Err(RequestError::Timeout.into()))
+        if !(keys.plain && challenge.accepts_plain()) {
+            show_newest_key(&mut stream, keys, &challenge).await;
+            let theirs = challenge.keys().last().map_or(Dropped::Plain, Dropped::UnknownKey);
+            return Err(Unanswered { why: RequestError::NoSharedKey, refused: Some((theirs, to)) });
+        }
+        stream = connect_to(host, to).await?;
+    }
+    let received = exchange_plain(&mut stream, message).await?;
+    Ok((stream, received, None))
 }
 
 /// Sends the head of an empty request, so that the peer can report which key it lacks.
@@ -121,9 +129,8 @@ async fn exchange_encrypted(
     stream: &mut Connection,
     message: &[u8],
     keys: &StreamKeys,
-    challenge: &Challenge,
+    Agreed { key, challenge }: &Agreed,
 ) -> Result<Received, RequestError> {
-    let key = challenge.shared_key(&keys.ring).ok_or(RequestError::NoSharedKey)?;
     let (head, asked) = (keys.head(), Instant::now());
     let request = handshake::encrypt(key, head, challenge, Message::Request, message);
     stream.write_all(&request).await.map_err(broken)?;
@@ -151,6 +158,20 @@ impl From<io::Error> for Fault {
 enum Opening {
     Plain { len: usize },
     Encrypted { challenge: Challenge, proof: Proof },
+}
+
+impl Opening {
+    /// The bytes to send for a response.
+    fn wrap(&self, response: &[u8], keys: &StreamKeys) -> Vec<u8> {
+        let Opening::Encrypted { challenge, proof } = self else { return framed(response) };
+        let to = Message::Response(proof.proven.head.number);
+        handshake::encrypt(proof.proven.key(), keys.head(), challenge, to, response)
+    }
+
+    fn agreed(self) -> Option<Agreed> {
+        let Opening::Encrypted { challenge, proof } = self else { return None };
+        Some(Agreed { key: proof.proven.key().clone(), challenge })
+    }
 }
 
 /// Proof that a peer has a key.
@@ -195,7 +216,7 @@ pub(crate) struct Progress {
 pub(crate) async fn serve(
     mut stream: Connection,
     from: SocketAddr,
-    host: Host,
+    lasting: Arc<Streams>,
     keys: StreamKeys,
     requests: mpsc::Sender<Incoming>,
     losses: Arc<Losses>,
@@ -204,7 +225,8 @@ pub(crate) async fn serve(
     let deadline = Instant::now() + SERVE_LIMIT;
     let from = SocketAddr::new(from.ip().to_canonical(), from.port());
     let whole = async {
-        let opening = timeout(PROOF_LIMIT, open(&mut stream, &host, &keys, &progress)).await;
+        let opening =
+            timeout(PROOF_LIMIT, open(&mut stream, &lasting.host, &keys, &progress)).await;
         let opening = opening.unwrap_or(Err(Fault::Io(io::ErrorKind::TimedOut.into())))?;
         let message = match &opening {
             Opening::Plain { len } => {
@@ -217,18 +239,16 @@ pub(crate) async fn serve(
             }
         };
         progress.trusted.store(true, Ordering::Relaxed);
+        if let Some((verdict, admission)) = lasting.admit(&message.bytes) {
+            stream.write_all(&opening.wrap(&verdict, &keys)).await?;
+            let Some(admission) = admission else { return Ok(stream.shutdown().await?) };
+            return Ok(lasting.serve(stream, opening.agreed(), &message.bytes, admission)?);
+        }
         let (answer, answered) = oneshot::channel();
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
         requests.send(Incoming { from, message, answer }).await.map_err(|_| gone())?;
         let response = answered.await.map_err(|_| gone())?;
-        let response = match &opening {
-            Opening::Plain { .. } => framed(&response),
-            Opening::Encrypted { challenge, proof } => {
-                let to = Message::Response(proof.proven.head.number);
-                handshake::encrypt(proof.proven.key(), keys.head(), challenge, to, &response)
-            }
-        };
-        stream.write_all(&response).await?;
+        stream.write_all(&opening.wrap(&response, &keys)).await?;
         Ok(stream.shutdown().await?)
     };
     // A connection that is closed without a byte may be the health check of a load balancer.
@@ -300,6 +320,19 @@ pub(crate) async fn connect(to: SocketAddr, from: Option<IpAddr>) -> io::Result<
     TcpSocket::from_std_stream(socket.into()).connect(to).await
 }
 
+/// Sends small messages at once, and lets the system close the connection when the peer's host has
+/// been silent for 30 s.
+pub(crate) fn make_lasting(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let (socket, probes) = (SockRef::from(stream), TcpKeepalive::new().with_time(DEAD_AFTER / 2));
+    #[cfg(any(target_os = "linux", target_os = "macos", windows))]
+    let probes = probes.with_interval(DEAD_AFTER / 6).with_retries(3);
+    // Probes pause while data waits for its acknowledgement.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(DEAD_AFTER))?;
+    socket.set_tcp_keepalive(&probes)
+}
+
 /// A plaintext message with its length, ready for a single write.
 fn framed(message: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(LENGTH_BYTES + message.len());
@@ -331,3 +364,4 @@ const FIRST_READ_BYTES: usize = 16 * 1024;
 const SERVE_LIMIT: Duration = Duration::from_secs(10);
 /// Time from accepting a connection to the proof of a key, or to the length of a plaintext request.
 const PROOF_LIMIT: Duration = Duration::from_secs(2);
+const DEAD_AFTER: Duration = Duration::from_secs(30);

@@ -15,8 +15,9 @@
 use std::sync::Arc;
 
 use tidings_proto::NodeId;
+use zeroize::Zeroizing;
 
-use super::cipher::TAG_BYTES;
+use super::cipher::{Cipher, TAG_BYTES};
 use super::keyring::{KEY_ID_BYTES, Key, KeyId, Keyring};
 use super::packet::{Dropped, HEAD_BYTES, Head};
 
@@ -61,6 +62,24 @@ impl Challenge {
     /// The newest key that both ends have.
     pub(crate) fn shared_key<'a>(&self, ring: &'a Keyring) -> Option<&'a Arc<Key>> {
         ring.keys.iter().rev().find(|key| self.keys().any(|id| id == key.id))
+    }
+}
+
+/// What the two ends of an encrypted connection have agreed on.
+pub(crate) struct Agreed {
+    pub(crate) key: Arc<Key>,
+    pub(crate) challenge: Challenge,
+}
+
+impl Agreed {
+    /// The cipher for one direction of a lasting stream. The challenge and the opening each contain
+    /// random bytes, so one end alone makes sure that no other stream has the same key.
+    pub(crate) fn cipher(&self, direction: u8, opening: &[u8]) -> Cipher {
+        let mut hasher = blake3::Hasher::new_keyed(&self.key.streams);
+        // A challenge contains its own length.
+        hasher.update(&[direction]).update(&self.challenge.bytes).update(opening);
+        let key = Zeroizing::new(*hasher.finalize().as_bytes());
+        Cipher::new(&key).expect("a build that has a key has a cipher")
     }
 }
 
@@ -142,7 +161,7 @@ impl Proven {
         Some(message)
     }
 
-    pub(crate) fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &Arc<Key> {
         &self.key
     }
 }

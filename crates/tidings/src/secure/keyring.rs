@@ -57,6 +57,8 @@ impl fmt::Debug for KeyId {
 pub(crate) struct Key {
     pub(crate) id: KeyId,
     pub(crate) cipher: Cipher,
+    /// The keys of lasting streams are derived from this.
+    pub(super) streams: Zeroizing<[u8; KEY_BYTES]>,
 }
 
 impl Key {
@@ -68,7 +70,8 @@ impl Key {
         };
         let id = derive("tidings 2026 key id");
         let key = derive("tidings 2026 packet key");
-        Some(Key { id: KeyId([id[0], id[1], id[2]]), cipher: Cipher::new(&key)? })
+        let streams = derive("tidings 2026 stream key");
+        Some(Key { id: KeyId([id[0], id[1], id[2]]), cipher: Cipher::new(&key)?, streams })
     }
 }
 

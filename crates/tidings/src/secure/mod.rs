@@ -14,7 +14,7 @@
 //! encrypted a packet never sends plaintext again. The data directory remembers this across
 //! restarts; a node without one learns it from its seed.
 
-mod cipher;
+pub(crate) mod cipher;
 #[cfg(feature = "encryption")]
 pub(crate) mod cost;
 mod encoding;
@@ -65,7 +65,7 @@ pub(crate) struct StreamKeys {
     pub(crate) ring: Arc<Keyring>,
     /// Whether plaintext requests are sent and answered.
     pub(crate) plain: bool,
-    me: NodeId,
+    pub(crate) me: NodeId,
     numbers: Arc<AtomicU64>,
 }
 
@@ -73,6 +73,15 @@ impl StreamKeys {
     /// For the next message, which takes two numbers.
     pub(crate) fn head(&self) -> StreamHead {
         StreamHead { number: self.numbers.fetch_add(2, Ordering::Relaxed), sender: self.me }
+    }
+
+    /// Whether a connection may use this key, or plaintext if there is none.
+    pub(crate) fn allows(&self, key: Option<KeyId>) -> bool {
+        key.map_or(self.plain, |key| self.ring.find(key).is_some())
+    }
+
+    pub(crate) fn is_same(&self, other: &StreamKeys) -> bool {
+        Arc::ptr_eq(&self.ring, &other.ring) && (self.plain, self.me) == (other.plain, other.me)
     }
 }
 

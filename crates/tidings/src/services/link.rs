@@ -1,4 +1,4 @@
-//! Lets the tasks of this module reach their node without keeping it running.
+//! Lets the tasks of a node reach it without keeping it running.
 
 use tidings_proto::View;
 use tidings_proto::io::Command;
@@ -11,7 +11,7 @@ use crate::errors::{Error, Stopped};
 pub(crate) struct Link(pub(crate) mpsc::WeakSender<DriverRequest>);
 
 impl Link {
-    pub(super) async fn query<R: Send + 'static>(
+    pub(crate) async fn query<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View<'_>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
@@ -24,7 +24,7 @@ impl Link {
     }
 
     /// Hands a command to the node, and returns the future of its result.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         &self,
         command: Command,
     ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Stopped> {
@@ -33,7 +33,7 @@ impl Link {
         Ok(async { replied.await.map_err(|_| Error::Stopped)?.map(drop).map_err(Error::Refused) })
     }
 
-    async fn send_request(&self, order: DriverRequest) -> Result<(), Stopped> {
+    pub(crate) async fn send_request(&self, order: DriverRequest) -> Result<(), Stopped> {
         let driver_requests = self.0.upgrade().ok_or(Stopped)?;
         driver_requests.send(order).await.map_err(|_| Stopped)
     }

@@ -9,7 +9,7 @@ use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 
 use crate::disk::quota::SectorQuota;
-use crate::disk::{Closing, Disk, DiskEvent, Recovered};
+use crate::disk::{Closing, Disk, DiskEvent, Recovered, Remember};
 use crate::errors::DataDirFault;
 use crate::secure::LastKey;
 use crate::watch::locked;
@@ -30,6 +30,7 @@ pub(super) struct Files {
     replaces: Option<NodeId>,
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
     last_key: Option<LastKey>,
+    known: Option<Vec<u8>>,
     /// How often it was opened. Only the last user can free it.
     opened: u64,
     in_use: bool,
@@ -43,7 +44,8 @@ impl Files {
 
     fn recovered(&self, id: NodeId) -> Recovered {
         let pairs = self.pairs.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        Recovered { id, replaces: self.replaces, pairs, last_key: self.last_key }
+        let known = self.known.clone();
+        Recovered { id, replaces: self.replaces, pairs, last_key: self.last_key, known }
     }
 }
 
@@ -64,7 +66,8 @@ pub(super) fn open(
     let (recovered, opened) = (content.recovered(id), content.opened);
     drop(content);
     let (files, quota) = (Arc::clone(files), SectorQuota::default());
-    Ok((MemoryDisk { files, condition, quota, opened, queue: VecDeque::new() }, recovered))
+    let (queue, to_remember) = (VecDeque::new(), Vec::new());
+    Ok((MemoryDisk { files, condition, quota, opened, queue, to_remember }, recovered))
 }
 
 /// A data directory that a node has opened.
@@ -75,6 +78,7 @@ pub(crate) struct MemoryDisk {
     quota: SectorQuota,
     opened: u64,
     queue: VecDeque<Work>,
+    to_remember: Vec<Remember>,
 }
 
 #[derive(Debug)]
@@ -97,6 +101,10 @@ impl Disk for MemoryDisk {
         locked(&self.files).last_key = key;
     }
 
+    fn remember(&mut self, remember: Remember) {
+        self.to_remember.push(remember);
+    }
+
     /// Needs no waker: the driver asks again after each step that queues work, and the network wakes
     /// it when the condition changes.
     fn poll_event(&mut self, _: &mut Context<'_>) -> Poll<Option<DiskEvent>> {
@@ -112,6 +120,17 @@ impl Disk for MemoryDisk {
 impl MemoryDisk {
     fn work(&mut self) -> Poll<DiskEvent> {
         let condition = *locked(&self.condition);
+        if condition != Condition::Stalled {
+            for remember in self.to_remember.drain(..) {
+                remember.store(|content| {
+                    if condition == Condition::Full {
+                        return Err(std::io::ErrorKind::StorageFull.into());
+                    }
+                    locked(&self.files).known = Some(content);
+                    Ok(())
+                });
+            }
+        }
         let waits = |work: &Work| match work {
             Work::Renew { .. } => condition != Condition::Working,
             _ => condition == Condition::Stalled,

@@ -36,7 +36,7 @@ pub(crate) struct Machine {
 /// The node that runs on a machine.
 pub(super) struct Running {
     /// Differs for each start.
-    start: u64,
+    pub(super) start: u64,
     port: u16,
     /// The packets that are on their way to it, the next one first.
     inbox: BinaryHeap<Reverse<Packet>>,
@@ -46,6 +46,8 @@ pub(super) struct Running {
     /// Connections that it has not accepted yet.
     backlog: VecDeque<(Pipe, SocketAddr)>,
     waker: Option<Waker>,
+    /// Other tasks of the node that wait for the end of a pause.
+    pub(super) gated: Vec<Waker>,
     /// The task of the node, and the channel that its handles hold.
     task: Option<(AbortHandle, WeakSender<DriverRequest>)>,
 }
@@ -84,6 +86,7 @@ impl Machine {
             never,
             backlog: VecDeque::new(),
             waker: None,
+            gated: Vec::new(),
             task: None,
         });
         let datagrams = Datagrams { machine: self.clone(), start, port };
@@ -209,6 +212,11 @@ impl Running {
 
     pub(super) fn wake(&mut self) {
         self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn resume(&mut self) {
+        self.wake();
+        self.gated.drain(..).for_each(Waker::wake);
     }
 
     /// The task of the node wants to be woken.

@@ -28,6 +28,8 @@
 mod disk;
 pub(crate) mod machine;
 mod pipe;
+#[cfg(feature = "consensus")]
+mod voters;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -80,6 +82,8 @@ struct MachineState {
     running: Option<Running>,
     disks: BTreeMap<PathBuf, Arc<Mutex<Files>>>,
     disk_condition: Arc<Mutex<Condition>>,
+    #[cfg(feature = "consensus")]
+    voter_disks: BTreeMap<PathBuf, tidings_consensus::raft::MemoryDisk>,
 }
 
 impl Network {
@@ -169,7 +173,11 @@ impl Network {
     #[track_caller]
     pub fn erase_disk(&self, machine: &str) {
         self.crash(machine);
-        self.lock().named(machine).for_each(|machine| machine.disks.clear());
+        for machine in self.lock().named(machine) {
+            machine.disks.clear();
+            #[cfg(feature = "consensus")]
+            machine.voter_disks.clear();
+        }
     }
 
     /// Fills the disk of this machine until [`Network::repair_disk`]. A node with a data directory
@@ -206,7 +214,7 @@ impl Network {
     pub fn resume(&self, machine: &str) {
         for machine in self.lock().named(machine) {
             machine.paused = false;
-            machine.running.iter_mut().for_each(Running::wake);
+            machine.running.iter_mut().for_each(Running::resume);
         }
     }
 
@@ -233,6 +241,8 @@ impl Network {
     fn set_disk(&self, machine: &str, condition: Condition) {
         for machine in self.lock().named(machine) {
             *locked(&machine.disk_condition) = condition;
+            #[cfg(feature = "consensus")]
+            machine.update_voter_disks();
             machine.running.iter_mut().for_each(Running::wake);
         }
     }
@@ -254,6 +264,8 @@ impl MachineState {
     fn kill(&mut self) -> Option<Running> {
         self.paused = false;
         self.disks.values().for_each(|files| locked(files).free());
+        #[cfg(feature = "consensus")]
+        self.voter_disks.values().for_each(|disk| disk.crash());
         self.running.take()
     }
 }
@@ -270,6 +282,8 @@ impl State {
             running: None,
             disks: BTreeMap::new(),
             disk_condition: Arc::default(),
+            #[cfg(feature = "consensus")]
+            voter_disks: BTreeMap::new(),
         });
         at
     }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::machine::poll_at;
 use super::{Network, RETRANSMITTED_AFTER};
+use crate::host::ByteStream;
 use crate::watch::locked;
 
 /// One end of a connection.
@@ -62,6 +63,8 @@ impl Flow {
         }
     }
 }
+
+impl ByteStream for Pipe {}
 
 impl AsyncRead for Pipe {
     fn poll_read(

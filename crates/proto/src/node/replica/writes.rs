@@ -204,15 +204,27 @@ impl ReplicaCx<'_> {
             owner == self.env.id
                 || value.is_none() && !self.swim.table().find(owner).is_some_and(is_live)
         };
-        let may = match writes.iter().all(allowed) {
-            true => self.may_accept(SERVICES, &writes),
-            false => Err(CommandError::Reserved { keyspace: SERVICES.to_owned() }),
+        let is_allowed = writes.iter().all(allowed);
+        self.write_reserved(command, SERVICES, writes, is_allowed);
+    }
+
+    /// Writes plain values to a keyspace that is closed to users.
+    pub(crate) fn write_reserved(
+        &mut self,
+        command: CommandId,
+        keyspace: &str,
+        writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+        is_allowed: bool,
+    ) {
+        let may = match is_allowed {
+            true => self.may_accept(keyspace, &writes),
+            false => Err(CommandError::Reserved { keyspace: keyspace.to_owned() }),
         };
         if let Err(error) = may {
             self.count_refusal(&error);
             return self.env.reply(command, Err(error));
         }
-        let entries = self.number(SERVICES, writes, None);
+        let entries = self.number(keyspace, writes, None);
         self.make_durable(command, entries, None);
     }
 

@@ -1,0 +1,97 @@
+//! The part of consensus that runs in the node's loop. It passes on the records of logs, keeps
+//! gossip writes away from strong prefixes, and ends the tasks of consensus when the loop ends.
+
+use std::sync::{Arc, OnceLock};
+
+use tidings_consensus::Consensus;
+use tidings_consensus::raft::{Gate, Tasks};
+use tidings_consensus::service::Place;
+use tidings_proto::base::operation::Operation;
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_proto::io::{Command, CommandError, Event};
+
+use crate::host::Host;
+
+/// The loop's side.
+pub(crate) struct Attachment {
+    pub(crate) shared: Arc<Attached>,
+}
+
+/// What the loop shares with the handles of the node.
+pub(crate) struct Attached {
+    tasks: Tasks,
+    /// Empty until consensus has started. No program has a handle before that.
+    consensus: OnceLock<Consensus>,
+}
+
+impl Attachment {
+    /// Derives its seed from that of the core. Drawing one would change the runs on a test network.
+    pub(crate) fn new(host: &Host, core_seed: &[u8; 32]) -> Attachment {
+        let seed = blake3::derive_key("tidings 2026 consensus seed", core_seed);
+        let shared = Attached { tasks: Tasks::new(seed, gate(host)), consensus: OnceLock::new() };
+        Attachment { shared: Arc::new(shared) }
+    }
+
+    /// Refuses to set one of Consul's keys under a strong prefix. The loop calls this right before
+    /// the core takes the write, so no write that passes is accepted after a later query.
+    pub(crate) fn check(&self, command: &Command) -> Result<(), CommandError> {
+        let refuse = |key: &Vec<u8>| match self.is_strong(key) {
+            true => Err(CommandError::StrongKey { key: key.clone() }),
+            false => Ok(()),
+        };
+        match command {
+            Command::Write { keyspace, writes } | Command::WriteWith { keyspace, writes, .. }
+                if keyspace == DEFAULT_KEYSPACE =>
+            {
+                writes.iter().filter(|(_, value)| value.is_some()).try_for_each(|it| refuse(&it.0))
+            }
+            Command::Update { keyspace, key, operation, .. }
+                if keyspace == DEFAULT_KEYSPACE && *operation != Operation::Clear =>
+            {
+                refuse(key)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn note(&mut self, event: &Event) {
+        let Event::Key { keyspace, value: Some(value), .. } = event else { return };
+        if **keyspace == *LOGS
+            && let Some(consensus) = self.shared.get()
+        {
+            consensus.learn(value);
+        }
+    }
+
+    fn is_strong(&self, key: &[u8]) -> bool {
+        self.shared.get().is_some_and(|consensus| consensus.place(key, false) != Place::Gossip)
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        self.shared.tasks.end();
+    }
+}
+
+impl Attached {
+    pub(super) fn tasks(&self) -> Tasks {
+        self.tasks.clone()
+    }
+
+    pub(super) fn get(&self) -> Option<&Consensus> {
+        self.consensus.get()
+    }
+
+    pub(super) fn set(&self, consensus: Consensus) {
+        assert!(self.consensus.set(consensus).is_ok(), "a node starts once");
+    }
+}
+
+fn gate(host: &Host) -> Option<Gate> {
+    match host {
+        Host::Real { .. } => None,
+        #[cfg(feature = "testing")]
+        Host::Virtual(machine) => Some(machine.gate()),
+    }
+}

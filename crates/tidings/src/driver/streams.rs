@@ -1,0 +1,151 @@
+//! The loop's work for connections: it accepts them, and passes on requests and responses.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tidings_proto::io::{Input, RequestError, RequestId};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::Driver;
+use crate::net::lasting::Streams;
+use crate::net::stream::{self, Incoming, Received};
+use crate::questions::{self, Question};
+use crate::secure::packet::Dropped;
+
+/// Closes the lasting streams when the loop ends, even if its task is cancelled.
+pub(super) struct Lasting(pub(super) Arc<Streams>);
+
+impl Drop for Lasting {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+impl Driver {
+    pub(crate) fn streams(&self) -> Arc<Streams> {
+        self.lasting.0.clone()
+    }
+
+    pub(super) fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut busy = !self.withheld.is_empty();
+        for (id, to) in std::mem::take(&mut self.withheld) {
+            self.find_address_for(to);
+            self.feed(Input::Response { id, result: Err(RequestError::Broken) });
+        }
+        for _ in 0..STREAMS_PER_TURN {
+            let Poll::Ready(Some(done)) = self.requests.poll_join_next(cx) else { break };
+            busy = true;
+            let Ok((id, result)) = done else { continue };
+            match &result {
+                Ok(Received { fresh, encrypts, .. }) => {
+                    fresh.iter().for_each(|fresh| self.security.correct(*fresh));
+                    encrypts.iter().for_each(|key| self.security.follow(*key));
+                }
+                Err(unanswered) => {
+                    unanswered.refused.iter().for_each(|(why, peer)| self.on_refused(*why, *peer));
+                }
+            }
+            let result = result.as_ref().map(|received| &received.bytes[..]).map_err(|e| e.why);
+            self.feed(Input::Response { id, result });
+        }
+        busy
+    }
+
+    pub(super) fn poll_incoming(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut busy = false;
+        for _ in 0..STREAMS_PER_TURN {
+            let Poll::Ready(Some(incoming)) = self.incoming.poll_recv(cx) else { break };
+            busy = true;
+            let Some(incoming) = self.route_question(incoming) else { continue };
+            let id = RequestId(self.number());
+            if self.answers.len() >= ANSWERS_MAX {
+                self.answers.retain(|_, answer| !answer.is_closed());
+            }
+            self.answers.insert(id, incoming.answer);
+            let Incoming { from, message: Received { bytes, fresh, .. }, .. } = incoming;
+            if let Some(fresh) = fresh {
+                self.security.correct(fresh);
+            }
+            self.find_address_for(from);
+            self.feed(Input::Request { from, sender: None, id, bytes: &bytes });
+        }
+        busy
+    }
+
+    /// Gives a question to the program; returns requests to the core.
+    fn route_question(&self, incoming: Incoming) -> Option<Incoming> {
+        let cluster = &self.core.view().settings().cluster;
+        let Some(text) = questions::open(&incoming.message.bytes, cluster) else {
+            return Some(incoming);
+        };
+        let Incoming { from, answer, .. } = incoming;
+        // If the program does not take questions, the connection closes without an answer.
+        let _ = self.questions.try_send(Question { from, text, answer });
+        None
+    }
+
+    pub(super) fn ask(
+        &mut self,
+        to: SocketAddr,
+        text: &[u8],
+        limit: Duration,
+        reply: oneshot::Sender<Vec<u8>>,
+    ) {
+        while self.asking.try_join_next().is_some() {}
+        let cluster = &self.core.view().settings().cluster;
+        let message = questions::seal(text, cluster, self.identity.id);
+        let (host, keys) = (self.host.clone(), self.security.streams.clone());
+        self.asking.spawn(async move {
+            if let Ok(answer) = stream::exchange(&host, to, message, keys, limit).await {
+                let _ = reply.send(answer.bytes); // the caller gave up
+            }
+        });
+    }
+
+    /// Accepts at most one connection. Its peer has proven nothing yet and costs as much as many
+    /// datagrams, so a flood of connections must not delay them.
+    pub(super) fn poll_accept(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut busy = false;
+        for _ in 0..STREAMS_PER_TURN {
+            let Poll::Ready(dropped) = self.connections.poll_ended(cx) else { break };
+            busy = true;
+            if let Some((why, from)) = dropped {
+                self.on_dropped(why, from);
+            }
+        }
+        if self.accept_after.is_some_and(|at| at > Instant::now()) {
+            return busy;
+        }
+        self.accept_after = None;
+        if !self.connections.has_capacity() {
+            return busy;
+        }
+        match self.listener.poll_accept(cx) {
+            Poll::Pending => return busy,
+            Poll::Ready(Ok((stream, from))) => {
+                let (incoming_tx, losses) = (self.incoming_tx.clone(), self.losses.clone());
+                let (lasting, keys) = (self.lasting.0.clone(), self.security.streams.clone());
+                let replaced = self.connections.add(from, |progress| {
+                    stream::serve(stream, from, lasting, keys, incoming_tx, losses, progress)
+                });
+                if let Some(from) = replaced {
+                    self.on_dropped(Dropped::Unproven, from);
+                }
+            }
+            Poll::Ready(Err(e)) => {
+                tracing::warn!("cannot accept a connection: {e}");
+                self.accept_after = Some(Instant::now() + ACCEPT_PAUSE);
+            }
+        }
+        true
+    }
+}
+
+/// Responses that connections still wait for. If there are more, those whose connection is closed
+/// are dropped.
+const ANSWERS_MAX: usize = 2 * stream::CONNECTIONS_MAX;
+const STREAMS_PER_TURN: usize = 16;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,93 @@
+//! The sender and the receiver of a lasting stream. An error in one closes both.
+
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::ReadBuf;
+use tokio::time::timeout;
+
+use super::framing::{Codec, Decoder, Encoder};
+use super::socket::Socket;
+
+pub(crate) struct Sender {
+    socket: Arc<Socket>,
+    encoder: Encoder,
+    /// A call has begun to write and has not finished, so a message may be cut off.
+    writing: bool,
+}
+
+pub(crate) struct Receiver {
+    socket: Arc<Socket>,
+    decoder: Decoder,
+}
+
+pub(super) fn split(socket: Arc<Socket>, Codec { encoder, decoder }: Codec) -> (Sender, Receiver) {
+    (Sender { socket: socket.clone(), encoder, writing: false }, Receiver { socket, decoder })
+}
+
+impl Sender {
+    /// Sends all messages with one write, if the system takes that much. After a cancelled call,
+    /// the next one fails.
+    pub(crate) async fn send(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {
+        if std::mem::replace(&mut self.writing, true) {
+            self.socket.close();
+        }
+        self.write(messages).await.inspect_err(|_| self.socket.close())?;
+        self.writing = false;
+        Ok(())
+    }
+
+    async fn write(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {
+        let bytes = self.encoder.encode(messages)?;
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            match poll_fn(|cx| self.socket.poll_write(cx, rest)).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => rest = &rest[written..],
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Receiver {
+    /// The next message. The end of the stream is an error, because nothing proves who ended it. A
+    /// cancelled call loses nothing.
+    pub(crate) async fn receive(&mut self) -> io::Result<Vec<u8>> {
+        self.read().await.inspect_err(|_| self.socket.close())
+    }
+
+    async fn read(&mut self) -> io::Result<Vec<u8>> {
+        // What was buffered under a key that is removed by now must not be delivered.
+        self.socket.check_open()?;
+        loop {
+            if let Some(message) = self.decoder.next()? {
+                return Ok(message);
+            }
+            let is_idle = self.decoder.is_empty();
+            let filled = poll_fn(|cx| self.poll_fill(cx));
+            if is_idle { filled.await? } else { timeout(STALL_LIMIT, filled).await?? }
+        }
+    }
+
+    /// Reads all that has arrived with one system call. The buffer is on the stack, so that waiting
+    /// costs no memory.
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        ready!(self.socket.poll_read(cx, &mut buffer))?;
+        if buffer.filled().is_empty() {
+            return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+        }
+        self.decoder.extend(buffer.filled());
+        Poll::Ready(Ok(()))
+    }
+}
+
+const READ_BYTES: usize = 64 * 1024;
+/// A peer that stops for this long in the middle of a message loses its stream.
+pub(super) const STALL_LIMIT: Duration = Duration::from_secs(30);
