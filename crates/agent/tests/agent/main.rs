@@ -58,3 +58,4 @@ mod tls;
 mod typed;
 mod validate;
 mod values;
+mod voters;
