@@ -72,6 +72,11 @@ pub(crate) enum Command {
     /// Read and write replicated keys.
     #[command(subcommand)]
     Kv(kv::Kv),
+    /// Run a command while holding a lock, and stop it if the lock is lost.
+    Lock(super::lock::Flags),
+    /// The processes that `lock` starts for itself.
+    #[command(subcommand, hide = true)]
+    LockHelper(super::lock::helpers::Helper),
     /// Back up keys and flags to a file, and restore them.
     #[command(subcommand)]
     Snapshot(backup::Snapshot),

@@ -32,7 +32,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
         "Data",
         "tidings kv put greeting hello",
-        &["kv", "keyspace", "flag", "snapshot", "event", "aggregate", "trace"],
+        &["kv", "lock", "keyspace", "flag", "snapshot", "event", "aggregate", "trace"],
     ),
     ("Study", "tidings plan --nodes 1000", &["plan", "advise", "sim"]),
 ];

@@ -23,6 +23,7 @@ mod kv;
 #[cfg(feature = "lab")]
 mod lab;
 mod leave;
+mod lock;
 mod manual;
 mod members;
 mod monitor;
@@ -75,6 +76,8 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Keys(flags) => keys::run(&agent?, &flags),
         Command::Keyspace(command) => keyspace::run(&agent?, command),
         Command::Kv(flags) => kv::run(&agent?, flags),
+        Command::Lock(flags) => lock::run(&agent?, &flags),
+        Command::LockHelper(helper) => lock::helpers::run(&helper),
         Command::Snapshot(command) => backup::run(&agent?, command),
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),
