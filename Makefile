@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -14,6 +14,11 @@ demo:                       ## five agents on loopback: a key spreads, a node di
 	@test -e target/debug/tidings || echo "The first build takes about a minute on two cores."
 	$(CARGO) build --locked --no-default-features -p tidings-agent --features tokio/rt-multi-thread,tokio/test-util
 	./target/debug/tidings demo
+
+demo-locks:                 ## three voters and three contenders: a lock outlives the leader and passes on
+	@echo "The first build with consensus takes some minutes on two cores."
+	$(CARGO) build --locked --no-default-features -p tidings-agent --features consensus,tokio/rt-multi-thread,tokio/test-util
+	./target/debug/tidings demo --locks
 
 build:                      ## the optimised binary with all commands: target/release/tidings
 	$(CARGO) build --release --locked -p tidings-agent
@@ -120,6 +125,9 @@ bench-core:                 ## compares the hot path with foca
 
 bench-discovery: build      ## lookups beside a real Consul, registrations and parked requests; ONLY=rates for a part
 	./bench/discovery/run $(or $(ONLY),--page docs/results/discovery.md)
+
+bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd; QUICK=1 only tries it
+	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus.md)
 
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md
