@@ -217,10 +217,10 @@ impl Handle {
     }
 
     fn release(&self) {
-        if self.disk.flush(&self.user) {
-            let stalled = locked(&self.disk.0).release();
-            drop(stalled);
-        }
+        let mut device = locked(&self.disk.0);
+        let unflushed = device.is_used_by(&self.user).then(|| device.release());
+        drop(device);
+        drop(unflushed);
     }
 }
 
@@ -259,6 +259,7 @@ impl Disk for Handle {
     }
 
     fn close(&self) -> Later<'static, ()> {
+        self.disk.flush(&self.user);
         self.release();
         Box::pin(ready(()))
     }
