@@ -12,7 +12,8 @@ use std::net::TcpStream;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
 
-use self::client::{address_of, over_tcp, over_udp, query};
+pub(crate) use self::client::address_of;
+use self::client::{over_tcp, over_udp, query};
 use crate::support::{Agent, eventually};
 
 /// An agent that answers DNS, and the address for queries.
@@ -26,7 +27,7 @@ fn ask(addr: &str, name: &str, kind: RecordType) -> Message {
     over_udp(addr.parse().unwrap(), &query(name, kind, None))
 }
 
-fn answers(addr: &str, name: &str, kind: RecordType) -> Vec<String> {
+pub(crate) fn answers(addr: &str, name: &str, kind: RecordType) -> Vec<String> {
     let reply = ask(addr, name, kind);
     reply.answers.iter().map(|record| record.data.to_string()).collect()
 }

@@ -43,7 +43,7 @@ async fn transact(
     body: Body,
 ) -> Result<Response, ApiError> {
     let operations = txn::parse(&body_within(body, BODY_BYTES_MAX, "transaction").await?)?;
-    let only_reads = operations.iter().all(only_reads);
+    let only_reads = !operations.iter().any(Operation::writes);
     if !only_reads {
         guard::check_write(&app, &head)?;
     }
@@ -89,7 +89,7 @@ fn rolled_back(all: &[Operation], failed: &[Failed], pretty: bool) -> Result<Res
 /// In Consul's words, because programs have nothing else by which to tell failures apart.
 fn explain(operation: &Operation, why: &Failure) -> String {
     use Operation::*;
-    let key = format!("key {:?}", String::from_utf8_lossy(scope(operation).0));
+    let key = format!("key {:?}", String::from_utf8_lossy(operation.key()));
     match (operation, why) {
         (Cas { .. }, _) => format!("failed to set {key}, index is stale"),
         (DeleteCas { .. }, _) => format!("failed to delete {key}, index is stale"),
@@ -122,17 +122,5 @@ fn explain(operation: &Operation, why: &Failure) -> String {
 
 /// The key of an operation, and whether it is a prefix.
 fn scope(operation: &Operation) -> (&[u8], bool) {
-    use Operation::*;
-    match operation {
-        GetTree { prefix } | DeleteTree { prefix } => (prefix, true),
-        Set { key, .. } | Cas { key, .. } | Lock { key, .. } | Unlock { key, .. } => (key, false),
-        Get { key } | GetOrEmpty { key } | Delete { key } | DeleteCas { key, .. } => (key, false),
-        CheckIndex { key, .. } | CheckSession { key, .. } | CheckNotExists { key } => (key, false),
-    }
-}
-
-fn only_reads(operation: &Operation) -> bool {
-    use Operation::*;
-    matches!(operation, Get { .. } | GetOrEmpty { .. } | GetTree { .. })
-        || matches!(operation, CheckIndex { .. } | CheckSession { .. } | CheckNotExists { .. })
+    (operation.key(), matches!(operation, Operation::GetTree { .. } | Operation::DeleteTree { .. }))
 }

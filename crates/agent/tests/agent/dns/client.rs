@@ -58,7 +58,7 @@ impl Server {
     }
 }
 
-pub(super) fn address_of(agent: &Agent) -> String {
+pub(crate) fn address_of(agent: &Agent) -> String {
     let line = eventually("the agent answers DNS", || {
         agent.log().lines().find(|line| line.contains("dns=")).map(str::to_owned)
     });

@@ -3,6 +3,8 @@
 
 mod json;
 pub(crate) mod session;
+#[cfg(test)]
+mod tests;
 pub(crate) mod txn;
 
 #[derive(Debug, PartialEq, Eq)]

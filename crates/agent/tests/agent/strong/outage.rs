@@ -1,0 +1,90 @@
+//! Tests what clients get without a quorum, without voters, and without a log.
+
+use hickory_proto::rr::RecordType;
+use serde_json::json;
+
+use super::*;
+use crate::dns;
+use crate::support::{eventually, free_address};
+
+/// Every kind of strong request that needs a quorum.
+fn strong_requests(id: &str) -> Vec<(&'static str, String, &'static str)> {
+    vec![
+        ("GET", "/v1/kv/s/k".into(), ""),
+        ("GET", "/v1/kv/?recurse&consistent".into(), ""),
+        ("PUT", "/v1/kv/s/new".into(), "v"),
+        ("PUT", format!("/v1/kv/s/new?acquire={id}"), "v"),
+        ("DELETE", "/v1/kv/?recurse".into(), ""),
+        ("PUT", "/v1/txn".into(), r#"[{"KV":{"Verb":"get","Key":"s/k"}}]"#),
+        ("PUT", "/v1/session/create".into(), ""),
+        ("PUT", format!("/v1/session/renew/{id}"), ""),
+        ("GET", "/v1/session/list".into(), ""),
+    ]
+}
+
+/// Sends the requests together, because each may wait for a leader first.
+fn assert_all_fail(agent: &Agent, requests: &[(&str, String, &str)], words: &str) {
+    std::thread::scope(|threads| {
+        for (method, path, body) in requests {
+            threads.spawn(move || {
+                assert_refused(agent.request(method, path, body.as_bytes()), 500, words)
+            });
+        }
+    });
+}
+
+#[test]
+fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
+    let mut voters = Voters::found(3, &["--strong", "s/"]);
+    let x = voters.join("x", &[]);
+    eventually("the write succeeds", || (x.put("/v1/kv/s/k", b"v").status == 200).then_some(()));
+    assert!(change(&x, "PUT", "plain", "v"));
+    let stale = |agent: &Agent| agent.get("/v1/kv/s/k?stale&raw").text();
+    eventually("the survivor has the key", || (stale(&voters.agents[0]) == "v").then_some(()));
+    let parked = Parked::at(&x, "/v1/kv/s/k");
+    voters.agents[1..].iter_mut().for_each(Agent::kill);
+
+    assert_refused(parked.answer(), 500, "no quorum");
+    for agent in [&x, &voters.agents[0]] {
+        assert_all_fail(agent, &strong_requests(NOBODY), r#""b", "c""#);
+    }
+    eventually("the survivor answers", || (stale(&x) == "v").then_some(()));
+    assert_eq!(get(&x, "/v1/kv/?keys").json(), json!(["plain", "s/k"]));
+
+    voters.restart(1);
+    eventually("the quorum is back", || (x.put("/v1/kv/s/k", b"w").status == 200).then_some(()));
+}
+
+#[test]
+fn with_all_voters_dead_discovery_and_ordinary_keys_work() {
+    let mut voters = Voters::found(3, &["--strong", "s/"]);
+    let (x, y) = (voters.join("x", &[]), voters.join("y", &["--dns", "127.0.0.1:0"]));
+    voters.agents.iter_mut().for_each(Agent::kill);
+
+    let web = br#"{"Name": "web", "Port": 8080, "Address": "10.1.2.3"}"#;
+    assert_eq!(x.put("/v1/agent/service/register", web).status, 200);
+    assert_eq!(x.put("/v1/kv/app/k", b"v").text(), "true");
+    eventually("the other agent finds the service and the key", || {
+        let found = y.get("/v1/health/service/web?passing").json()[0]["Node"]["Node"] == "x";
+        (found && y.get("/v1/kv/app/k?raw").text() == "v").then_some(())
+    });
+    assert_eq!(
+        dns::answers(&dns::address_of(&y), "web.service.consul.", RecordType::A),
+        ["10.1.2.3"]
+    );
+    assert_eq!(y.get("/v1/kv/app/?keys").json(), json!(["app/k"]));
+    assert_eq!(y.get("/v1/status/leader").status, 200);
+
+    // A listing without the strong keys would make them look deleted.
+    let mut requests = strong_requests(NOBODY);
+    requests.extend(["s/k?stale", "?keys"].map(|key| ("GET", format!("/v1/kv/{key}"), "")));
+    assert_all_fail(&y, &requests, r#""a", "b", "c""#);
+    assert_eq!(y.get("/v1/kv/app/k").status, 200, "the spanning delete has stopped");
+}
+
+#[test]
+fn an_agent_that_reaches_nobody_serves_no_configured_prefix_from_gossip() {
+    let alone = Agent::start("x", &["--strong", "s/", "--join", &free_address()]);
+    assert_eq!(alone.get("/v1/kv/plain").status, 503);
+    assert_all_fail(&alone, &strong_requests(NOBODY), "tidings consensus init");
+}
