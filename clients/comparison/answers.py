@@ -10,7 +10,7 @@ Answer = dict[str, Any]
 ABSENT: Any = object()
 INDEXES = {"CreateIndex", "ModifyIndex", "LTime"}
 # Only the type of these fields is compared.
-ARBITRARY = {"ContentHash", "Vec", "Error", "Adjustment", "Height"}
+ARBITRARY = {"ContentHash", "Vec", "Error", "Adjustment", "Height", "What"}
 # The fields that tell the elements of a list apart.
 NAMES = ["Node", "Service", "ServiceID", "CheckID", "Key", "Name", "Datacenter"]
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

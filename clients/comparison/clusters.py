@@ -116,6 +116,16 @@ class Consul(Cluster):
 class Tidings(Cluster):
     system = "tidings"
 
+    def start(self, topic: str) -> None:
+        """If the agents can be voters, the first one keeps the log."""
+        super().start(topic)
+        if tomllib.loads(self.settings).get("voter"):
+            first, second = self.nodes.values()
+            address, voters = f"127.0.0.1:{first.http}", {"voters": [first.name]}
+            init = "/v1/tidings/consensus/init"
+            wait("the log is founded", lambda: request(address, "PUT", init, voters)[0] != 500)
+            wait("both agents reach the log", lambda: second.get("/v1/session/list") == [])
+
     def command(self, node: Node) -> list[str]:
         file = node.directory / "agent.toml"
         file.write_text(self.settings)

@@ -7,7 +7,7 @@ from pathlib import Path
 CASES = Path(__file__).parent / "cases"
 METHODS = {"GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS"}
 VERBS = METHODS | {"watch", "dig", "consul", "file", "kill", "settings", "everywhere"}
-OPTION = re.compile(r"(header|until|during|repeat|only|differs|index): (.*)")
+OPTION = re.compile(r"(header|until|during|repeat|only|differs|index|keep): (.*)")
 
 
 @dataclass(eq=False)
@@ -34,6 +34,7 @@ class Step:
     repeat: int = 1
     only: str | None = None
     index: str | None = None
+    keep: str | None = None
     allowances: list[Allowance] = field(default_factory=list)
 
 
@@ -79,6 +80,8 @@ def set_option(step: Step, place: str, name: str, value: str) -> None:
             step.only = value
         case "index":
             step.index = value
+        case "keep":
+            step.keep = value
         case "differs":
             title, _, pattern = value.partition(": ")
             # Only `*` is special, because the differences are full of brackets and dots.

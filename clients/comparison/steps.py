@@ -55,7 +55,7 @@ class Runner:
         while True:
             for number in range(1, step.repeat + 1):
                 self.variables["$N"] = str(number)
-                answer: Answer = normalise(self.once(step, node), self.known)
+                answer: Answer = normalise(self.keep(step, self.once(step, node)), self.known)
             if step.until is None or re.search(step.until, json.dumps(answer)):
                 break
             if time.monotonic() > deadline:
@@ -67,11 +67,22 @@ class Runner:
         if step.rest.startswith("/v1/catalog/services") and answer["status"] == 200:
             # Consul lists the tags in random order.
             answer["body"] = {name: sorted(tags) for name, tags in answer["body"].items()}
-        if "near=" in step.rest and answer["status"] == 200:
-            answer["body"].sort(key=name_of)  # the order depends on measured round trips
+        if re.search("near=|^/v1/session/(list|node)", step.rest) and answer["status"] == 200:
+            answer["body"].sort(key=name_of)  # the order depends on round trips or random IDs
         if step.only:
             answer["count"] = len(answer.get("answer", []))
             return {name: answer.get(name) for name in ["status", *step.only.split()]}
+        return answer
+
+    def keep(self, step: Step, answer: Answer) -> Answer:
+        """Gives a name to the ID of a new session, or to the index of a key."""
+        if step.keep:
+            if answer["status"] != 200:
+                raise SystemExit(f"{self.cluster.system} has answered {answer['status']}")
+            if isinstance(body := answer["body"], dict):
+                self.variables[step.keep], self.known[body["ID"]] = body["ID"], step.keep
+            else:
+                self.variables[step.keep] = str(body[0]["ModifyIndex"])
         return answer
 
     def once(self, step: Step, node: Node) -> Answer:

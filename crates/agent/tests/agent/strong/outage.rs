@@ -75,6 +75,7 @@ fn with_all_voters_dead_discovery_and_ordinary_keys_work() {
     assert_eq!(y.get("/v1/kv/app/?keys").json(), json!(["app/k"]));
     assert_eq!(y.get("/v1/status/leader").status, 200);
 
+    assert_refused(y.get("/v1/kv/s/k"), 500, "no quorum");
     // A listing without the strong keys would make them look deleted.
     let mut requests = strong_requests(NOBODY);
     requests.extend(["s/k?stale", "?keys"].map(|key| ("GET", format!("/v1/kv/{key}"), "")));
