@@ -3,6 +3,8 @@
 mod message;
 mod receiving;
 mod sending;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

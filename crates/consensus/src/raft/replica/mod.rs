@@ -1,6 +1,10 @@
 //! A running member of the Raft group.
 
+#[cfg(test)]
+mod rig;
 mod status;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
