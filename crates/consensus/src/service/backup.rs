@@ -36,3 +36,44 @@ pub(super) fn decode(file: &[u8]) -> Result<(Founding, State), Error> {
 
 const MAGIC: &[u8] = b"tidings consensus backup\n";
 const VERSION: u8 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Command, LogId, Operation};
+
+    fn sample() -> (Founding, State) {
+        let (mut state, prefix) = (State::new(100), Bytes::from(&b"a/"[..]));
+        let set = Operation::Set { key: b"a/k"[..].into(), value: b"v"[..].into(), flags: 7 };
+        let commands = [
+            Command::ClosePrefix { prefix: prefix.clone() },
+            Command::OpenPrefix { prefix, withhold: None },
+            Command::Transact(vec![set]),
+        ];
+        for (position, command) in (1..).zip(&commands) {
+            state.apply(position, 1, Some(command)).unwrap();
+        }
+        (Founding { log: LogId(5), base: 100, voters: Vec::new(), predecessors: Vec::new() }, state)
+    }
+
+    #[test]
+    fn a_backup_of_format_1_opens() {
+        let (founding, state) = sample();
+        let (opened, content) = decode(include_bytes!("format-1.backup")).unwrap();
+        assert_eq!((opened, content.all_entries()), (founding, state.all_entries()));
+        assert_eq!(content.index(), 103);
+    }
+
+    #[test]
+    fn every_cut_and_every_flipped_bit_is_refused() {
+        let (founding, state) = sample();
+        let file = encode(founding, state)();
+        assert!(decode(&file).is_ok());
+        for bit in 0..file.len() * 8 {
+            let mut damaged = file.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(matches!(decode(&damaged), Err(Error::Invalid { .. })), "bit {bit}");
+            assert!(matches!(decode(&file[..bit / 8]), Err(Error::Invalid { .. })), "bit {bit}");
+        }
+    }
+}

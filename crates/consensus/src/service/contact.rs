@@ -61,11 +61,16 @@ impl Contact {
         locked(&self.state).leader.take_if(|(known, _)| known == leader);
     }
 
-    /// Completes when a leader other than this one is confirmed.
+    /// Completes when a leader of a later term, or of a later log, is confirmed.
     pub(super) async fn replaced(&self, leader: &Leader) {
+        let began = Instant::now();
+        let is_later = |(known, heard): &(Leader, Instant)| match known.log == leader.log {
+            true => known.term > leader.term,
+            false => *heard > began,
+        };
         loop {
             let found = self.found.notified();
-            if locked(&self.state).leader.as_ref().is_some_and(|(known, _)| known != leader) {
+            if locked(&self.state).leader.as_ref().is_some_and(is_later) {
                 return;
             }
             found.await;
@@ -93,8 +98,9 @@ impl Shared {
     /// The leader, if it has answered lately. A write to one that is long gone would have an unknown
     /// outcome.
     pub(super) fn recent_leader(&self) -> Option<Leader> {
+        let log = self.knowledge.directory()?.founding.log;
         let state = locked(&self.contact.state);
-        let (leader, heard) = state.leader.as_ref()?;
+        let (leader, heard) = state.leader.as_ref().filter(|(leader, _)| leader.log == log)?;
         (heard.elapsed() < self.beats(2 * CONTACT_BEATS)).then(|| leader.clone())
     }
 

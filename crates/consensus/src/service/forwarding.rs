@@ -64,7 +64,11 @@ impl Shared {
                 Ok(Err(Refusal::Error(error))) => return Err(error),
                 Ok(Err(Refusal::NotLeader | Refusal::NotVoter))
                 | Err(Lost::NotSent | Lost::Unsupported) => self.try_another(&leader).await,
-                Ok(Ok(_) | Err(Refusal::Unknown)) | Err(Lost::Sent) => {
+                Ok(Ok(_) | Err(Refusal::Unknown)) => {
+                    self.contact.forget(&leader);
+                    return Err(Error::OutcomeUnknown { silent: Vec::new() });
+                }
+                Err(Lost::Sent) => {
                     self.contact.forget(&leader);
                     return Err(self.outcome_unknown(&leader, began));
                 }
@@ -148,15 +152,10 @@ impl Shared {
             _ => Duration::ZERO,
         };
         let request = Request::Leader { log: leader.log, task };
-        let replaced = async {
-            // This node may lead already while its contact still names an earlier leader.
-            sleep(self.beats(DOUBT_BEATS)).await;
-            self.contact.replaced(leader).await;
-        };
         let reply = tokio::select! {
             biased;
             reply = self.ask(&leader.name, request, wait + self.beats(COPY_BEATS)) => reply,
-            () = replaced => return None,
+            () = self.contact.replaced(leader) => return None,
         };
         match reply {
             Ok(Ok(answer)) => {

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::messages::{Kind, Reply, Request};
-use crate::cluster::{Cluster, Lane, Receiver, Sender};
+use crate::cluster::{Lane, Later, Receiver, Sender, Stream};
 use crate::codec::Wire;
 use crate::limits::STATE_BYTES_MAX;
 use crate::machine::locked;
@@ -18,11 +18,15 @@ use crate::raft::Tasks;
 
 #[derive(Clone)]
 pub(super) struct Links {
-    cluster: Arc<dyn Cluster>,
+    connect: Connect,
     tasks: Tasks,
     heartbeat: Duration,
     open: Arc<Mutex<BTreeMap<(String, Lane), Arc<Link>>>>,
 }
+
+/// Opens a stream to the member with this name.
+pub(super) type Connect =
+    Arc<dyn Fn(String, Lane) -> Later<'static, io::Result<Stream>> + Send + Sync>;
 
 /// A call that waits for its reply. Dropping it cancels it.
 pub(super) struct Call {
@@ -67,8 +71,8 @@ struct Waiting {
 }
 
 impl Links {
-    pub(super) fn new(cluster: Arc<dyn Cluster>, tasks: Tasks, heartbeat: Duration) -> Links {
-        Links { cluster, tasks, heartbeat, open: Arc::default() }
+    pub(super) fn new(connect: Connect, tasks: Tasks, heartbeat: Duration) -> Links {
+        Links { connect, tasks, heartbeat, open: Arc::default() }
     }
 
     pub(super) fn call(&self, name: &str, lane: Lane, request: &Request) -> Call {
@@ -100,7 +104,7 @@ impl Links {
     }
 
     async fn run(self, name: String, link: Arc<Link>) {
-        let connecting = self.cluster.connect(&name, link.lane);
+        let connecting = (self.connect)(name.clone(), link.lane);
         let error = match timeout(self.heartbeat * CONNECT_BEATS, connecting).await {
             Err(_) => io::ErrorKind::TimedOut.into(),
             Ok(Err(error)) => error,
@@ -263,3 +267,6 @@ const BYTES_PER_BEAT_MIN: usize = 8 * 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 /// A listing of all keys, or a backup.
 const REPLY_BYTES_MAX: usize = 2 * STATE_BYTES_MAX as usize;
+
+#[cfg(test)]
+mod tests;

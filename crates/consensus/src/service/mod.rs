@@ -26,6 +26,8 @@ mod status;
 mod survey;
 mod timers;
 mod times;
+#[cfg(feature = "_trials")]
+pub mod trials;
 mod voters;
 
 use std::sync::Arc;

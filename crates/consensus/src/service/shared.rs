@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use super::answering::blocked;
 use super::contact::Contact;
 use super::knowledge::{Heard, Knowledge, from_record, to_record};
-use super::links::Links;
+use super::links::{Connect, Links};
 use super::seat::{self, Seat};
 use super::{Counters, Settings};
 use crate::Error;
@@ -49,8 +49,13 @@ impl Shared {
             knowledge.hear(&from_record(&record).map_err(unreadable)?);
         }
         let (orders, orders_in) = settings.voter.as_ref().map(|_| mpsc::channel(16)).unzip();
+        let node = cluster.clone();
+        let connect: Connect = Arc::new(move |name, lane| {
+            let node = node.clone();
+            Box::pin(async move { node.connect(&name, lane).await })
+        });
         let shared = Arc::new(Shared {
-            links: Links::new(cluster.clone(), tasks.clone(), heartbeat),
+            links: Links::new(connect, tasks.clone(), heartbeat),
             cluster,
             tasks,
             heartbeat,

@@ -171,3 +171,137 @@ const CRITICAL_BEATS: u32 = 5;
 const MISSING_BEATS: u32 = 30;
 /// Further commands wait for the next turn, so that a mass expiry does not hold up other work.
 const COMMANDS_PER_TURN: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Behavior, Bytes, Operation, SessionSpec};
+
+    const BEAT: Duration = Duration::from_millis(100);
+    const ID: SessionId = SessionId([1; 16]);
+    const EXPIRE: Command = Command::ExpireSession { id: ID, term: 1 };
+
+    struct Leader {
+        state: State,
+        timers: Timers,
+        now: Instant,
+        says: Says,
+    }
+
+    struct Says(Option<Health>, Option<bool>);
+
+    impl Gossip for Says {
+        fn health(&self, _: &str) -> Option<Health> {
+            self.0
+        }
+
+        fn check_passes(&self, _: &str, _: &str) -> Option<bool> {
+            self.1
+        }
+    }
+
+    impl Leader {
+        fn with_session(change: impl FnOnce(&mut SessionSpec)) -> Leader {
+            let mut spec = SessionSpec {
+                name: String::new(),
+                node: "n".to_owned(),
+                follows_node: false,
+                node_checks: Vec::new(),
+                service_checks: Vec::new(),
+                ttl: None,
+                ttl_text: String::new(),
+                lock_delay: Duration::from_secs(15),
+                behavior: Behavior::Release,
+            };
+            change(&mut spec);
+            let (mut timers, says) = (Timers::new(BEAT), Says(Some(Health::Alive), Some(true)));
+            timers.of(1);
+            let mut leader = Leader { state: State::new(0), timers, now: Instant::now(), says };
+            leader.apply(Command::CreateSession { id: ID, spec });
+            leader
+        }
+
+        fn apply(&mut self, command: Command) {
+            self.state.apply(self.state.index() + 1, 1, Some(&command)).unwrap();
+        }
+
+        /// The first command within so many heartbeats, and the heartbeats that passed before it.
+        fn run(&mut self, beats: u32) -> Option<(u32, Command)> {
+            (0..beats).find_map(|beat| {
+                let due = self.timers.turn(&self.state, &self.says, self.now);
+                self.now += BEAT;
+                due.into_iter().next().map(|command| (beat, command))
+            })
+        }
+    }
+
+    fn with_ttl() -> Leader {
+        Leader::with_session(|spec| spec.ttl = Some(Duration::from_secs(10)))
+    }
+
+    #[test]
+    fn a_session_lasts_twice_its_ttl_from_its_last_renewal() {
+        let mut leader = with_ttl();
+        assert_eq!(leader.run(199), None);
+        assert!(leader.timers.renew(ID, leader.now));
+        assert_eq!(leader.run(999), Some((200, EXPIRE)));
+        assert!(!leader.timers.renew(ID, leader.now), "its end may commit at any time");
+        assert_eq!(leader.run(999), Some((REPEAT_BEATS - 1, EXPIRE)));
+    }
+
+    #[test]
+    fn a_new_term_and_a_time_without_a_majority_restart_the_timers() {
+        let mut leader = with_ttl();
+        assert_eq!(leader.run(150), None);
+        leader.now += Duration::from_secs(60);
+        assert_eq!(leader.run(150), None);
+        leader.timers.of(2);
+        assert_eq!(leader.run(999), Some((200, Command::ExpireSession { id: ID, term: 2 })));
+        assert!(leader.timers.of(1).is_none());
+    }
+
+    #[test]
+    fn a_session_follows_its_node_only_if_that_is_both_failed_and_silent() {
+        let mut leader = Leader::with_session(|spec| spec.follows_node = true);
+        leader.says.0 = Some(Health::Suspect);
+        assert_eq!(leader.run(999), None, "silent, but not failed");
+        leader.says.0 = Some(Health::Failed);
+        for _ in 0..10 {
+            assert!(leader.timers.hear("n", &leader.state, leader.now));
+            assert_eq!(leader.run(NODE_SILENCE_BEATS - 1), None, "failed, but heard");
+        }
+        assert_eq!(leader.run(999), Some((1, EXPIRE)));
+        assert!(!leader.timers.hear("other", &leader.state, leader.now));
+
+        let mut without_checks = Leader::with_session(|_| {});
+        without_checks.says = Says(Some(Health::Failed), Some(false));
+        assert_eq!(without_checks.run(999), None);
+    }
+
+    #[test]
+    fn gossip_may_lag_before_a_check_or_an_unknown_node_ends_a_session() {
+        for (says, beats) in [
+            (Says(Some(Health::Alive), Some(false)), CRITICAL_BEATS),
+            (Says(Some(Health::Alive), None), MISSING_BEATS),
+            (Says(None, Some(true)), UNKNOWN_NODE_BEATS),
+        ] {
+            let mut leader = Leader::with_session(|spec| {
+                (spec.follows_node, spec.service_checks) = (true, vec!["web".to_owned()]);
+            });
+            leader.says = says;
+            assert_eq!(leader.run(999), Some((beats, EXPIRE)));
+        }
+    }
+
+    #[test]
+    fn a_lock_delay_ends_after_its_time() {
+        let (mut leader, key) = (with_ttl(), Bytes::default());
+        leader.apply(Command::ClosePrefix { prefix: key.clone() });
+        leader.apply(Command::OpenPrefix { prefix: key.clone(), withhold: None });
+        let lock = Operation::Lock { key: b"k"[..].into(), value: key, flags: 0, session: ID };
+        leader.apply(Command::Transact(vec![lock]));
+        leader.apply(Command::DestroySession { id: ID });
+        let began = leader.state.index();
+        assert_eq!(leader.run(999), Some((150, Command::EndDelay { began, term: 1 })));
+    }
+}

@@ -1,0 +1,139 @@
+//! Both ends of a stream, joined by channels that a test can cut.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+
+use tokio::sync::mpsc;
+
+use super::*;
+use crate::limits::MESSAGE_BYTES_MAX;
+use crate::model::{LogId, VoterId};
+use crate::service::messages::Answer;
+use crate::service::serving::serve;
+
+const BEAT: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+struct Peer {
+    is_cut_off: AtomicBool,
+    streams: AtomicUsize,
+    calls: AtomicUsize,
+    /// Each call that is being answered holds a clone.
+    answering: Arc<()>,
+}
+
+struct Out(mpsc::UnboundedSender<Vec<u8>>, Arc<Peer>);
+struct In(mpsc::UnboundedReceiver<Vec<u8>>);
+
+impl Sender for Out {
+    fn send<'a>(&'a mut self, messages: &'a [Vec<u8>]) -> Later<'a, io::Result<()>> {
+        Box::pin(async move {
+            sleep(Duration::from_millis(1)).await;
+            for message in messages.iter().filter(|_| !self.1.is_cut_off.load(SeqCst)) {
+                assert!(message.len() <= MESSAGE_BYTES_MAX);
+                self.0.send(message.clone()).map_err(io::Error::other)?;
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Receiver for In {
+    fn receive(&mut self) -> Later<'_, io::Result<Vec<u8>>> {
+        Box::pin(async { self.0.recv().await.ok_or(io::ErrorKind::UnexpectedEof.into()) })
+    }
+}
+
+/// Asks for so many bytes after so many heartbeats.
+fn request(bytes: u64, beats: u64) -> Request {
+    Request::Salvage { log: LogId(bytes), voter: VoterId(beats) }
+}
+
+fn answer(bytes: usize) -> Result<Reply, Lost> {
+    Ok(Ok(Answer::Bytes((0..bytes).map(|at| (at / 7) as u8).collect())))
+}
+
+async fn connect(peer: Arc<Peer>) -> io::Result<Stream> {
+    if peer.is_cut_off.load(SeqCst) {
+        return std::future::pending().await;
+    }
+    peer.streams.fetch_add(1, SeqCst);
+    let ((there, arrives), (back, returns)) =
+        (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let end = |sender, receiver| Stream {
+        sender: Box::new(Out(sender, peer.clone())),
+        receiver: Box::new(In(receiver)),
+    };
+    let (near, far) = (end(there, returns), end(back, arrives));
+    tokio::spawn(serve(far, BEAT, move |request| {
+        let Request::Salvage { log, voter } = request else { panic!("{request:?}") };
+        peer.calls.fetch_add(1, SeqCst);
+        let answering = peer.answering.clone();
+        async move {
+            sleep(BEAT * voter.0 as u32).await;
+            drop(answering);
+            answer(log.0 as usize).unwrap()
+        }
+    }));
+    Ok(near)
+}
+
+fn linked() -> (Links, Arc<Peer>) {
+    let peer = Arc::new(Peer::default());
+    let theirs = peer.clone();
+    let connect: Connect = Arc::new(move |_, _| Box::pin(connect(theirs.clone())));
+    (Links::new(connect, Tasks::new([0; 32], None), BEAT), peer)
+}
+
+async fn ask(links: &Links, bytes: u64, beats: u64) -> Result<Reply, Lost> {
+    links.call("peer", Lane::Forwarding, &request(bytes, beats)).within(BEAT * 100_000).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_reply_arrives_whole_and_lets_a_short_one_pass() {
+    let ((links, peer), long) = (linked(), 3 * MESSAGE_BYTES_MAX + 1);
+    let timed = async |bytes| (ask(&links, bytes as u64, 0).await, Instant::now());
+    let (first, second) = tokio::join!(biased; timed(long), timed(1));
+    assert!(first.0 == answer(long) && second.0 == answer(1));
+    assert!(second.1 < first.1);
+    assert_eq!(peer.streams.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_counts_as_not_sent_never_arrives() {
+    let (links, peer) = linked();
+    assert_eq!(links.call("peer", Lane::Forwarding, &request(1, 0)).cancel(), Lost::NotSent);
+    assert_eq!(ask(&links, 2, 0).await, answer(2));
+    assert_eq!(peer.calls.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_call_ends_at_the_peer_too() {
+    let (links, peer) = linked();
+    let call = links.call("peer", Lane::Forwarding, &request(1, 1000));
+    sleep(BEAT).await;
+    assert_eq!(Arc::strong_count(&peer.answering), 2);
+    assert_eq!(call.within(BEAT).await, Err(Lost::Sent));
+    sleep(BEAT).await;
+    assert_eq!(Arc::strong_count(&peer.answering), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_peer_is_given_up_but_a_slow_one_is_not() {
+    let (links, peer) = linked();
+    assert_eq!(ask(&links, 1, 5 * u64::from(IDLE_BEATS)).await, answer(1));
+    peer.is_cut_off.store(true, SeqCst);
+    let began = Instant::now();
+    assert_eq!(ask(&links, 1, 0).await, Err(Lost::Sent));
+    assert!(began.elapsed() <= BEAT * (SILENCE_BEATS + WATCH_BEATS));
+    assert_eq!(ask(&links, 1, 0).await, Err(Lost::NotSent));
+    peer.is_cut_off.store(false, SeqCst);
+    assert_eq!(ask(&links, 1, 0).await, answer(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_stream_leaves_no_task() {
+    let (links, _) = linked();
+    assert_eq!(ask(&links, 1, 0).await, answer(1));
+    sleep(BEAT * (IDLE_BEATS + 3 * WATCH_BEATS)).await;
+    assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+}
