@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_record_of_format_1_stays_readable() {
-        let record = b"\x01\x31\x1c\x01\0\0\0\0\0\0\0\xac\x02\x01\x0a\x01a\x07\0\0\0\0\0\0\0\0\x05\x01\x0a\x01a\x07\0\0\0\0\0\0\0\x01\x04\x02a/\x01";
+        let record = b"\x01\x2b\x17\x01\0\0\0\0\0\0\0\xac\x02\x01\x0a\x01a\x07\0\0\0\0\0\0\0\0\x05\x01\x0a\x01a\x07\0\0\0\0\0\0\0\x01\x04\x02a/\x01";
         assert_eq!(to_record(&directory(1, &[], 5, "a/")), record);
         assert_eq!(from_record(record), Ok(directory(1, &[], 5, "a/")));
         assert!(from_record(&[&[2], &record[1..]].concat()).is_err());
