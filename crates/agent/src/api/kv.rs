@@ -36,6 +36,12 @@ pub(crate) struct Entry {
     pub(crate) context: Option<Vec<(String, u64)>>,
 }
 
+impl Entry {
+    pub(crate) fn key_bytes(&self) -> Vec<u8> {
+        Key { key: Some(self.key.clone()), key_b64: self.key_b64.clone() }.into_bytes()
+    }
+}
+
 /// A key as text, or in Base64 if it is not UTF-8.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Key {

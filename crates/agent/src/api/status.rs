@@ -22,6 +22,9 @@ pub(crate) struct Status {
     pub(crate) version: String,
     /// An agent of the first release reports none.
     pub(crate) protocol: Option<Protocol>,
+    /// Missing if this agent knows no Raft log, and has neither `voter` nor `strong`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) consensus: Option<Consensus>,
     pub(crate) pid: u32,
     pub(crate) uptime_ms: u64,
     pub(crate) resident_bytes: u64,
@@ -68,6 +71,21 @@ pub(crate) struct Protocol {
     pub(crate) cluster: u8,
     pub(crate) own: u8,
     pub(crate) older_members: usize,
+}
+
+/// What this agent knows about the Raft log without asking a voter.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Consensus {
+    /// The id of the log; `null` before it is founded.
+    pub(crate) log: Option<String>,
+    /// `leader`, `follower`, `spare`, or `client` for an agent that only forwards requests.
+    pub(crate) role: String,
+    /// Only a voter knows this.
+    pub(crate) has_leader: Option<bool>,
+    pub(crate) voters: Vec<String>,
+    /// The voters that gossip does not list as alive.
+    pub(crate) absent: Vec<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidings::kv::EntryView;
+use tidings_proto::base::policy::DEFAULT_KEYSPACE;
 use tidings_proto::state::flag::{self, Flag};
 use tidings_proto::{Now, View};
 
@@ -14,8 +15,18 @@ use super::record::{
 /// Shares keys and values with the node, so taking it is quick. The records are made later.
 pub(crate) struct Capture {
     keyspaces: Vec<(KeyspaceRecord, Arc<Vec<EntryView>>)>,
+    strong: StrongKeys,
     with_policies: bool,
     now: Now,
+}
+
+/// The part of the default keyspace that the Raft log has.
+#[derive(Default)]
+pub(crate) struct StrongKeys {
+    /// Entries of gossip under these prefixes are hidden.
+    pub(crate) prefixes: Vec<Arc<[u8]>>,
+    /// In the order of their keys.
+    pub(crate) records: Vec<PlainRecord>,
 }
 
 impl Capture {
@@ -32,7 +43,13 @@ impl Capture {
         if let (Some(name), []) = (&selection.keyspace, &keyspaces[..]) {
             return Err(format!("keyspace {name:?}: expected one from `tidings keyspace list`"));
         }
-        Ok(Capture { keyspaces, with_policies: selection.prefix.is_empty(), now: view.now() })
+        let (strong, with_policies) = (StrongKeys::default(), selection.prefix.is_empty());
+        Ok(Capture { keyspaces, strong, with_policies, now: view.now() })
+    }
+
+    #[cfg(feature = "consensus")]
+    pub(crate) fn with_strong(self, strong: StrongKeys) -> Capture {
+        Capture { strong, ..self }
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = &EntryView> {
@@ -40,12 +57,34 @@ impl Capture {
     }
 
     /// Each keyspace, followed by its keys in order.
-    pub(crate) fn records(self) -> impl Iterator<Item = Record> {
+    pub(crate) fn records(mut self) -> impl Iterator<Item = Record> {
         self.keyspaces.into_iter().flat_map(move |(keyspace, entries)| {
             let policy = self.with_policies.then(|| Record::Keyspace(keyspace.clone()));
+            let strong = match keyspace.name == DEFAULT_KEYSPACE {
+                true => std::mem::take(&mut self.strong),
+                false => StrongKeys::default(),
+            };
             let places = 0..entries.len();
             let keys = places.filter_map(move |at| record(&keyspace.name, &entries[at], self.now));
-            policy.into_iter().chain(keys)
+            policy.into_iter().chain(strong.merged_with(keys))
+        })
+    }
+}
+
+impl StrongKeys {
+    fn merged_with(self, gossip: impl Iterator<Item = Record>) -> impl Iterator<Item = Record> {
+        let StrongKeys { prefixes, records } = self;
+        let shows = move |it: &Record| !prefixes.iter().any(|open| it.place().1.starts_with(open));
+        let (mut gossip, mut strong) =
+            (gossip.filter(shows).peekable(), records.into_iter().peekable());
+        std::iter::from_fn(move || {
+            let Some(next) = strong.peek() else { return gossip.next() };
+            if let Some(earlier) = gossip.next_if(|it| it.place().1 < &*next.key) {
+                return Some(earlier);
+            }
+            // A key is in both places while it is imported.
+            gossip.next_if(|it| it.place().1 == &*next.key);
+            strong.next().map(Record::Plain)
         })
     }
 }

@@ -6,5 +6,7 @@ pub(crate) mod file;
 pub(crate) mod logical;
 pub(crate) mod record;
 pub(crate) mod restore;
+#[cfg(feature = "consensus")]
+pub(crate) mod strong;
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ pub(crate) async fn restore(
     node: &Node,
     records: Vec<Record>,
     mode: Mode,
-) -> Result<Outcome, Error> {
+) -> Result<Outcome, Halt> {
     let (mut outcome, mut records) = (Outcome::default(), records.into_iter().peekable());
     while let Some(first) = records.peek() {
         // A policy applies to the keys after it, and of two records of a key the later one wins.
@@ -60,12 +60,20 @@ pub(crate) async fn restore(
     Ok(outcome)
 }
 
+/// Why a restore cannot go on.
+#[derive(Debug)]
+pub(crate) enum Halt {
+    Node(Error),
+    #[cfg(feature = "consensus")]
+    Log(tidings_consensus::Error),
+}
+
 /// Why a record was not written.
-enum Unwritten {
+pub(super) enum Unwritten {
     Expired,
     /// The reason concerns only this record.
     Refused(String),
-    Failed(Error),
+    Failed(Halt),
 }
 
 impl From<Error> for Unwritten {
@@ -75,24 +83,29 @@ impl From<Error> for Unwritten {
             Error::Refused(
                 E::Kind { .. }
                 | E::Policy { .. }
+                | E::StrongKey { .. }
                 | E::Operation(_)
                 | E::ValueLength { .. }
                 | E::Lifetime { .. }
                 | E::TimestampAhead { .. }
                 | E::Flag { .. },
             ) => Unwritten::Refused(error.to_string()),
-            _ => Unwritten::Failed(error),
+            _ => Unwritten::Failed(Halt::Node(error)),
         }
     }
 }
 
 impl From<Stopped> for Unwritten {
     fn from(_: Stopped) -> Unwritten {
-        Unwritten::Failed(Error::Stopped)
+        Unwritten::Failed(Halt::Node(Error::Stopped))
     }
 }
 
 async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten> {
+    #[cfg(feature = "consensus")]
+    if super::strong::is_strong(node, record) {
+        return super::strong::write(node, record).await;
+    }
     let (keyspace, key) = record.place();
     let (space, name, key) = (node.keyspace(keyspace), keyspace.to_owned(), key.to_vec());
     let (policy, entry) =

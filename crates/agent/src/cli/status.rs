@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::client::Client;
 use super::flags::timeout;
 use super::{block_on, counted, plain, print_json, print_line, read_json, receipt, timestamp};
-use crate::api::status::{Broadcast, Pace, Protocol, Quiet, StateGroups, Status, Tombstones};
+use crate::api::status::{
+    Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Tombstones,
+};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -63,6 +65,7 @@ fn screen(status: &Status) -> String {
         ("backlog", counted(status.updates_pending, "update")),
         ("dropped", drops(status)),
     ];
+    lines.extend(status.consensus.as_ref().map(|it| ("consensus", consensus(it))));
     lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));
     for alarm in &status.alarms {
         lines.push(("alarm", format!("{:.0} {}", timestamp(alarm.at_ms), alarm.text)));
@@ -84,6 +87,20 @@ fn protocol(protocol: Option<&Protocol>) -> String {
         (version, 1) => format!("version {version}: 1 member runs an older release"),
         (version, older) => format!("version {version}: {older} members run an older release"),
     }
+}
+
+fn consensus(Consensus { log, role, has_leader, voters, absent }: &Consensus) -> String {
+    if log.is_none() {
+        return "no log yet: `tidings consensus init` founds it".to_owned();
+    }
+    let mut line = format!("{role}  voters {}", list(voters));
+    if !absent.is_empty() {
+        line += &format!("  not alive: {}", list(absent));
+    }
+    if !has_leader.unwrap_or(2 * absent.len() < voters.len()) {
+        line += "  NO QUORUM: see `tidings consensus status`";
+    }
+    line
 }
 
 fn encryption(status: &Status) -> String {

@@ -37,6 +37,7 @@ mod names;
 #[cfg(target_os = "linux")]
 mod network;
 mod node_checks;
+mod operations;
 mod overload;
 mod plan;
 mod receipts;

@@ -6,8 +6,10 @@ mod save;
 use std::ffi::OsString;
 use std::io::BufReader;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
 
 use crate::backup::capture::Capture;
 use crate::backup::file::Reader;
@@ -82,6 +84,9 @@ pub(crate) struct Source {
     /// Name of its cluster [default: the name in the directory, or else tidings].
     #[arg(long, value_name = "NAME", requires = "data_dir")]
     cluster: Option<String>,
+    /// Save only what gossip has, without the keys of the Raft log.
+    #[arg(long)]
+    gossip_only: bool,
 }
 
 pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
@@ -109,7 +114,7 @@ type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
 
 impl Source {
     fn records(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
-        let Some(dir) = &self.data_dir else { return download(agent, selection) };
+        let Some(dir) = &self.data_dir else { return self.download(agent, selection) };
         let node = tidings::kv::read_directory(dir, self.cluster.as_deref());
         let node = node.map_err(|error| Failure::Failed(error.to_string()))?;
         let view = node.view();
@@ -117,17 +122,34 @@ impl Source {
         if view.vector().is_empty() && !view.joining() {
             return Err(Failure::Failed(format!("{dir:?} has never received a write or a member")));
         }
+        let has_log = view.entries(LOGS, b"").next().is_some() || has_consensus_files(dir);
+        if has_log && selection.has_keyspace(DEFAULT_KEYSPACE) && !self.gossip_only {
+            return Err(Failure::Failed(format!(
+                "{dir:?} belongs to a cluster with consensus, whose strong keys only a running agent \
+                 can give: add --gossip-only to leave them out"
+            )));
+        }
         let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
         let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;
         Ok(Box::new(capture.records().map(Ok)))
     }
+
+    fn download(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+        let part = selection.keyspace.as_ref().map(|name| {
+            format!("keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
+        });
+        let query = Vec::from_iter(
+            part.as_deref().into_iter().chain(self.gossip_only.then_some("gossip-only")),
+        );
+        let (body, agent) =
+            (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());
+        let reader = Reader::new(BufReader::new(body)).map_err(|error| agent.failed(&error))?;
+        Ok(Box::new(reader.map(move |record| record.map_err(|error| agent.failed(&error)))))
+    }
 }
 
-fn download(agent: &Client, selection: &Selection) -> Result<Records, Failure> {
-    let query = selection.keyspace.as_ref().map_or(String::new(), |name| {
-        format!("?keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
-    });
-    let (body, agent) = (agent.download(&format!("{ROUTE}{query}"))?, agent.clone());
-    let reader = Reader::new(BufReader::new(body)).map_err(|error| agent.failed(&error))?;
-    Ok(Box::new(reader.map(move |record| record.map_err(|error| agent.failed(&error)))))
+/// An agent writes these files at once, and the log's record on gossip only some time later.
+fn has_consensus_files(dir: &Path) -> bool {
+    let mut files = dir.read_dir().into_iter().flatten().flatten();
+    files.any(|file| Path::new(&file.file_name()).file_stem() == Some("consensus".as_ref()))
 }

@@ -69,7 +69,9 @@ fn refuse_with_quorum(agent: &Client) -> Result<(), Failure> {
     let answer = block_on(agent.answer(Method::GET, ROUTE, Bytes::new()))?;
     // Without a log there is no status, and a backup can be recovered all the same.
     if answer.status.is_success()
-        && let Some(leader) = read_json::<Status>(&answer.body)?.leader
+        && let Status { leader: Some(leader), prefixes, .. } = read_json(&answer.body)?
+        // A log without an open prefix is what an interrupted recovery leaves.
+        && prefixes.iter().any(|prefix| prefix.open)
     {
         return Err(Failure::Failed(format!(
             "the log has a quorum and the leader {leader:?}, so nothing was changed: `tidings \

@@ -16,6 +16,7 @@ use tidings_consensus::{Consensus, Error};
 use tokio::time::Instant;
 
 use crate::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
+use crate::api::status::Consensus as Summary;
 use crate::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
 use crate::http::server::body::body_until;
 use crate::http::server::query::Query;
@@ -30,7 +31,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
     Router::new()
         .route("/v1/tidings/consensus", get(status))
         .route("/v1/tidings/consensus/init", put(init))
-        .route("/v1/tidings/consensus/prefix", put(add_prefix).delete(cancel_prefix))
+        .route("/v1/tidings/consensus/prefix", get(prefixes).put(add_prefix).delete(cancel_prefix))
         .route("/v1/tidings/consensus/voters", put(set_voters))
         .route("/v1/tidings/consensus/backup", get(backup))
         .route("/v1/tidings/consensus/recover", put(recover))
@@ -44,6 +45,12 @@ async fn init(State(app): State<Arc<App>>, query: Query, body: Body) -> Result<R
     let api::Init { voters, import } = request(body).await?;
     let status = detached(&app, "init", |log| async move { log.init(voters, import).await });
     json(&shape(status.await?), query.pretty())
+}
+
+/// What this agent keeps away from gossip. Unlike the status, this asks no voter.
+async fn prefixes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let prefixes = app.node.consensus().prefixes();
+    json(&Vec::from_iter(prefixes.iter().map(|bytes| as_written(bytes))), query.pretty())
 }
 
 async fn add_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
@@ -154,12 +161,40 @@ fn prefix_of(query: &Query) -> Result<(String, Bytes), ApiError> {
     Ok((prefix, bytes))
 }
 
-fn shape(status: Status) -> api::Status {
-    let prefix = |Prefix { bytes, open }| {
-        let prefix =
-            if bytes.is_empty() { ALL_KEYS.into() } else { String::from_utf8_lossy(&bytes) };
-        api::Prefix { prefix: prefix.into_owned(), open }
+fn as_written(prefix: &[u8]) -> String {
+    if prefix.is_empty() {
+        ALL_KEYS.to_owned()
+    } else {
+        String::from_utf8_lossy(prefix).into_owned()
+    }
+}
+
+/// For the agent's own status. It asks no voter, so it is quick without a quorum too.
+pub(super) fn summary(app: &App) -> Option<Summary> {
+    let log = Some(app.node.consensus()).filter(|log| log.is_used())?;
+    let (directory, own) = (log.directory(), log.counters().voter);
+    let voters =
+        Vec::from_iter(directory.iter().flat_map(|it| &it.voters).map(|it| it.name.clone()));
+    let votes = voters.iter().any(|name| name == app.node.name());
+    let role = match &own {
+        Some(own) if own.leads => "leader",
+        Some(_) if votes => "follower",
+        _ if app.about.is_voter => "spare",
+        _ => "client",
     };
+    let members = app.node.members();
+    let is_alive = |name: &String| members.healthy().any(|member| member.name == *name);
+    Some(Summary {
+        log: directory.map(|it| it.founding.log.to_string()),
+        role: role.to_owned(),
+        has_leader: own.filter(|_| votes).map(|own| own.has_leader),
+        absent: voters.iter().filter(|name| !is_alive(name)).cloned().collect(),
+        voters,
+    })
+}
+
+fn shape(status: Status) -> api::Status {
+    let prefix = |Prefix { bytes, open }| api::Prefix { prefix: as_written(&bytes), open };
     api::Status {
         log: status.log.to_string(),
         predecessors: status.predecessors.iter().map(ToString::to_string).collect(),

@@ -37,6 +37,10 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     }
     page.histograms(&delays);
     page.agent(&app);
+    #[cfg(feature = "consensus")]
+    if app.node.consensus().is_used() {
+        page.consensus(app.node.consensus().counters());
+    }
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, page.0).into_response())
 }
@@ -166,6 +170,32 @@ impl Page {
             let lacking = "Live members that do not hold the key.";
             let name = format!("tidings_key_missing{{key=\"{key}\"}}");
             self.gauge(&name, lacking, missing.len() as f64);
+        }
+    }
+
+    #[cfg(feature = "consensus")]
+    fn consensus(&mut self, counters: tidings_consensus::service::Counters) {
+        for (name, help, value) in [
+            ("requests", "Requests to the Raft log that began on this agent.", counters.requests),
+            ("no_quorum", "Requests that failed without any effect.", counters.no_quorum),
+            ("outcome_unknown", "Failed writes that may take effect.", counters.outcome_unknown),
+        ] {
+            self.counter(&format!("tidings_consensus_{name}_total"), help, value as f64);
+        }
+        let Some(voter) = counters.voter else { return };
+        for (name, help, value) in [
+            ("leader", "1 while this voter leads.", u64::from(voter.leads)),
+            ("has_leader", "1 while this voter knows a leader.", u64::from(voter.has_leader)),
+            ("term", "The Raft term, which rises with each election.", voter.term),
+            ("last_position", "Position of the last entry in this voter's log.", voter.last),
+            ("applied_position", "Position of the last entry that it has applied.", voter.applied),
+            ("voters", "Voters of the log.", voter.voters),
+            ("voters_silent", "On the leader: voters that do not answer.", voter.silent),
+            ("keys", "Strong keys.", voter.keys),
+            ("sessions", "Sessions.", voter.sessions),
+            ("state_bytes", "Size of strong keys and sessions, at most 256 MiB.", voter.bytes),
+        ] {
+            self.gauge(&format!("tidings_consensus_{name}"), help, value as f64);
         }
     }
 

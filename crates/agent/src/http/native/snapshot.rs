@@ -13,13 +13,17 @@ use tidings_proto::View;
 use crate::backup::capture::Capture;
 use crate::backup::file::{LINE_BYTES_MAX, Reader, Writer};
 use crate::backup::record::{Record, Selection};
-use crate::backup::restore::{self, Mode};
+use crate::backup::restore::{self, Halt, Mode};
+#[cfg(feature = "consensus")]
+use crate::backup::strong;
 use crate::http::server::budget::Footprint;
 use crate::http::server::listing::InUse;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, body_within, chunks, json};
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    #[cfg(feature = "consensus")]
+    let open = strong::open_prefixes(&app.node);
     let selection = selection(&query);
     let take = move |view: &View<'_>, in_use: &mut InUse| {
         // An agent that has not found its cluster would give an empty backup that looks complete.
@@ -34,6 +38,15 @@ pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Re
     };
     let (capture, signatures) = app.listings.in_turn(&app.node, take).await??;
     let footprint = Footprint::of(capture.entries(), Some(signatures));
+    #[cfg(feature = "consensus")]
+    let (footprint, capture) = if query.has("gossip-only") {
+        (footprint, capture)
+    } else {
+        let keys = strong::read(&app.node, &self::selection(&query), open).await;
+        let keys = keys.map_err(without_strong_keys)?;
+        let sizes = keys.records.iter().map(|record| record.key.len() + record.value.len());
+        (footprint.and_copies(sizes), capture.with_strong(keys))
+    };
     let (mut records, mut writer) = (capture.records(), Writer::default());
     let body = chunks::body(move |out| match records.next() {
         Some(record) => writer.record(&record, out).map(|()| true),
@@ -58,9 +71,19 @@ pub(super) async fn restore(
     let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
     unsynced.map_or(Ok(()), Err).map_err(Error::Refused)?;
     let mode = if query.has("import") { Mode::Import } else { Mode::Restore };
-    let outcome = restore::restore(&app.node, records, mode).await?;
+    let outcome = restore::restore(&app.node, records, mode).await.map_err(|halt| match halt {
+        Halt::Node(error) => ApiError::from(error),
+        #[cfg(feature = "consensus")]
+        Halt::Log(error) => ApiError::from(error),
+    })?;
     let status = if outcome.refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
     Ok((status, json(&outcome, query.pretty())?).into_response())
+}
+
+#[cfg(feature = "consensus")]
+fn without_strong_keys(error: tidings_consensus::Error) -> ApiError {
+    let text = format!("cannot read the strong keys, which --gossip-only leaves out: {error}");
+    ApiError { text, ..error.into() }
 }
 
 fn selection(query: &Query) -> Selection {

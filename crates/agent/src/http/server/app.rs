@@ -57,6 +57,8 @@ pub(crate) struct AgentInfo {
     pub(crate) datacenter: String,
     pub(crate) profile: Mutex<String>,
     pub(crate) data_dir: Option<String>,
+    #[cfg(feature = "consensus")]
+    pub(crate) is_voter: bool,
     pub(crate) started: Instant,
     pub(crate) started_ms: u64,
 }
@@ -145,6 +147,8 @@ impl AgentInfo {
             datacenter: settings.datacenter.clone(),
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
+            #[cfg(feature = "consensus")]
+            is_voter: settings.voter,
             started: Instant::now(),
             started_ms: os::unix_ms(),
         }

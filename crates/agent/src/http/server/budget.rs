@@ -83,6 +83,17 @@ impl Footprint {
         Footprint::new(sum, largest, None)
     }
 
+    /// Of an answer that also has its own copy of entries of these sizes.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn and_copies(self, sizes: impl Iterator<Item = usize>) -> Footprint {
+        let copies = Footprint::of_copies(sizes);
+        Footprint {
+            data_bytes: self.data_bytes + copies.data_bytes,
+            shared: self.shared.filter(|_| copies.data_bytes == 0),
+            chunk_bytes: self.chunk_bytes.max(copies.chunk_bytes),
+        }
+    }
+
     fn new(data_bytes: usize, largest: usize, shared: Option<u64>) -> Footprint {
         // One chunk is being sent and the next one is prepared, both in base64.
         Footprint { data_bytes, shared, chunk_bytes: 2 * CHUNK_BYTES + 3 * largest }

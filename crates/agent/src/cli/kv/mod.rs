@@ -1,5 +1,8 @@
 //! `tidings kv`: reads and writes keys and values of any bytes.
 
+mod space;
+mod watch;
+
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write as _};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -17,7 +20,8 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::client::{Client, refused, segment, segment_of_bytes};
+use self::space::Space;
+use super::client::{Client, refused};
 use super::flags::{Json, how_many, timeout, word};
 use super::progress::Progress;
 use super::{
@@ -25,8 +29,7 @@ use super::{
     read_some, read_stdin, shown, table, to_json,
 };
 use crate::api::conflict::{Conflict, Write};
-use crate::api::kv::{Entry, Key, OperationRequest};
-use crate::api::watch::{Line, Record};
+use crate::api::kv::{Entry, OperationRequest};
 use crate::api::writers::Author;
 use crate::failure::{Failure, print_error};
 use crate::text;
@@ -41,6 +44,8 @@ pub(crate) enum Kv {
         recurse: bool,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
+        #[command(flatten)]
+        side: Side,
         /// Print the whole entry as JSON.
         #[arg(long)]
         json: bool,
@@ -73,13 +78,18 @@ pub(crate) enum Kv {
         /// Count only members that have the write on disk.
         #[arg(long, requires = "receipt")]
         durable: bool,
+        /// Write a strong key only if its ModifyIndex, which `get --json` shows, is INDEX; with 0,
+        /// only if it does not exist.
+        #[arg(long, value_name = "INDEX", conflicts_with_all = ["ttl", "receipt"])]
+        cas: Option<u64>,
         /// Print the token and the receipt as JSON.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         session: InSession,
     },
-    /// Write a key, renew it until this command is interrupted, then delete it. This is not a lock.
+    /// Write a key, renew it until this command is interrupted, then delete it. This is not a lock;
+    /// `tidings lock` is.
     Lease {
         key: OsString,
         value: OsString,
@@ -118,6 +128,11 @@ pub(crate) enum Kv {
         /// Delete every key that starts with KEY.
         #[arg(long)]
         recurse: bool,
+        /// Delete a strong key only if its ModifyIndex is INDEX.
+        #[arg(long, value_name = "INDEX", conflicts_with_all = ["recurse", "gossip_only"])]
+        cas: Option<u64>,
+        #[command(flatten)]
+        side: Side,
         /// Print the keys that would be deleted, without deleting them.
         #[arg(long, requires = "recurse")]
         dry_run: bool,
@@ -136,6 +151,8 @@ pub(crate) enum Kv {
         prefix: OsString,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
+        #[command(flatten)]
+        side: Side,
         /// Print the entries as JSON.
         #[arg(long)]
         json: bool,
@@ -159,6 +176,13 @@ pub(crate) enum Kv {
         #[arg(long)]
         json: bool,
     },
+}
+
+#[derive(clap::Args, Debug, Default)]
+pub(crate) struct Side {
+    /// Ignore the Raft log, and use what gossip has, also under strong prefixes.
+    #[arg(long)]
+    gossip_only: bool,
 }
 
 /// The client session of a command.
@@ -242,69 +266,110 @@ impl SessionFile {
 }
 
 fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
+    let space = |keyspace: &str, Side { gossip_only }| match gossip_only {
+        true => Ok(Space::of_gossip(agent, keyspace)),
+        false => block_on(Space::ask(agent, keyspace)),
+    };
     match command {
-        Kv::Get { key, recurse: true, keyspace, json, .. } => {
-            block_on(list(agent, &keyspace, &key, json, true))
+        Kv::Get { key, recurse: true, keyspace, json, side, .. } => {
+            block_on(list(&space(&keyspace, side)?, &key, json, true))
         }
-        Kv::Get { key, keyspace, json, .. } => fetch(agent, &keyspace, &key, json),
-        Kv::Put { key, value, file, ttl, keyspace, receipt, timeout, durable, json, .. } => {
-            let lifetime = ttl.as_deref().map(lifetime).transpose()?;
-            let value = match (value, file) {
-                (_, Some(file)) => read_file(&file)?,
-                (Some(value), None) if value == "-" => read_stdin()?,
-                (Some(value), None) => value.into_vec(),
-                (None, None) => Vec::new(),
-            };
-            if value.len() > VALUE_BYTES_MAX {
-                let text = format!("VALUE is too long: expected at most {VALUE_BYTES_MAX} bytes");
-                return Err(Failure::Misuse(text));
+        Kv::Get { key, keyspace, json, side, .. } => fetch(&space(&keyspace, side)?, &key, json),
+        Kv::Put {
+            key, value, file, ttl, keyspace, receipt, timeout, durable, cas, json, ..
+        } => {
+            let (lifetime, value) = (ttl.as_deref().map(lifetime).transpose()?, read(value, file)?);
+            let space = space(&keyspace, Side::default())?;
+            if space.is_strong(key.as_bytes()) && (lifetime.is_some() || receipt.is_some()) {
+                return Err(Failure::Misuse(STRONG_REFUSES.to_owned()));
             }
-            let url = path(&keyspace, &key);
+            let url = space.path(&key);
             let url = lifetime.map_or(url.clone(), |it| format!("{url}?ttl={}", millis(it)));
             if let Some(receipt) = receipt {
                 let wanted = (receipt.as_str(), timeout, durable);
                 return super::receipt::put(agent, &url, value, wanted, json);
             }
-            let written = block_on(agent.put(&url, value))?;
+            let written = change(agent, Method::PUT, &url, value, cas)?;
             if json { print_json(&written) } else { confirm("written") }
         }
         Kv::Lease { key, value, ttl, keyspace } => {
-            block_on(hold(agent, &path(&keyspace, &key), value.into_vec(), lifetime(&ttl)?))
+            let (lifetime, space) = (lifetime(&ttl)?, space(&keyspace, Side::default())?);
+            block_on(hold(agent, &gossip_path(&space, &key)?, value.into_vec(), lifetime))
         }
         Kv::Export(flags) => backup::export(agent, flags),
         Kv::Import(flags) => backup::import(agent, flags),
         Kv::Conflicts { json } => list_conflicts(agent, json.json),
         Kv::Update { key, operation, with, field, keyspace, .. } => {
             let asked = to_json(&asked(operation, with, field)?)?;
-            let url = path(&keyspace, &key);
-            let answer = block_on(agent.answer(Method::PATCH, &url, asked.into()))?;
-            if answer.status.is_success() {
-                return Ok(());
-            }
-            Err(refused(answer.status, String::from_utf8_lossy(&answer.body).into_owned()))
+            let url = gossip_path(&space(&keyspace, Side::default())?, &key)?;
+            block_on(agent.call(Method::PATCH, &url, asked.into())).map(|_| ())
         }
-        Kv::Delete { key, dry_run: true, keyspace, .. } => {
-            block_on(list(agent, &keyspace, &key, false, false))
+        Kv::Delete { key, dry_run: true, keyspace, side, .. } => {
+            block_on(list(&space(&keyspace, side)?, &key, false, false))
         }
-        Kv::Delete { key, recurse: true, keyspace, yes, .. } => {
-            block_on(delete_all(agent, &keyspace, &key, yes))
+        Kv::Delete { key, recurse: true, keyspace, yes, side, .. } => {
+            block_on(delete_all(&space(&keyspace, side)?, &key, yes))
         }
-        Kv::Delete { key, keyspace, .. } => {
-            block_on(agent.delete(&path(&keyspace, &key)))?;
+        Kv::Delete { key, keyspace, cas, side, .. } => {
+            change(agent, Method::DELETE, &space(&keyspace, side)?.path(&key), Vec::new(), cas)?;
             confirm(&format!("deleted {}", shown(key.as_bytes())))
         }
-        Kv::List { prefix, keyspace, json, .. } => {
-            block_on(list(agent, &keyspace, &prefix, json, false))
+        Kv::List { prefix, keyspace, json, side, .. } => {
+            block_on(list(&space(&keyspace, side)?, &prefix, json, false))
         }
         Kv::Watch { prefix, keyspace, json, initial } => {
-            follow(watch(agent, &keyspace, &prefix, json, initial))
+            follow(watch::watch(space(&keyspace, Side::default())?, &prefix, json, initial))
         }
     }
 }
 
-fn fetch(agent: &Client, keyspace: &str, key: &OsStr, json: bool) -> Result<(), Failure> {
+const STRONG_REFUSES: &str = "the key is under a strong prefix: it cannot expire or merge, and \
+    needs no receipt, because a majority of the voters stores each write before it succeeds";
+
+/// The path for what only gossip can do.
+fn gossip_path(space: &Space, key: &OsStr) -> Result<String, Failure> {
+    match space.is_strong(key.as_bytes()) {
+        true => Err(Failure::Misuse(STRONG_REFUSES.to_owned())),
+        false => Ok(space.path(key)),
+    }
+}
+
+/// The value to write.
+fn read(value: Option<OsString>, file: Option<PathBuf>) -> Result<Vec<u8>, Failure> {
+    let value = match (value, file) {
+        (_, Some(file)) => read_file(&file)?,
+        (Some(value), None) if value == "-" => read_stdin()?,
+        (Some(value), None) => value.into_vec(),
+        (None, None) => Vec::new(),
+    };
+    if value.len() > VALUE_BYTES_MAX {
+        let text = format!("VALUE is too long: expected at most {VALUE_BYTES_MAX} bytes");
+        return Err(Failure::Misuse(text));
+    }
+    Ok(value)
+}
+
+/// Writes or deletes a key, with `cas` only if it has this index.
+fn change(
+    agent: &Client,
+    method: Method,
+    url: &str,
+    value: Vec<u8>,
+    cas: Option<u64>,
+) -> Result<Bytes, Failure> {
+    let url = cas.map_or(url.to_owned(), |index| format!("{url}?cas={index}"));
+    let answer = block_on(agent.call(method, &url, value.into()))?;
+    let why = match cas.filter(|_| answer.trim_ascii() == b"false") {
+        None => return Ok(answer),
+        Some(0) => "the key exists".to_owned(),
+        Some(index) => format!("the ModifyIndex of the key is not {index}"),
+    };
+    Err(Failure::Failed(format!("--cas: {why}, so nothing was changed")))
+}
+
+fn fetch(space: &Space, key: &OsStr, json: bool) -> Result<(), Failure> {
     let query = if json { "" } else { "?raw" };
-    let url = format!("{}{query}", path(keyspace, key));
+    let (agent, url) = (&space.agent, format!("{}{query}", space.path(key)));
     let answer = block_on(agent.answer(Method::GET, &url, Bytes::new()))?;
     match answer.status {
         // With a text in the answer, it is the keyspace that does not exist.
@@ -420,21 +485,15 @@ fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
     print_line(&table(&["KEYSPACE", "KEY", "LOST", "WRITE", "LOST TO"], rows))
 }
 
-async fn delete_all(
-    agent: &Client,
-    keyspace: &str,
-    prefix: &OsStr,
-    yes: bool,
-) -> Result<(), Failure> {
+async fn delete_all(space: &Space, prefix: &OsStr, yes: bool) -> Result<(), Failure> {
     // Some keyspaces refuse a read at times, which must not prevent the delete.
-    let keys = under(agent, keyspace, prefix, "keys").await;
+    let keys = space.under(prefix, "keys").await;
     let count = keys.and_then(|keys| read_json::<Vec<IgnoredAny>>(&keys)).ok().map(|it| it.len());
     let keys = count.map_or("all keys".to_owned(), |count| counted(count, "key"));
     if prefix.is_empty() && !yes && count != Some(0) {
-        ask_first(&format!("Delete everything in the keyspace {keyspace:?} ({keys})?"))?;
+        ask_first(&format!("Delete everything in the keyspace {:?} ({keys})?", space.name))?;
     }
-    let url = format!("{}?recurse", path(keyspace, prefix));
-    Progress::new().during(&format!("deleting {keys}"), agent.patient().delete(&url)).await?;
+    Progress::new().during(&format!("deleting {keys}"), space.delete_under(prefix)).await?;
     let count = count.map_or(String::new(), |count| format!(" ({count})"));
     confirm(&format!("deleted all keys that start with {}{count}", shown(prefix.as_bytes())))
 }
@@ -455,85 +514,22 @@ fn ask_first(question: &str) -> Result<(), Failure> {
     }
 }
 
-/// The keys (`keys`) or the entries (`recurse`) with this prefix, as a list in JSON.
-async fn under(
-    agent: &Client,
-    keyspace: &str,
-    prefix: &OsStr,
-    query: &str,
-) -> Result<Bytes, Failure> {
-    let url = format!("{}?{query}", path(keyspace, prefix));
-    let answer = agent.answer(Method::GET, &url, Bytes::new()).await?;
-    match answer.status {
-        StatusCode::NOT_FOUND if answer.body.is_empty() => Ok(Bytes::from_static(b"[]")),
-        status if status.is_success() => Ok(answer.body),
-        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
-    }
-}
-
-async fn list(
-    agent: &Client,
-    keyspace: &str,
-    prefix: &OsStr,
-    json: bool,
-    values: bool,
-) -> Result<(), Failure> {
-    let body = under(agent, keyspace, prefix, "recurse").await?;
+async fn list(space: &Space, prefix: &OsStr, json: bool, values: bool) -> Result<(), Failure> {
+    let body = space.under(prefix, "recurse").await?;
     if json {
         return print_json(&body);
     }
     let entries: Vec<Entry> = read_json(&body)?;
     for entry in entries {
-        let key = shown(&Key { key: Some(entry.key), key_b64: entry.key_b64 }.into_bytes());
+        let key = shown(&entry.key_bytes());
         let value = BASE64_STANDARD.decode(entry.value.unwrap_or_default()).unwrap_or_default();
         print_line(&if values { format!("{key} = {}", shown(&value)) } else { key })?;
     }
     Ok(())
 }
 
-async fn watch(
-    agent: &Client,
-    keyspace: &str,
-    prefix: &OsStr,
-    json: bool,
-    initial: bool,
-) -> Result<(), Failure> {
-    let mut events = agent.events("/v1/tidings/watch?types=key").await?;
-    if initial {
-        events.next().await?; // the snapshot of the members shows that the watch has begun
-        list(agent, keyspace, prefix, json, true).await?;
-    }
-    loop {
-        let line = events.next().await?;
-        let (changed, key, value) = match read_json::<Line>(&line)?.record {
-            Record::Key { keyspace, key, value, .. } => (keyspace, key.into_bytes(), value),
-            Record::Lagged { .. } => {
-                print_note("some changes were lost: list the keys again");
-                continue;
-            }
-            _ => continue,
-        };
-        if changed != keyspace || !key.starts_with(prefix.as_bytes()) {
-            continue;
-        }
-        if json {
-            print_json(&line)?;
-        } else {
-            let value = value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
-            match value {
-                Some(value) => print_line(&format!("{} = {}", shown(&key), shown(&value)))?,
-                None => print_line(&format!("{} deleted", shown(&key)))?,
-            }
-        }
-    }
-}
-
 fn print_note(text: &str) {
     print_error(text);
-}
-
-fn path(keyspace: &str, key: &OsStr) -> String {
-    format!("/v1/tidings/kv/{}/{}", segment(keyspace), segment_of_bytes(key.as_bytes()))
 }
 
 /// Checks the length of a key here, so the error does not need an agent.
