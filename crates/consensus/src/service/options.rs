@@ -92,6 +92,8 @@ pub struct VoterCounters {
     pub voters: u64,
     /// On the leader: the voters that have not answered for some seconds.
     pub silent: u64,
+    /// Snapshots of a leader, since Raft has started on this voter.
+    pub snapshots_installed: u64,
     pub keys: u64,
     pub sessions: u64,
     pub bytes: u64,

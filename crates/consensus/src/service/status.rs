@@ -78,6 +78,7 @@ impl Shared {
                 applied: status.applied,
                 voters: status.voters.len() as u64,
                 silent,
+                snapshots_installed: member.replica.snapshots_installed(),
                 keys: state.key_count(),
                 sessions: state.sessions().len() as u64,
                 bytes: state.bytes(),

@@ -1,6 +1,7 @@
 //! Answers the messages of other replicas, and collects the parts of a snapshot.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -19,6 +20,7 @@ use crate::raft::{Raft, Types};
 pub(crate) struct Inbox {
     /// There is room for one snapshot.
     arriving: Mutex<Option<Arriving>>,
+    installed: AtomicU64,
 }
 
 struct Arriving {
@@ -53,6 +55,10 @@ impl Inbox {
         Some(reply.encode())
     }
 
+    pub(crate) fn snapshots_installed(&self) -> u64 {
+        self.installed.load(Ordering::Relaxed)
+    }
+
     /// Frees a snapshot of which no part has arrived for this long.
     pub(crate) fn expire(&self, limit: Duration) {
         locked(&self.arriving).take_if(|arriving| arriving.last_part.elapsed() > limit);
@@ -67,9 +73,14 @@ impl Inbox {
             return None;
         }
         let Some(parts) = self.collect(&part).ok()? else { return Some(Reply::Accepted) };
+        let is_news = part.meta.last_log_id > known.committed;
         let snapshot = Snapshot { meta: part.meta, snapshot: parts.finish(part.checksum)? };
         let vote = raft.install_full_snapshot(part.vote, snapshot).await.ok()?.vote;
-        Some(if vote == part.vote { Reply::Accepted } else { Reply::Superseded { vote } })
+        if vote != part.vote {
+            return Some(Reply::Superseded { vote });
+        }
+        self.installed.fetch_add(u64::from(is_news), Ordering::Relaxed);
+        Some(Reply::Accepted)
     }
 
     /// Returns all parts with the last one. Fails if the part does not continue the transfer.

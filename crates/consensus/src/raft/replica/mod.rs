@@ -156,6 +156,11 @@ impl Replica {
         ReplicaStatus::new(&self.shared.metrics.borrow_watched(), &self.links)
     }
 
+    /// How many snapshots of a leader this replica has installed since its start.
+    pub(crate) fn snapshots_installed(&self) -> u64 {
+        self.shared.inbox.snapshots_installed()
+    }
+
     /// Completes when the term, the leader, the voters, `failure` or the answer of `leading` may
     /// have changed since this call.
     pub(crate) fn next_change(&self) -> impl Future<Output = ()> + Send + use<> {
