@@ -1,0 +1,5 @@
+//! Fuzzes the messages between voters; what must hold is in
+//! `crates/consensus/src/raft/network/message.rs`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = tidings_consensus::raft::decode_message(data));
