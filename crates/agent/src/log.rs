@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tracing::{Level, Metadata};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Registry, reload};
@@ -49,7 +49,9 @@ pub(crate) fn start(level: LevelFilter) -> Log {
         .with_ansi(colours)
         .with_target(false)
         .with_writer(Lines { queue: queue.clone() });
-    let subscriber = tracing_subscriber::registry().with(filter).with(format);
+    // Openraft reports every lost message, and its details name keys. Alarms say what matters.
+    let without_raft = filter_fn(|line| !line.target().starts_with("openraft"));
+    let subscriber = tracing_subscriber::registry().with(filter).with(without_raft).with(format);
     let _ = tracing::subscriber::set_global_default(subscriber);
     FILTER.get_or_init(|| handle);
     let log = Log { queue };
