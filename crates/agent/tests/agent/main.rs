@@ -32,6 +32,8 @@ mod keys;
 mod kill;
 mod kv;
 mod lifecycle;
+#[cfg(target_os = "linux")]
+mod lock_command;
 mod misuse;
 mod names;
 #[cfg(target_os = "linux")]
