@@ -206,7 +206,7 @@ impl Driver {
         let lasting = Streams::new(host.clone(), &me.name, &cluster, security.streams.clone());
         let driver = Driver {
             #[cfg(feature = "consensus")]
-            consensus: crate::consensus::Attachment::new(&host, &parts.seed),
+            consensus: crate::consensus::Attachment::new(&host, &core.view(), &parts.seed),
             host,
             core,
             tuner: Tuner::default(),
@@ -327,6 +327,10 @@ impl Driver {
         }
         busy |= self.poll_driver_requests(cx);
         busy |= self.poll_wakeup(cx);
+        #[cfg(feature = "consensus")]
+        if let Some(alarm) = self.consensus.look(&self.core.view()) {
+            self.publish(Event::Alarm(alarm), self.clock.now());
+        }
         if self.services.is_behind() {
             self.services.refresh(&self.core.view(), self.clock.now().wall_ms);
         }
@@ -478,8 +482,10 @@ impl Driver {
 
     fn due(&self) -> Option<Instant> {
         let core = self.clock.instant(self.renewal.next_deadline(&self.core));
-        let keys = self.key_watch.due();
-        [core, keys, self.accept_after].into_iter().flatten().min()
+        let due = [core, self.key_watch.due(), self.accept_after].into_iter();
+        #[cfg(feature = "consensus")]
+        let due = due.chain([self.consensus.due()]);
+        due.flatten().min()
     }
 
     // ---- the core ----

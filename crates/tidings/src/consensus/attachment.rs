@@ -6,15 +6,19 @@ use std::sync::{Arc, OnceLock};
 use tidings_consensus::Consensus;
 use tidings_consensus::raft::{Gate, Tasks};
 use tidings_consensus::service::Place;
+use tidings_proto::View;
 use tidings_proto::base::operation::Operation;
 use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
-use tidings_proto::io::{Command, CommandError, Event};
+use tidings_proto::io::{Alarm, Command, CommandError, Event};
+use tokio::time::Instant;
 
+use super::hidden::HiddenKeys;
 use crate::host::Host;
 
 /// The loop's side.
 pub(crate) struct Attachment {
     pub(crate) shared: Arc<Attached>,
+    hidden: HiddenKeys,
 }
 
 /// What the loop shares with the handles of the node.
@@ -26,10 +30,14 @@ pub(crate) struct Attached {
 
 impl Attachment {
     /// Derives its seed from that of the core. Drawing one would change the runs on a test network.
-    pub(crate) fn new(host: &Host, core_seed: &[u8; 32]) -> Attachment {
+    pub(crate) fn new(host: &Host, core: &View<'_>, core_seed: &[u8; 32]) -> Attachment {
         let seed = blake3::derive_key("tidings 2026 consensus seed", core_seed);
         let shared = Attached { tasks: Tasks::new(seed, gate(host)), consensus: OnceLock::new() };
-        Attachment { shared: Arc::new(shared) }
+        let mut hidden = HiddenKeys::default();
+        if core.entries(LOGS, b"").next().is_some() {
+            hidden.suspect();
+        }
+        Attachment { shared: Arc::new(shared), hidden }
     }
 
     /// Refuses to set one of Consul's keys under a strong prefix. The loop calls this right before
@@ -55,12 +63,25 @@ impl Attachment {
     }
 
     pub(crate) fn note(&mut self, event: &Event) {
-        let Event::Key { keyspace, value: Some(value), .. } = event else { return };
-        if **keyspace == *LOGS
-            && let Some(consensus) = self.shared.get()
-        {
-            consensus.learn(value);
+        let Event::Key { keyspace, key, value: Some(value), .. } = event else { return };
+        if **keyspace == *LOGS {
+            self.shared.get().inspect(|consensus| consensus.learn(value));
+            self.hidden.suspect();
+        } else if **keyspace == *DEFAULT_KEYSPACE && self.is_strong(key) {
+            self.hidden.suspect();
         }
+    }
+
+    /// When to call [`Attachment::look`]. Never in a cluster without strong prefixes.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.hidden.due
+    }
+
+    pub(crate) fn look(&mut self, view: &View<'_>) -> Option<Alarm> {
+        self.hidden.due.filter(|due| *due <= Instant::now())?;
+        let directory = self.shared.get().and_then(Consensus::directory);
+        let key = self.hidden.look(view, &directory.map(|it| it.prefixes).unwrap_or_default())?;
+        Some(Alarm::ConsensusHiddenKey { key })
     }
 
     fn is_strong(&self, key: &[u8]) -> bool {

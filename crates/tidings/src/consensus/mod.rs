@@ -10,10 +10,12 @@
 //! | `gossip` | the records of logs, and Consul's keys on their way into the log |
 //! | `known` | the format of what a node remembers |
 //! | `attachment` | the part that runs in the node's loop |
+//! | `hidden` | the search for gossip keys that strong prefixes hide |
 
 mod attachment;
 mod cluster;
 mod gossip;
+mod hidden;
 mod known;
 mod options;
 mod start;
@@ -39,5 +41,7 @@ impl Node {
         if let Some(consensus) = self.shared().consensus.get() {
             consensus.stop().await;
         }
+        // A stream that is refused tells its sender that nothing happened. One that ends does not.
+        self.shared().streams.close();
     }
 }

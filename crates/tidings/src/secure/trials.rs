@@ -2,6 +2,7 @@
 //! and tests use this module, through the feature `_trials`.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
@@ -9,10 +10,11 @@ use tidings_proto::wire::packet as plain_packet;
 
 use super::cost::{CLUSTER, keyring_text, plain, ring};
 use super::handshake::{
-    self, CHALLENGE_BYTES, Challenge, Message, PROOF_BYTES, Proven, StreamHead,
+    self, Agreed, CHALLENGE_BYTES, Challenge, Message, PROOF_BYTES, Proven, StreamHead,
 };
 use super::keyring::{KEYS_MAX, Keyring, KeyringFault};
 use super::packet;
+use crate::net::lasting::trials as lasting;
 
 /// A fuzz target. `run` panics if the input violates an invariant.
 pub struct Target {
@@ -22,10 +24,11 @@ pub struct Target {
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 3] = [
+pub const TARGETS: [Target; 4] = [
     Target { name: "keyring", run: keyring, samples: keyrings },
     Target { name: "encrypted_packet", run: encrypted_packet, samples: encrypted_packets },
     Target { name: "handshake", run: handshake, samples: handshakes },
+    Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
 ];
 
 /// Runs the target of this name.
@@ -76,6 +79,12 @@ fn handshake(data: &[u8]) {
     let head = StreamHead { number: proven.head.number, sender: proven.head.sender };
     let again = handshake::encrypt(proven.key(), head, &challenge, request, &message);
     assert_eq!(again, data);
+}
+
+pub(crate) fn agreed() -> &'static Agreed {
+    static AGREED: LazyLock<Agreed> =
+        LazyLock::new(|| Agreed { key: ring().keys[1].clone(), challenge: challenge() });
+    &AGREED
 }
 
 fn challenge() -> Challenge {

@@ -18,6 +18,8 @@ pub(crate) mod opening;
 mod socket;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
 
 use std::collections::BTreeMap;
 use std::io;
