@@ -128,10 +128,12 @@ impl Member {
         };
         if patient {
             let elected = async {
-                while self.replica.leading().is_none() {
-                    // The first acknowledgements of a new leader are no change that wakes it.
-                    let pause = if self.replica.status().leads { 20 } else { 1 };
-                    let _ = timeout(self.heartbeat / pause, self.replica.next_change()).await;
+                loop {
+                    let change = self.replica.next_change();
+                    if self.replica.leading().is_some() {
+                        return;
+                    }
+                    change.await;
                 }
             };
             let elected = timeout(self.heartbeat * CONTACT_BEATS, elected).await;
