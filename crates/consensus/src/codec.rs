@@ -241,3 +241,82 @@ impl<K: Wire + Ord, V: Wire> Wire for BTreeMap<K, V> {
         (0..count).map(|_| <(K, V)>::read(from)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq)]
+    struct Old {
+        name: String,
+    }
+
+    struct New {
+        name: String,
+        added: Vec<u64>,
+    }
+
+    #[derive(Debug, PartialEq)]
+    enum Shape {
+        Point,
+        Circle { radius: u64 },
+        Group(Vec<Old>),
+    }
+
+    record!(Old { name });
+    record!(New { name, added });
+    variants!(Shape { 1 Point, 2 Circle { radius }, 3 Group(parts) });
+
+    type Mixed = (Vec<Option<String>>, BTreeMap<u64, Result<bool, [u8; 3]>>);
+
+    #[test]
+    fn a_field_that_a_later_release_has_appended_is_skipped() {
+        let new = (New { name: "a".to_owned(), added: vec![1, 300] }, 7);
+        assert_eq!(Wire::decode(&new.encode()), Ok((Old { name: "a".to_owned() }, 7_u64)));
+        assert_eq!(Shape::decode(&[2, 2, 5, 9]), Ok(Shape::Circle { radius: 5 }));
+    }
+
+    #[test]
+    fn a_nested_length_takes_as_many_bytes_as_it_needs() {
+        for length in [0, 126, 127, 128, 16_381, 16_382, 20_000] {
+            let name = "n".repeat(length);
+            let content = name.encode();
+            assert_eq!(Old { name: name.clone() }.encode(), Bytes::from(content).encode());
+            let group = Shape::Group(vec![Old { name }]);
+            assert_eq!(Shape::decode(&group.encode()), Ok(group));
+        }
+    }
+
+    #[test]
+    fn what_has_no_meaning_is_refused() {
+        assert_eq!(Shape::decode(&[1, 0]), Ok(Shape::Point));
+        assert_eq!(Shape::decode(&[4, 0]), Err(DecodeError::Invalid("Shape")));
+        assert_eq!(Shape::decode(&[1, 0, 0]), Err(DecodeError::TooLong("a message")));
+        assert_eq!(Shape::decode(&[2, 0, 5]), Err(DecodeError::Truncated("a number")));
+        assert_eq!(bool::decode(&[2]), Err(DecodeError::Invalid("a flag")));
+        assert!(String::decode(&[1, 0xff]).is_err());
+        assert_eq!(Vec::<u64>::decode(&u64::MAX.encode()), Err(DecodeError::Truncated("a list")));
+    }
+
+    #[test]
+    fn a_duration_that_is_too_long_becomes_the_longest() {
+        assert_eq!(Duration::decode(&Duration::MAX.encode()), Ok(Duration::from_nanos(u64::MAX)));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 32,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn a_value_comes_back_whole_or_not_at_all(value: Mixed, cut: prop::sample::Index) {
+            let bytes = value.encode();
+            prop_assert!(Mixed::decode(&bytes[..cut.index(bytes.len())]).is_err());
+            prop_assert_eq!(Mixed::decode(&bytes), Ok(value));
+        }
+    }
+}

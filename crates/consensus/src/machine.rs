@@ -103,3 +103,67 @@ impl Waiting {
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tidings_proto::base::rng::Rng;
+
+    use super::*;
+    use crate::model::Behavior;
+    use crate::state::tests::{close, create, delete, one, set, tree};
+
+    fn is_woken(change: OwnedNotified) -> bool {
+        change.now_or_never().is_some()
+    }
+
+    #[test]
+    fn a_write_wakes_exactly_the_scopes_that_contain_its_key() {
+        for seed in 0..500 {
+            let mut rng = Rng::from_u64(seed);
+            let word = |rng: &mut Rng, least| -> String {
+                (0..least + rng.below(4)).map(|_| ['a', 'b'][rng.index(2)]).collect()
+            };
+            let machine = Machine::new(State::with(&[""]));
+            let scope = |_| [one, tree][rng.index(2)](&word(&mut rng, 0));
+            let scopes: Vec<Scope> = (0..seed % 20).map(scope).collect();
+            let changes: Vec<_> = scopes.iter().map(|scope| machine.next_change(scope)).collect();
+            let key = word(&mut rng, 1);
+            machine.change(|state| state.done(&[set(&key, "v")]));
+            for (scope, change) in scopes.iter().zip(changes) {
+                assert_eq!(is_woken(change), scope.contains(key.as_bytes()), "{key} {scope:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn keys_and_sessions_wake_their_own_readers_and_prefixes_and_snapshots_wake_all() {
+        let machine = Machine::new(State::with(&["k"]));
+        let wakes = |change: &dyn Fn()| {
+            let (key, other) = (machine.next_change(&one("k")), machine.next_other_change());
+            change();
+            (is_woken(key), is_woken(other))
+        };
+        let write = |operation| wakes(&|| drop(machine.change(|it| it.done(operation))));
+        let (set, delete) = ([set("k", "v")], [delete("k")]);
+        assert_eq!(
+            [&set, &set, &delete, &delete].map(|it| write(it).0),
+            [true, false, true, false]
+        );
+        assert_eq!(write(&set), (true, false));
+        let session = || drop(machine.change(|it| it.next(create(1, 0, Behavior::Release))));
+        assert_eq!(wakes(&session), (false, true));
+        assert_eq!(wakes(&|| drop(machine.change(|it| it.next(close("new/"))))), (true, true));
+        assert_eq!(wakes(&|| drop(machine.replace(State::new(0)))), (true, true));
+    }
+
+    #[test]
+    fn scopes_for_which_nobody_waits_are_forgotten() {
+        let machine = Machine::new(State::with(&[""]));
+        let kept = machine.next_change(&one("kept"));
+        (0..1000).for_each(|n| drop(machine.next_change(&one(&n.to_string()))));
+        assert!(locked(&machine.waiting).scopes.len() < 100);
+        machine.change(|state| state.done(&[set("kept", "v")]));
+        assert!(is_woken(kept));
+    }
+}

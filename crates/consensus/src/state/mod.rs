@@ -9,7 +9,11 @@ mod operation;
 mod prefixes;
 mod recent;
 mod sessions;
+#[cfg(test)]
+pub(crate) mod tests;
 mod transaction;
+#[cfg(feature = "_trials")]
+pub mod trials;
 
 use std::sync::Arc;
 use std::time::Duration;
