@@ -32,6 +32,8 @@ mod keys;
 mod kill;
 mod kv;
 mod lifecycle;
+#[cfg(all(target_os = "linux", feature = "consensus"))]
+mod linearizable;
 #[cfg(target_os = "linux")]
 mod lock_command;
 mod misuse;

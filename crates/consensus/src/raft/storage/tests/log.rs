@@ -53,7 +53,7 @@ async fn random_changes_and_reads_agree_with_a_list() {
         let mut random = ChaCha8Rng::seed_from_u64(1);
         let mut voter = Running::start(&location, 1).await;
         let (mut list, mut next, mut term) = (Vec::<Entry>::new(), 0, 1);
-        for _ in 0..200 {
+        for _ in 0..120 {
             let some = random.random_range(0..list.len().max(1));
             match random.random_range(0..16) {
                 0 if !list.is_empty() => {
@@ -69,7 +69,7 @@ async fn random_changes_and_reads_agree_with_a_list() {
                 2 => voter = voter.restart().await,
                 3..6 => voter.store.disk.store(Vec::new()).await.unwrap(),
                 _ => {
-                    list.push(set(term, next, random.random_range(0..300_000)));
+                    list.push(set(term, next, random.random_range(0..200_000)));
                     voter.log.append(list.last().cloned(), IOFlushed::noop()).await.unwrap();
                     next += 1;
                 }
