@@ -16,21 +16,21 @@ use std::fmt;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use openraft::type_config::alias;
+use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
-use super::Types;
 use crate::codec::{DecodeError, Decoded, Reader, Wire, nested, put_nested, record, variants};
-use crate::model::VoterId;
+use crate::model::{Command, VoterId};
 
+type Term = CommittedLeaderId<u64>;
 /// Identifies an entry. It is openraft's `LogId`; ours identifies a whole log.
-pub(crate) type EntryId = alias::LogIdOf<Types>;
-pub(crate) type Vote = alias::VoteOf<Types>;
-pub(crate) type Entry = alias::EntryOf<Types>;
-pub(crate) type Payload = alias::EntryPayloadOf<Types>;
+pub(crate) type EntryId = openraft::LogId<Term>;
+pub(crate) type Vote = openraft::Vote<LeaderId<u64, VoterId>>;
+pub(crate) type Entry = openraft::Entry<Term, Payload>;
+pub(crate) type Payload = EntryPayload<Arc<Command>, VoterId, String>;
 pub(crate) type Membership = openraft::Membership<VoterId, String>;
-pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
-pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
-pub(crate) type Snapshot = alias::SnapshotOf<Types, SnapshotData>;
+pub(crate) type StoredMembership = openraft::StoredMembership<Term, VoterId, String>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Term, VoterId, String>;
+pub(crate) type Snapshot = openraft::Snapshot<Term, VoterId, String, SnapshotData>;
 /// BLAKE3.
 pub(crate) type Checksum = [u8; 32];
 

@@ -22,7 +22,8 @@ pub(super) struct Database(redb::Database);
 /// Fills an empty file.
 pub(super) fn create(file: File, id: VoterId) -> Result<(), String> {
     let place = Place::from(&file.metadata().map_err(text)?);
-    let database = Database(builder().create_file(file).map_err(engine)?);
+    let file = redb::backends::FileBackend::new(file).map_err(engine)?;
+    let database = Database(builder().create_with_backend(file).map_err(engine)?);
     database.set("format", &FORMAT.to_le_bytes())?;
     database.settle(place)?;
     database.commit(&[Change::set(Slot::Id, &id)])
