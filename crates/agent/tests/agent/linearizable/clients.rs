@@ -133,7 +133,8 @@ impl Clients {
     fn write_ballast(&self) {
         for number in (0..).take_while(|_| !self.are_done.load(SeqCst)) {
             sleep(Duration::from_millis(10));
-            let (key, bytes) = if number % 200 == 0 { (number / 200 % 24, 100_000) } else { (24, 1) };
+            let (key, bytes) =
+                if number % 200 == 0 { (number / 200 % 24, 100_000) } else { (24, 1) };
             send(PLAIN, "PUT", &format!("/v1/kv/{PREFIX}ballast/{key}"), &"x".repeat(bytes));
         }
     }
