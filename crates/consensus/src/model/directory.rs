@@ -29,6 +29,8 @@ pub struct Founding {
     pub voters: Vec<Voter>,
     /// The logs that this one replaces after recoveries, the latest last.
     pub predecessors: Vec<LogId>,
+    /// Their strong prefixes. These stay strong while a recovery has not yet added them to this log.
+    pub inherited: Vec<Bytes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,6 @@ macro_rules! hexadecimal_id {
 hexadecimal_id!(LogId);
 hexadecimal_id!(VoterId);
 record!(Voter { name, id });
-record!(Founding { log, base, voters, predecessors });
+record!(Founding { log, base, voters, predecessors, inherited });
 record!(Prefix { bytes, open });
 record!(Directory { founding, position, voters, prefixes });

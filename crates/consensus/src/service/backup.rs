@@ -53,7 +53,16 @@ mod tests {
         for (position, command) in (1..).zip(&commands) {
             state.apply(position, 1, Some(command)).unwrap();
         }
-        (Founding { log: LogId(5), base: 100, voters: Vec::new(), predecessors: Vec::new() }, state)
+        (
+            Founding {
+                log: LogId(5),
+                base: 100,
+                voters: Vec::new(),
+                predecessors: Vec::new(),
+                inherited: Vec::new(),
+            },
+            state,
+        )
     }
 
     #[test]

@@ -65,6 +65,7 @@ impl Shared {
             base,
             voters: self.voters_named(names).await?,
             predecessors: Vec::new(),
+            inherited: Vec::new(),
         })
     }
 

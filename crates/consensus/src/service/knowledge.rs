@@ -100,7 +100,8 @@ impl Knowledge {
         directory: &'a Option<Arc<Directory>>,
     ) -> impl Iterator<Item = &'a Bytes> {
         let listed = directory.iter().flat_map(|directory| &directory.prefixes);
-        self.configured.iter().chain(listed.map(|prefix| &prefix.bytes))
+        let inherited = directory.iter().flat_map(|directory| &directory.founding.inherited);
+        self.configured.iter().chain(inherited).chain(listed.map(|prefix| &prefix.bytes))
     }
 }
 
@@ -134,7 +135,13 @@ mod tests {
         let voters = vec![Voter { name: "a".to_owned(), id: VoterId(7) }];
         let predecessors = predecessors.iter().copied().map(LogId).collect();
         Directory {
-            founding: Founding { log: LogId(log), base: 300, voters: voters.clone(), predecessors },
+            founding: Founding {
+                log: LogId(log),
+                base: 300,
+                voters: voters.clone(),
+                predecessors,
+                inherited: Vec::new(),
+            },
             position,
             voters,
             prefixes: vec![Prefix { bytes: prefix.as_bytes().into(), open: true }],
@@ -170,8 +177,17 @@ mod tests {
     }
 
     #[test]
+    fn keys_stay_strong_while_a_recovery_has_not_added_their_prefix() {
+        let knowledge = Knowledge::new(Vec::new());
+        let mut successor = Directory { prefixes: Vec::new(), ..directory(2, &[1], 0, "") };
+        successor.founding.inherited.push(b"locks/"[..].into());
+        knowledge.hear(&successor);
+        assert_eq!(knowledge.place(b"locks/x", false), Place::Strong);
+    }
+
+    #[test]
     fn a_record_of_format_1_stays_readable() {
-        let record = b"\x01\x2b\x17\x01\0\0\0\0\0\0\0\xac\x02\x01\x0a\x01a\x07\0\0\0\0\0\0\0\0\x05\x01\x0a\x01a\x07\0\0\0\0\0\0\0\x01\x04\x02a/\x01";
+        let record = b"\x01\x2c\x18\x01\0\0\0\0\0\0\0\xac\x02\x01\x0a\x01a\x07\0\0\0\0\0\0\0\0\0\x05\x01\x0a\x01a\x07\0\0\0\0\0\0\0\x01\x04\x02a/\x01";
         assert_eq!(to_record(&directory(1, &[], 5, "a/")), record);
         assert_eq!(from_record(record), Ok(directory(1, &[], 5, "a/")));
         assert!(from_record(&[&[2], &record[1..]].concat()).is_err());

@@ -63,7 +63,8 @@ impl Shared {
         }
         let known = directories().flat_map(|directory| &directory.prefixes);
         let open = known.chain(state.prefixes()).filter(|prefix| prefix.open);
-        let prefixes = outermost(open.map(|prefix| prefix.bytes.clone()));
+        let inherited = directories().flat_map(|directory| &directory.founding.inherited);
+        let prefixes = outermost(open.map(|prefix| &prefix.bytes).chain(inherited).cloned());
 
         let copies = hellos.iter().filter_map(|(_, hello)| Some(&hello.copy.as_ref()?.founding));
         let mut old: Vec<&Founding> = directories().map(|it| &it.founding).chain(copies).collect();
@@ -75,8 +76,8 @@ impl Shared {
             self.discard_copy(name, hello, true).await?;
         }
         let (log, voters) = (LogId(self.random_id()?), self.voters_named(&names).await?);
-        self.found(Founding { log, base, voters, predecessors: lineage(&old) }, Absent::Skip)
-            .await?;
+        let (predecessors, inherited) = (lineage(&old), prefixes.clone());
+        self.found(Founding { log, base, voters, predecessors, inherited }, Absent::Skip).await?;
 
         let closed = self.close_prefixes(&prefixes).await?;
         self.ask_all(&Request::Learn(closed), Absent::Skip).await?;

@@ -44,7 +44,13 @@ mod tests {
     fn samples() -> Vec<Vec<u8>> {
         let (log, voter, key) = (LogId(1), VoterId(2), Bytes::from(&b"locks/"[..]));
         let voters = vec![Voter { name: "a".to_owned(), id: voter }];
-        let founding = Founding { log, base: 9, voters: voters.clone(), predecessors: vec![log] };
+        let founding = Founding {
+            log,
+            base: 9,
+            voters: voters.clone(),
+            predecessors: vec![log],
+            inherited: vec![key.clone()],
+        };
         let directory = Directory { founding, position: 3, voters, prefixes: Vec::new() };
         let scope = Scope { key: key.clone(), is_prefix: true };
         let wait = Some(Wait { index: 4, limit: Duration::from_secs(5) });

@@ -95,7 +95,13 @@ impl Rig {
             let store = Store::open(&location, VoterId(number), &tasks).await.unwrap();
             if store.founding().is_none() {
                 let voters = [0, 1, 2].map(voter).into();
-                let founding = Founding { log: LogId(1), base: 0, voters, predecessors: vec![] };
+                let founding = Founding {
+                    log: LogId(1),
+                    base: 0,
+                    voters,
+                    predecessors: vec![],
+                    inherited: vec![],
+                };
                 store.accept(founding).await.unwrap();
             }
             let timing = Timing { heartbeat: HEARTBEAT, snapshot_entries: self.0.snapshot_entries };

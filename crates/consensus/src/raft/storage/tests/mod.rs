@@ -77,7 +77,13 @@ async fn on_both_disks(test: impl AsyncFn(Location)) {
 
 fn founding() -> Founding {
     let voters = vec![Voter { name: "a".to_owned(), id: VoterId(1) }];
-    Founding { log: LogId(7), base: 1000, voters, predecessors: vec![LogId(6)] }
+    Founding {
+        log: LogId(7),
+        base: 1000,
+        voters,
+        predecessors: vec![LogId(6)],
+        inherited: vec![b"k"[..].into()],
+    }
 }
 
 fn id(term: u64, position: u64) -> EntryId {
