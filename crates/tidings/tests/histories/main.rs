@@ -1,4 +1,106 @@
 //! Seeded histories of strong requests under faults, checked for linearizability.
+//!
+//! `SOAK=1` runs 10,000 seeds, and `SEEDS=17..18` runs that range. With `FAULTS=1`, a history prints
+//! each fault and the state of the voters.
 
+mod client;
+mod cluster;
 mod examples;
+mod faults;
+mod history;
 mod model;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use cluster::Planted;
+use history::{Failure, Tally};
+use model::Violation;
+
+/// Each of these must happen, or the histories prove less than they claim.
+const EXPECTED: [&str; 22] = [
+    "reads",
+    "writes",
+    "compare-and-sets",
+    "transactions",
+    "acquisitions",
+    "refusals",
+    "expired sessions",
+    "no quorum",
+    "unknown outcomes",
+    "elections",
+    "snapshots installed",
+    "voter changes",
+    "voters replaced",
+    "wipes",
+    "crashes",
+    "crashes of all voters",
+    "stops",
+    "partitions",
+    "pauses",
+    "lossy periods",
+    "stalled disks",
+    "full disks",
+];
+
+fn seeds() -> Range<u64> {
+    let Ok(range) = std::env::var("SEEDS") else {
+        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..24 };
+    };
+    let ends = range.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
+    ends.unwrap_or_else(|| panic!("SEEDS={range}: expected a range such as 17..18"))
+}
+
+#[test]
+fn histories_are_linearizable_and_tokens_only_rise() {
+    let (mut total, mut failed) = (Tally::new(), BTreeMap::new());
+    for seed in seeds() {
+        match history::run(seed, Planted::Nothing) {
+            Ok(history) => {
+                history.tally.iter().for_each(|(what, n)| *total.entry(what).or_default() += n);
+            }
+            Err(failure) => {
+                eprintln!("seed {seed}: {failure}");
+                let replay = "cargo test -p tidings --test histories linearizable -- --nocapture";
+                failed.insert(seed, format!("FAULTS=1 SEEDS={seed}..{} {replay}", seed + 1));
+            }
+        }
+        if seed % 1000 == 999 {
+            eprintln!("up to seed {seed}: {} have failed", failed.len());
+        }
+    }
+    eprintln!("seeds {:?}: {total:#?}", seeds());
+    assert!(failed.is_empty(), "these commands replay the failures: {failed:#?}");
+    if std::env::var_os("SEEDS").is_none() {
+        let missing: Vec<_> = EXPECTED.iter().filter(|what| !total.contains_key(*what)).collect();
+        assert!(missing.is_empty(), "no history has any {missing:?}");
+    }
+}
+
+#[test]
+fn one_seed_gives_one_history() {
+    let events = |seed| history::run(seed, Planted::Nothing).ok().map(|history| history.events);
+    let first = events(1);
+    assert!(first.is_some() && first == events(1));
+}
+
+#[test]
+fn a_planted_stale_read_is_found() {
+    assert!(is_found(Planted::StaleReads));
+}
+
+#[test]
+fn a_planted_missing_flush_is_found() {
+    assert!(is_found(Planted::MissingFlush));
+}
+
+/// Only the checker counts, not a panic or a cluster that stays down.
+fn is_found(planted: Planted) -> bool {
+    (0..100).any(|seed| match history::run(seed, planted) {
+        Err(Failure::Violation(Violation::NotLinearizable(_) | Violation::Token(_))) => {
+            eprintln!("seed {seed} shows the planted fault {planted:?}");
+            true
+        }
+        _ => false,
+    })
+}

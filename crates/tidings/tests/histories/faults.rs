@@ -1,0 +1,200 @@
+//! The faults of a history. They overlap, and each ends by itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::base::rng::Rng;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, NAMES};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Machine(Mishap),
+    CrashOfAllVoters,
+    Partition,
+    Loss,
+    VoterChange,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mishap {
+    Crash,
+    Stop,
+    Wipe,
+    Pause,
+    StalledDisk,
+    FullDisk,
+}
+
+/// Those that are listed twice are twice as likely.
+const FAULTS: [Fault; 14] = [
+    Fault::Machine(Mishap::Crash),
+    Fault::Machine(Mishap::Crash),
+    Fault::Machine(Mishap::Stop),
+    Fault::Machine(Mishap::Wipe),
+    Fault::Machine(Mishap::Pause),
+    Fault::Machine(Mishap::Pause),
+    Fault::Machine(Mishap::StalledDisk),
+    Fault::Machine(Mishap::FullDisk),
+    Fault::CrashOfAllVoters,
+    Fault::Partition,
+    Fault::Partition,
+    Fault::Loss,
+    Fault::VoterChange,
+    Fault::VoterChange,
+];
+const FAULTS_PER_HISTORY: usize = 8;
+
+/// A fault waits until the earlier one on the same thing has ended.
+struct Stage {
+    cluster: Arc<Cluster>,
+    machines: [Mutex<()>; NAMES.len()],
+    partition: Mutex<()>,
+    loss: Mutex<()>,
+}
+
+/// Returns when all faults have ended.
+pub(crate) async fn happen(cluster: &Arc<Cluster>) {
+    let (machines, partition, loss) = Default::default();
+    let stage = Arc::new(Stage { cluster: cluster.clone(), machines, partition, loss });
+    let (mut rng, mut running, mut has_wiped) = (cluster.rng(), JoinSet::new(), false);
+    for _ in 0..FAULTS_PER_HISTORY {
+        // Some follow so closely that they hit an election or a change of voters.
+        let gap = if rng.chance(0.3) { 50 } else { 2500 };
+        sleep(millis(&mut rng, gap)).await;
+        let mut fault = FAULTS[rng.index(FAULTS.len())];
+        // A second wipe could take the majority for good.
+        if fault == Fault::Machine(Mishap::Wipe) && std::mem::replace(&mut has_wiped, true) {
+            fault = Fault::Partition;
+        }
+        running.spawn(stage.clone().play(fault, cluster.rng()));
+    }
+    running.join_all().await;
+    cluster.trace("all faults have ended");
+}
+
+impl Stage {
+    async fn play(self: Arc<Self>, fault: Fault, mut rng: Rng) {
+        let (cluster, network) = (&self.cluster, &self.cluster.network);
+        let victim = self.victim(fault, &mut rng);
+        let longest = [200, 1500, 1500, 3000, 6000][rng.index(5)];
+        let length = millis(&mut rng, longest);
+        match fault {
+            Fault::Machine(mishap) => {
+                let _busy = self.machines[victim].lock().await;
+                self.begin(&format!("{mishap:?} of {}", NAMES[victim]), length, &mut rng).await;
+                self.befall(victim, mishap, length).await;
+            }
+            Fault::CrashOfAllVoters => self.crash_all(length.min(SECOND), &mut rng).await,
+            Fault::Partition => {
+                let _busy = self.partition.lock().await;
+                let side = (0..cluster.size()).filter(|&it| it == victim || rng.chance(0.25));
+                let side: Vec<_> = side.map(|machine| NAMES[machine]).collect();
+                self.begin(&format!("partition of {side:?}"), length, &mut rng).await;
+                cluster.count("partitions", 1);
+                network.partition(side);
+                sleep(length).await;
+                network.heal();
+            }
+            Fault::Loss => {
+                let _busy = self.loss.lock().await;
+                self.begin("loss and delay", length, &mut rng).await;
+                cluster.count("lossy periods", 1);
+                network.set_loss(0.3 * rng.unit());
+                network.set_delay(MILLISECOND..=MILLISECOND + millis(&mut rng, 100));
+                sleep(length).await;
+                network.set_loss(0.0);
+                network.set_delay(MILLISECOND..=3 * MILLISECOND);
+            }
+            Fault::VoterChange => self.change_voters(victim, &mut rng).await,
+        }
+        cluster.trace(&format!("end of {fault:?}"));
+    }
+
+    /// The leader half of the time. A wipe always hits a voter.
+    fn victim(&self, fault: Fault, rng: &mut Rng) -> usize {
+        let (leader, voters) = (self.cluster.leader(), self.cluster.voters());
+        match leader.filter(|_| rng.chance(0.5)) {
+            Some(leader) => leader,
+            None if fault == Fault::Machine(Mishap::Wipe) && !voters.is_empty() => {
+                self.cluster.machine(&voters[rng.index(voters.len())].name)
+            }
+            None => rng.index(self.cluster.size()),
+        }
+    }
+
+    /// Returns while requests are under way.
+    async fn begin(&self, what: &str, length: Duration, rng: &mut Rng) {
+        self.cluster.hurry_clients();
+        sleep(millis(rng, 12)).await;
+        self.cluster.trace(&format!("{what} for {length:?}"));
+    }
+
+    async fn befall(&self, machine: usize, mishap: Mishap, length: Duration) {
+        let (cluster, network, name) = (&self.cluster, &self.cluster.network, NAMES[machine]);
+        let ends = matches!(mishap, Mishap::Crash | Mishap::Stop | Mishap::Wipe);
+        let node = if ends { cluster.remove(machine) } else { None };
+        let (what, ()) = match mishap {
+            Mishap::Crash => ("crashes", network.crash(name)),
+            Mishap::Stop => ("stops", node.as_ref().unwrap().stop().await),
+            Mishap::Wipe => ("wipes", network.erase_disk(name)),
+            Mishap::Pause => ("pauses", network.pause(name)),
+            Mishap::StalledDisk => ("stalled disks", network.stall_disk(name)),
+            Mishap::FullDisk => ("full disks", network.fill_disk(name)),
+        };
+        cluster.count(what, 1);
+        drop(node);
+        sleep(length).await;
+        network.resume(name);
+        network.repair_disk(name);
+        if ends {
+            cluster.start(machine).await;
+        }
+    }
+
+    async fn crash_all(&self, length: Duration, rng: &mut Rng) {
+        let (cluster, mut busy) = (&self.cluster, Vec::new());
+        for machine in &self.machines[1..] {
+            busy.push(machine.lock().await);
+        }
+        self.begin("crash of all voters", length, rng).await;
+        cluster.count("crashes of all voters", 1);
+        let mut restarts = JoinSet::new();
+        for (machine, name) in NAMES.iter().enumerate().take(cluster.size()).skip(1) {
+            let _node = cluster.remove(machine);
+            cluster.network.crash(name);
+            let (cluster, down) = (cluster.clone(), length.mul_f64(rng.unit()));
+            restarts.spawn(async move {
+                sleep(down).await;
+                cluster.start(machine).await;
+            });
+        }
+        restarts.join_all().await;
+    }
+
+    /// Asks a node for three or more voters. Other faults may make that fail half way.
+    async fn change_voters(&self, machine: usize, rng: &mut Rng) {
+        let mut names: Vec<_> =
+            NAMES[1..self.cluster.size()].iter().map(|it| it.to_string()).collect();
+        rng.shuffle(&mut names);
+        names.truncate(if rng.chance(0.7) { 3 } else { 5 });
+        names.sort();
+        self.begin(&format!("change of the voters to {names:?}"), Duration::ZERO, rng).await;
+        let is_new = !self.cluster.voters().iter().map(|voter| &voter.name).eq(&names);
+        let Some(node) = self.cluster.consensus(machine) else { return };
+        match node.set_voters(names).await {
+            Ok(_) => self.cluster.count("voter changes", u64::from(is_new)),
+            Err(error) => self.cluster.trace(&format!("the change has failed: {error}")),
+        }
+    }
+}
+
+fn millis(rng: &mut Rng, below: u64) -> Duration {
+    Duration::from_millis(rng.below(below))
+}
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
