@@ -41,7 +41,7 @@ pub use self::options::{
 use self::shared::Shared;
 use self::survey::Absent;
 use crate::Error;
-use crate::cluster::{Cluster, Health, Stream};
+use crate::cluster::{Cluster, Health, Later, Stream};
 use crate::machine::locked;
 use crate::model::{
     Bytes, Command, Directory, Listing, Operation, Outcome, Recovered, Scope, Session, SessionId,
@@ -257,9 +257,16 @@ impl Consensus {
         self.operation(self.0.recover(&voters, backup, force)).await
     }
 
-    async fn request<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    fn request<'a, T: 'a>(
+        &'a self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'a,
+    ) -> impl Future<Output = Result<T, Error>> {
+        self.count(Box::pin(work))
+    }
+
+    async fn count<T>(&self, work: Later<'_, Result<T, Error>>) -> Result<T, Error> {
         locked(&self.0.counters).requests += 1;
-        let result = self.operation(work).await;
+        let result = self.run(work).await;
         match &result {
             Err(Error::NoQuorum { .. }) => locked(&self.0.counters).no_quorum += 1,
             Err(Error::OutcomeUnknown { .. }) => locked(&self.0.counters).outcome_unknown += 1,
@@ -274,13 +281,17 @@ impl Consensus {
         result
     }
 
-    /// The work is boxed, so that the futures of callers stay small.
-    fn operation<T>(
-        &self,
-        work: impl Future<Output = Result<T, Error>>,
+    /// The work is boxed, so that the futures of callers stay small, and their types within the
+    /// compiler's limit on depth.
+    fn operation<'a, T: 'a>(
+        &'a self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'a,
     ) -> impl Future<Output = Result<T, Error>> {
-        let work = Box::pin(work);
-        async { self.0.tasks.run(work).await.unwrap_or(Err(Error::Stopped)) }
+        self.run(Box::pin(work))
+    }
+
+    async fn run<T>(&self, work: Later<'_, Result<T, Error>>) -> Result<T, Error> {
+        self.0.tasks.run(work).await.unwrap_or(Err(Error::Stopped))
     }
 }
 
