@@ -1,5 +1,6 @@
 //! Runs openraft. No type of openraft leaves this module, reaches the disk or crosses the network.
 
+#[allow(private_interfaces, reason = "its aliases of the types of openraft name `Types`")]
 mod format;
 mod network;
 mod replica;
@@ -9,7 +10,7 @@ mod storage;
 pub(crate) use network::Peers;
 #[cfg(feature = "_trials")]
 pub use network::decode_message;
-pub(crate) use replica::{Progress, RaftError, Replica, ReplicaStatus, Timing};
+pub(crate) use replica::{RaftError, Replica, ReplicaStatus, Timing};
 pub use runtime::{Gate, Tasks};
 #[cfg(feature = "testing")]
 pub use storage::MemoryDisk;

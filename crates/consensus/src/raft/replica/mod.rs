@@ -28,7 +28,7 @@ use crate::codec::Wire;
 use crate::machine::Machine;
 use crate::model::{Command, Outcome, Voter, VoterId};
 use status::Metrics;
-pub(crate) use status::{Progress, ReplicaStatus};
+pub(crate) use status::ReplicaStatus;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
