@@ -12,6 +12,7 @@ use crate::raft::format::Vote;
 
 const DATABASE: &str = "consensus.redb";
 const SNAPSHOT: &str = "consensus.snapshot";
+const PATIENCE: Duration = Duration::from_secs(60);
 
 fn at(directory: &TempDir) -> Location {
     Location::Directory(directory.path().to_owned())
@@ -120,6 +121,19 @@ async fn a_wiped_voter_does_not_use_the_snapshot_that_was_left() {
     fs::remove_file(directory.path().join(DATABASE)).unwrap();
     let voter = Running::start(&at(&directory), 2).await;
     assert_eq!((voter.store.id(), voter.machine.read(keys)), (VoterId(2), vec![]));
+}
+
+#[tokio::test]
+async fn work_on_a_snapshot_holds_up_neither_votes_nor_entries() {
+    let (_directory, voter) = filled().await;
+    let mut voter = voter.restart().await;
+    let (finish, unfinished) = std::sync::mpsc::channel();
+    let long_work = voter.store.disk.compute(move || unfinished.recv_timeout(PATIENCE));
+    voter.log.save_vote(&Vote::new(2, VoterId(1))).await.unwrap();
+    voter.append([set(2, 8, 1)]).await;
+    assert_eq!(voter.entries().await.len(), 5);
+    finish.send(()).unwrap();
+    assert_eq!(long_work.await, Ok(Ok(())));
 }
 
 #[tokio::test]
