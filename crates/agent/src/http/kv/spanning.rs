@@ -180,11 +180,15 @@ impl Found for Vec<Either> {
     }
 
     fn footprint(&self) -> Footprint {
-        Footprint::of_copies(self.iter().map(|entry| match entry {
-            Either::Gossip(entry) => {
-                size_of::<EntryView>() + entry.value.as_ref().map_or(0, |v| v.len())
-            }
-            Either::Strong(entry) => strong::size(entry),
-        }))
+        let (mut kept, mut largest) = (size_of_val(&self[..]), 0);
+        for entry in self {
+            let (own, value) = match entry {
+                // Its key and value belong to the node.
+                Either::Gossip(entry) => (0, entry.value.as_ref().map_or(0, |value| value.len())),
+                Either::Strong(entry) => (strong::size(entry), entry.value.len()),
+            };
+            (kept, largest) = (kept + own, largest.max(value));
+        }
+        Footprint::new(kept, largest, None)
     }
 }

@@ -53,7 +53,7 @@ pub(crate) struct Footprint {
 /// The extension of an answer that has only read from the Raft log. Without room it becomes 500,
 /// because clients abandon their locks after 503.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(feature = "consensus"), expect(dead_code))]
+#[cfg_attr(not(feature = "consensus"), allow(dead_code))]
 pub(crate) struct StrongRead;
 
 /// The part of the budget that one answer holds.
@@ -94,7 +94,8 @@ impl Footprint {
         }
     }
 
-    fn new(data_bytes: usize, largest: usize, shared: Option<u64>) -> Footprint {
+    /// Of an answer that keeps `data_bytes`, and whose longest value has `largest` bytes.
+    pub(crate) fn new(data_bytes: usize, largest: usize, shared: Option<u64>) -> Footprint {
         // One chunk is being sent and the next one is prepared, both in base64.
         Footprint { data_bytes, shared, chunk_bytes: 2 * CHUNK_BYTES + 3 * largest }
     }
@@ -255,5 +256,18 @@ mod tests {
         assert!(budget.try_charge(huge(2)).is_none());
         drop(second);
         assert_eq!(budget.room.available_permits(), BUDGET_BYTES);
+    }
+
+    #[tokio::test]
+    async fn without_room_a_transaction_that_only_reads_is_refused_and_a_write_is_answered() {
+        let budget = Budget::new();
+        let _all = budget.room.try_acquire_many(BUDGET_BYTES as u32).unwrap();
+        for (mark, expected) in [(Some(StrongRead), 500), (None, 200)] {
+            let (head, body) = Request::put("/v1/txn").body(Body::empty()).unwrap().into_parts();
+            let handle = |_| async move {
+                Ok((mark.map(axum::Extension), vec![0; FREE_BYTES + 1]).into_response())
+            };
+            assert_eq!(budget.limit(head, body, handle).await.status(), expected);
+        }
     }
 }
