@@ -93,11 +93,17 @@ impl Shared {
     /// If gossip suspects the leader, the voters campaign in the order of their names, without
     /// waiting for their election timeouts. The pre-vote makes a false suspicion harmless.
     async fn watch_leader(&self, member: &Member) {
+        let mut logged = None;
         loop {
             sleep(self.heartbeat).await;
             let status = member.replica.status();
             let (leader, others): (Vec<_>, Vec<_>) =
                 status.voters.iter().partition(|voter| Some(voter.id) == status.leader);
+            if let Some(leader) = leader.first()
+                && logged.replace(status.term) != Some(status.term)
+            {
+                tracing::info!("the voter {:?} leads in term {}", leader.name, status.term);
+            }
             let health = leader.first().and_then(|leader| self.health(&leader.name));
             let rank = others.iter().position(|voter| voter.id == member.id);
             if let Some(rank) = rank.filter(|_| health.is_some_and(|it| it != Health::Alive)) {
@@ -114,7 +120,7 @@ impl Shared {
             let directory = self.knowledge.directory();
             if directory.is_some_and(|it| it.voters.iter().any(|voter| voter.id == member.id)) {
                 let checked = self.ask_leader(|| Task::Directory).await;
-                member.has_quorum.store(checked.is_ok(), Ordering::Relaxed);
+                member.lacks_quorum.store(checked.is_err(), Ordering::Relaxed);
                 failures = if checked.is_ok() { 0 } else { failures + 1 };
                 if let (Err(Error::NoQuorum { silent }), 2..) = (checked, failures) {
                     self.cluster.alarm(Trouble::NoQuorum { silent });

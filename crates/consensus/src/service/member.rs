@@ -27,8 +27,8 @@ pub(super) struct Member {
     pub(super) timers: Mutex<Timers>,
     /// Held while the leader changes the voters.
     pub(super) changing: tokio::sync::Mutex<()>,
-    /// Whether the last check has found a leader with a majority.
-    pub(super) has_quorum: AtomicBool,
+    /// The last check has found no leader with a majority.
+    pub(super) lacks_quorum: AtomicBool,
     /// Raft has been given something since this member started.
     pub(super) was_used: AtomicBool,
     heartbeat: Duration,
@@ -42,8 +42,8 @@ impl Member {
         heartbeat: Duration,
     ) -> Member {
         let timers = Mutex::new(Timers::new(heartbeat));
-        let (changing, has_quorum, was_used) = Default::default();
-        Member { founding, id, replica, timers, changing, has_quorum, was_used, heartbeat }
+        let (changing, lacks_quorum, was_used) = Default::default();
+        Member { founding, id, replica, timers, changing, lacks_quorum, was_used, heartbeat }
     }
 
     pub(super) async fn lead(&self, shared: &Shared, task: Task) -> Reply {

@@ -260,8 +260,9 @@ impl Keeper {
                 change.await;
             }
         };
-        if timeout(self.shared.beats(HAND_OVER_BEATS), handed).await.is_err() {
-            tracing::warn!("no voter has taken over the leadership in time");
+        match timeout(self.shared.beats(HAND_OVER_BEATS), handed).await {
+            Ok(()) => tracing::info!("another voter has taken over the leadership"),
+            Err(_) => tracing::warn!("no voter has taken over the leadership in time"),
         }
     }
 

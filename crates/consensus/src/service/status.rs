@@ -70,9 +70,10 @@ impl Shared {
         let voter = self.seat.member().map(|member| {
             let (status, leads) = (member.replica.status(), member.replica.leading().is_some());
             let silent = member.silent(&status, VOTER_SILENCE_BEATS).len() as u64;
+            let follows = !status.leads && status.leader.is_some();
             member.state(|state| VoterCounters {
                 leads,
-                has_leader: leads || !status.leads && member.has_quorum.load(Ordering::Relaxed),
+                has_leader: leads || follows && !member.lacks_quorum.load(Ordering::Relaxed),
                 term: status.term,
                 last: status.last,
                 applied: status.applied,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -61,7 +61,12 @@ async fn add_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Respons
 }
 
 async fn cancel_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    let (_, bytes) = prefix_of(&query)?;
+    let (prefix, bytes) = prefix_of(&query)?;
+    // The log accepts any prefix, but a typing error must not look like success.
+    if app.node.consensus().status().await?.prefixes.iter().all(|known| known.bytes != bytes) {
+        let text = format!("the log has no prefix {prefix:?}: see `tidings consensus prefix list`");
+        return Err(ApiError::new(StatusCode::NOT_FOUND, text));
+    }
     detached(&app, "prefix cancel", |log| async move { log.cancel_prefix(bytes).await }).await?;
     json(&true, false)
 }

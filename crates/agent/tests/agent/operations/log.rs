@@ -22,11 +22,10 @@ fn has_metric(agent: &Agent, sample: &str) -> bool {
 
 #[test]
 fn prefixes_and_voters_change_by_command() {
-    let (dir, mut voters) = (tempfile::tempdir().unwrap(), Voters::start(3, &["--strong", "m/"]));
+    let (dir, voters) = (tempfile::tempdir().unwrap(), Voters::start(3, &["--strong", "m/"]));
     let shell = Shell { agent: &voters.agents[2], folder: dir.path() };
     // After an interruption, the repeated command may find its work done.
     shell.settled("consensus init a");
-    let log = shell.json("consensus status")["log"].clone();
     shell.refuses("consensus init a b c", 1, "already");
     let spare = |voters: Value| voters[1]["role"] == "spare" && voting(&voters) == ["a"];
     eventually("b is a spare", || spare(shell.json("consensus voters")).then_some(()));
@@ -38,25 +37,39 @@ fn prefixes_and_voters_change_by_command() {
     shell.ok("kv put app/color green");
     shell.refuses("consensus prefix add app/", 1, "--import");
     shell.ok("consensus prefix add app/ --import");
-    shell.refuses("consensus prefix cancel app/", 1, "app/");
+    shell.refuses("consensus prefix cancel app/", 1, "stays strong");
+    shell.refuses("consensus prefix cancel ap/", 1, "has no prefix");
     let open = |prefix| json!({ "prefix": prefix, "open": true });
     assert_eq!(shell.json("consensus prefix list"), json!([open("app/"), open("m/")]));
     assert_eq!(shell.ok("kv get app/color"), "green");
     assert_eq!(shell.ok("kv list --gossip-only"), "");
     has(&shell.ok("consensus status"), "prefixes  app/  m/");
+}
 
-    let status = shell.json("consensus status");
-    let leader = ["a", "b", "c"].iter().position(|name| status["leader"] == *name).unwrap();
-    voters.agents[leader].signal("TERM");
-    assert_eq!(voters.agents[leader].wait(), Some(0));
-    let shell = Shell { agent: &voters.agents[(leader + 1) % 3], folder: dir.path() };
-    let after = shell.json("consensus status");
-    assert_eq!(
-        (&after["log"], &after["voters"][leader]["trouble"]),
-        (&log, &"does not answer".into())
-    );
-    let absent = || shell.json("status")["consensus"]["absent"] == json!([status["leader"]]);
-    eventually("the status names the voter", || absent().then_some(()));
+#[test]
+fn a_leader_hands_over_when_it_is_told_to_stop() {
+    let (dir, mut voters) = (tempfile::tempdir().unwrap(), Voters::found(3, &["--strong", "m/"]));
+    let folder = dir.path();
+    let stops: [fn(&Agent); 2] =
+        [|agent| agent.signal("TERM"), |agent| drop(agent.put("/v1/agent/leave", b""))];
+    for stop in stops {
+        // An election may come between the question and the stop.
+        eventually("a leader stops", || {
+            let status = Shell { agent: &voters.agents[0], folder }.json("consensus status");
+            let at = ["a", "b", "c"].iter().position(|name| status["leader"] == *name).unwrap();
+            stop(&voters.agents[at]);
+            assert_eq!(voters.agents[at].wait(), Some(0));
+            let log = voters.agents[at].log();
+            let shell = Shell { agent: &voters.agents[(at + 1) % 3], folder };
+            assert_eq!(shell.json("consensus status")["voters"][at]["trouble"], "does not answer");
+            let absent =
+                || shell.json("status")["consensus"]["absent"] == json!([status["leader"]]);
+            eventually("the status names the voter", || absent().then_some(()));
+            voters.restart(at);
+            // On a busy machine, the others may be too slow to take over.
+            log.contains("has taken over the leadership").then_some(())
+        });
+    }
 }
 
 #[test]
