@@ -12,8 +12,8 @@ use super::record::{Blob, PlainRecord, Record, Selection};
 use super::restore::{Halt, Unwritten};
 use crate::os;
 
-/// The prefixes under which gossip entries do not count. Until a prefix opens, they are its only data.
-/// Ask before capturing gossip, and [`read`] after it: then no key escapes by being imported.
+/// The prefixes under which gossip entries do not count. Until a prefix opens, they are its only
+/// data. Ask before capturing gossip, and [`read`] after it, so that an import hides no key.
 pub(crate) fn open_prefixes(node: &Node) -> Vec<Bytes> {
     let prefixes = node.consensus().directory().into_iter().flat_map(|it| it.prefixes);
     prefixes.filter(|prefix| prefix.open).map(|prefix| prefix.bytes).collect()

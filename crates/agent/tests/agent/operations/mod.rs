@@ -1,4 +1,4 @@
-//! What operators do with consensus: its settings, its commands, and strong keys in `kv` and backups.
+//! What operators do with consensus: settings, commands, and strong keys in `kv` and backups.
 
 mod keys;
 mod log;
