@@ -58,6 +58,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the star
 	./clients/run
 	./clients/compare
 	./clients/migration
+	./clients/failover
 	./clients/page
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./packaging/test-names

@@ -11,21 +11,26 @@ VERSION = "1.7.3"
 
 
 def install() -> Path:
-    """Returns the program, which is installed first if necessary."""
-    name = f"consul-{VERSION}"
+    return from_conda_forge("consul", VERSION)
+
+
+def from_conda_forge(package: str, version: str) -> Path:
+    """Returns the program of a package, which is installed first if necessary."""
+    name = f"{package}-{version}"
+    program = Path(INSTALLED, name, "bin", package)
 
     def fetch(to: Path) -> None:
         if not shutil.which("micromamba"):
             raise SystemExit(
-                f"FAILED: Consul {VERSION} is installed from conda-forge with micromamba. Install "
-                f"micromamba, or put that version of Consul at {INSTALLED / name / 'bin/consul'}."
+                f"FAILED: {package} {version} is installed from conda-forge with micromamba. "
+                f"Install micromamba, or put that version at {program}."
             )
         to.rmdir()  # micromamba makes the directory itself
         create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", to]
-        call([*create, "--channel", "conda-forge", f"consul={VERSION}"])
+        call([*create, "--channel", "conda-forge", f"{package}={version}"])
 
     once(name, fetch)
-    return Path(INSTALLED / name / "bin/consul")
+    return program
 
 
 def command(directory: Path, settings: Mapping[str, object]) -> list[str]:
