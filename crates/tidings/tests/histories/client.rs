@@ -14,8 +14,7 @@ use tokio::time::sleep;
 use crate::cluster::{Cluster, NAMES};
 use crate::model::{Answer, Call, Event, Holder, Session};
 
-const GROUPS: usize = 2;
-/// The keys of a group are its two registers and this one.
+/// All clients share one group of keys: its two registers, and this one.
 const LOCK: usize = 2;
 
 pub(crate) struct Client {
@@ -23,10 +22,10 @@ pub(crate) struct Client {
     machine: usize,
     rng: Rng,
     written: u64,
-    groups: [Group; GROUPS],
+    group: Group,
 }
 
-/// What a client believes about a group.
+/// What a client believes about the keys.
 #[derive(Clone, Copy, Default)]
 struct Group {
     /// The value and the index that it has last seen in each register.
@@ -37,32 +36,36 @@ struct Group {
 
 impl Client {
     pub(crate) fn new(cluster: &Arc<Cluster>, machine: usize) -> Client {
-        let (rng, groups) = (cluster.rng(), Default::default());
-        Client { cluster: cluster.clone(), machine, rng, written: 0, groups }
+        let (rng, group) = (cluster.rng(), Default::default());
+        Client { cluster: cluster.clone(), machine, rng, written: 0, group }
     }
 
     pub(crate) async fn work(mut self) -> Client {
-        while self.pause().await {
-            let group = self.rng.index(GROUPS);
-            for _ in 0..=self.rng.below(3) {
-                match self.choose(group) {
-                    Some(call) => _ = self.request(group, call).await,
-                    None => self.create_session(group).await,
-                }
+        self.create_session().await;
+        while self.pause(700).await {
+            match self.choose() {
+                Some(call) => _ = self.request(call).await,
+                None => self.create_session().await,
             }
         }
         self
     }
 
+    /// Only reads, so it goes on while a write of the same machine waits for a quorum.
+    pub(crate) async fn watch(mut self) {
+        while self.pause(5000).await {
+            self.request(Call::List).await;
+        }
+    }
+
     /// Reads what has survived, and then writes. Returns when both have succeeded.
-    pub(crate) async fn finish(&mut self) {
-        let reads = (0..GROUPS).map(|group| (group, Call::List));
-        for (group, mut call) in reads.chain([(0, Call::Set { key: 0, value: 0 })]) {
+    pub(crate) async fn finish(mut self) {
+        for mut call in [Call::List, Call::Set { key: 0, value: 0 }] {
             loop {
                 if let Call::Set { value, .. } = &mut call {
                     *value = self.next_value();
                 }
-                if self.request(group, call).await.is_some_and(|it| it != Answer::Unknown) {
+                if self.request(call).await.is_some_and(|it| it != Answer::Unknown) {
                     break;
                 }
                 self.cluster.trace(&format!("{} gets no answer", NAMES[self.machine]));
@@ -71,22 +74,22 @@ impl Client {
         }
     }
 
-    async fn pause(&mut self) -> bool {
-        self.cluster.pause_client(Duration::from_millis(self.rng.below(700))).await
+    async fn pause(&mut self, most_ms: u64) -> bool {
+        self.cluster.pause_client(Duration::from_millis(self.rng.below(most_ms))).await
     }
 
     /// `None`: it needs a session first.
-    fn choose(&mut self, group: usize) -> Option<Call> {
-        let Group { seen, session, holds } = self.groups[group];
+    fn choose(&mut self) -> Option<Call> {
+        let Group { seen, session, holds } = self.group;
         let (key, value) = (self.rng.index(2), self.next_value());
         Some(match self.rng.below(20) {
-            0..3 => Call::Get { key },
-            3..7 => Call::List,
-            7..9 => Call::Set { key, value: if self.rng.chance(0.2) { 0 } else { value } },
-            9..11 => Call::Cas { key, expected: seen[key].0, value },
-            11..13 => Call::CasBoth { expected: seen.map(|(value, _)| value), value },
-            13..16 if holds => Call::Release(session?),
-            13..17 => Call::Acquire(session?),
+            0..2 => Call::Get { key },
+            2..4 => Call::List,
+            4..7 => Call::Set { key, value: if self.rng.chance(0.2) { 0 } else { value } },
+            7..10 => Call::Cas { key, expected: seen[key].0, value },
+            10..12 => Call::CasBoth { expected: seen.map(|(value, _)| value), value },
+            12..15 if holds => Call::Release(session?),
+            12..17 => Call::Acquire(session?),
             17 => Call::SetHolding { session: session?, key, value },
             18 => Call::Renew(session?),
             _ if holds => Call::Destroy(session?),
@@ -100,7 +103,7 @@ impl Client {
         self.written * 10 + self.machine as u64
     }
 
-    async fn create_session(&mut self, group: usize) {
+    async fn create_session(&mut self) {
         let Some(node) = self.cluster.consensus(self.machine) else { return };
         let expires = self.rng.chance(0.5);
         let spec = SessionSpec {
@@ -117,16 +120,16 @@ impl Client {
         // A session with an unknown outcome is never used, so it holds nothing.
         if let Ok(session) = node.create_session(spec).await {
             let id = u128::from_be_bytes(session.id.0);
-            self.groups[group].session = Some(Session { id, expires });
+            self.group.session = Some(Session { id, expires });
         }
     }
 
     /// `None`: nothing has happened.
-    async fn request(&mut self, group: usize, call: Call) -> Option<Answer> {
+    async fn request(&mut self, call: Call) -> Option<Answer> {
         let node = self.cluster.consensus(self.machine)?;
         let began = self.cluster.tick();
         let writes = !matches!(call, Call::Get { .. } | Call::List | Call::Renew(_));
-        let answer = match self.send(&node, group, call).await {
+        let answer = match self.send(&node, call).await {
             Ok(answer) => answer,
             Err(Error::UnknownSession { .. }) => Answer::NoSession,
             Err(Error::OutcomeUnknown { .. } | Error::Stopped) if writes => Answer::Unknown,
@@ -139,13 +142,13 @@ impl Client {
             Err(error) => panic!("{call:?} has failed: {error}"),
         };
         let (client, ended) = (self.machine as u32, self.cluster.tick());
-        self.cluster.record(Event { client, group: group as u32, began, ended, call, answer });
-        self.note(group, call, answer);
+        self.cluster.record(Event { client, group: 0, began, ended, call, answer });
+        self.note(call, answer);
         Some(answer)
     }
 
-    fn note(&mut self, group: usize, call: Call, answer: Answer) {
-        let group = &mut self.groups[group];
+    fn note(&mut self, call: Call, answer: Answer) {
+        let group = &mut self.group;
         match (call, answer) {
             (Call::Destroy(_), _) | (_, Answer::NoSession) => {
                 (group.session, group.holds) = (None, false);
@@ -170,28 +173,27 @@ impl Client {
         self.cluster.leader();
     }
 
-    async fn send(&mut self, node: &Consensus, group: usize, call: Call) -> Result<Answer, Error> {
-        let (seen, lock) = (self.groups[group].seen, name(group, LOCK));
-        let set =
-            |key, value| Operation::Set { key: name(group, key), value: text(value), flags: 0 };
+    async fn send(&mut self, node: &Consensus, call: Call) -> Result<Answer, Error> {
+        let (seen, lock) = (self.group.seen, name(LOCK));
+        let set = |key, value| Operation::Set { key: name(key), value: text(value), flags: 0 };
         let cas = |key: usize, value| {
             let index = seen[key].1;
-            Operation::Cas { key: name(group, key), value: text(value), flags: 0, index }
+            Operation::Cas { key: name(key), value: text(value), flags: 0, index }
         };
         let operations = match call {
             Call::Get { key } => {
-                let scope = Scope { key: name(group, key), is_prefix: false };
+                let scope = Scope { key: name(key), is_prefix: false };
                 let entries = node.read(scope, Consistency::Linearizable, None).await?.entries;
-                return Ok(Answer::Value(self.see(group, key, &entries)));
+                return Ok(Answer::Value(self.see(key, &entries)));
             }
-            Call::List => return self.list(node, group).await,
+            Call::List => return self.list(node).await,
             Call::Renew(session) => {
                 return node.renew_session(id(session)).await.map(|_| Answer::Done);
             }
             Call::Destroy(session) => {
                 return node.destroy_session(id(session)).await.map(|()| Answer::Done);
             }
-            Call::Set { key, value: 0 } => vec![Operation::Delete { key: name(group, key) }],
+            Call::Set { key, value: 0 } => vec![Operation::Delete { key: name(key) }],
             Call::Set { key, value } => vec![set(key, value)],
             Call::Cas { key, value, .. } => vec![cas(key, value)],
             Call::CasBoth { value, .. } => vec![cas(0, value), cas(1, value)],
@@ -209,7 +211,10 @@ impl Client {
             (Transacted::Done { results, .. }, Call::Acquire(_)) => {
                 Answer::Acquired { token: results[0].holder.unwrap().token }
             }
-            (Transacted::Done { .. }, _) => Answer::Done,
+            (Transacted::Done { results, .. }, _) => {
+                self.keep_indexes(call, &results);
+                Answer::Done
+            }
             (Transacted::Failed(failed), _) if failed[0].why == Failure::UnknownSession => {
                 Answer::NoSession
             }
@@ -218,8 +223,8 @@ impl Client {
     }
 
     /// By a listing, or by a transaction that only reads, which takes another way.
-    async fn list(&mut self, node: &Consensus, group: usize) -> Result<Answer, Error> {
-        let prefix: Bytes = format!("{group}/").as_bytes().into();
+    async fn list(&mut self, node: &Consensus) -> Result<Answer, Error> {
+        let prefix: Bytes = b"keys/".as_slice().into();
         let entries = if self.rng.chance(0.5) {
             let scope = Scope { key: prefix, is_prefix: true };
             node.read(scope, Consistency::Linearizable, None).await?.entries
@@ -229,26 +234,40 @@ impl Client {
                 Transacted::Failed(failed) => panic!("a listing has failed: {failed:?}"),
             }
         };
-        let lock = entries.iter().find(|entry| entry.key == name(group, LOCK));
+        let lock = entries.iter().find(|entry| entry.key == name(LOCK));
         let holder = lock.and_then(|entry| entry.holder).map(|holder| Holder {
             session: u128::from_be_bytes(holder.session.0),
             token: holder.token,
         });
-        Ok(Answer::Listed { values: [0, 1].map(|key| self.see(group, key, &entries)), holder })
+        Ok(Answer::Listed { values: [0, 1].map(|key| self.see(key, &entries)), holder })
+    }
+
+    /// A client that has written a register can use its index for a compare-and-set.
+    fn keep_indexes(&mut self, call: Call, results: &[Arc<Entry>]) {
+        let (Call::Set { value, .. } | Call::Cas { value, .. } | Call::CasBoth { value, .. }) =
+            call
+        else {
+            return;
+        };
+        for (key, seen) in self.group.seen.iter_mut().enumerate() {
+            if let Some(entry) = results.iter().find(|entry| entry.key == name(key)) {
+                *seen = (value, entry.modify_index);
+            }
+        }
     }
 
     /// Returns the value of a register, and keeps its index for a compare-and-set.
-    fn see(&mut self, group: usize, key: usize, entries: &[Arc<Entry>]) -> u64 {
-        let entry = entries.iter().find(|entry| entry.key == name(group, key));
+    fn see(&mut self, key: usize, entries: &[Arc<Entry>]) -> u64 {
+        let entry = entries.iter().find(|entry| entry.key == name(key));
         let value = |entry: &Entry| str::from_utf8(&entry.value).unwrap().parse().unwrap();
         let seen = entry.map_or((0, 0), |entry| (value(entry), entry.modify_index));
-        self.groups[group].seen[key] = seen;
+        self.group.seen[key] = seen;
         seen.0
     }
 }
 
-fn name(group: usize, key: usize) -> Bytes {
-    format!("{group}/{key}").as_bytes().into()
+fn name(key: usize) -> Bytes {
+    format!("keys/{key}").as_bytes().into()
 }
 
 fn text(value: u64) -> Bytes {

@@ -52,8 +52,8 @@ impl Cluster {
     /// Three voters and a spare, or sometimes five voters.
     pub(crate) async fn found(seed: u64, planted: Planted) -> Arc<Cluster> {
         let mut rng = Rng::from_u64(seed);
-        let (machines, voters) = if rng.chance(0.25) { (6, 5) } else { (5, 3) };
-        let (network, snapshot_entries) = (Network::seeded(rng.u64()), 4 + rng.below(40));
+        let (machines, voters) = if rng.chance(0.2) { (6, 5) } else { (5, 3) };
+        let (network, snapshot_entries) = (Network::seeded(rng.u64()), 3 + rng.below(16));
         let state = Mutex::new(State {
             rng,
             nodes: vec![None; machines],
@@ -119,6 +119,7 @@ impl Cluster {
             (state.led.len(), state.voters.clone())
         };
         let names: BTreeSet<_> = voters.iter().map(|voter| &voter.name).collect();
+        self.count("virtual milliseconds", self.began.elapsed().as_millis() as u64);
         self.count("elections", led.saturating_sub(1) as u64);
         self.count("voters replaced", (voters.len() - names.len()) as u64);
         std::mem::take(&mut self.state().history)
@@ -177,7 +178,9 @@ impl Cluster {
 
     /// Lets a client wait between two requests. Returns false when it shall stop.
     pub(crate) async fn pause_client(&self, pause: Duration) -> bool {
-        let _ = timeout(pause, self.hurry.notified()).await;
+        if !self.state().is_over {
+            let _ = timeout(pause, self.hurry.notified()).await;
+        }
         !self.state().is_over
     }
 

@@ -46,7 +46,6 @@ const FAULTS: [Fault; 14] = [
     Fault::VoterChange,
     Fault::VoterChange,
 ];
-const FAULTS_PER_HISTORY: usize = 8;
 
 /// A fault waits until the earlier one on the same thing has ended.
 struct Stage {
@@ -61,9 +60,11 @@ pub(crate) async fn happen(cluster: &Arc<Cluster>) {
     let (machines, partition, loss) = Default::default();
     let stage = Arc::new(Stage { cluster: cluster.clone(), machines, partition, loss });
     let (mut rng, mut running, mut has_wiped) = (cluster.rng(), JoinSet::new(), false);
-    for _ in 0..FAULTS_PER_HISTORY {
+    // Most histories are short, because many short ones find more than a few long ones.
+    let count = if rng.chance(0.03) { 12 } else { 3 };
+    for number in 0..count {
         // Some follow so closely that they hit an election or a change of voters.
-        let gap = if rng.chance(0.3) { 50 } else { 2500 };
+        let gap = if number == 0 || rng.chance(0.3) { 50 } else { 1200 };
         sleep(millis(&mut rng, gap)).await;
         let mut fault = FAULTS[rng.index(FAULTS.len())];
         // A second wipe could take the majority for good.
@@ -80,8 +81,12 @@ impl Stage {
     async fn play(self: Arc<Self>, fault: Fault, mut rng: Rng) {
         let (cluster, network) = (&self.cluster, &self.cluster.network);
         let victim = self.victim(fault, &mut rng);
-        let longest = [200, 1500, 1500, 3000, 6000][rng.index(5)];
-        let length = millis(&mut rng, longest);
+        // Too short for an election, long enough for one, or for the end of a session.
+        let length = match rng.below(20) {
+            0..7 => millis(&mut rng, 400),
+            7..19 => SECOND + millis(&mut rng, 800),
+            _ => 3 * SECOND + millis(&mut rng, 4000),
+        };
         match fault {
             Fault::Machine(mishap) => {
                 let _busy = self.machines[victim].lock().await;
@@ -96,7 +101,7 @@ impl Stage {
                 self.begin(&format!("partition of {side:?}"), length, &mut rng).await;
                 cluster.count("partitions", 1);
                 network.partition(side);
-                sleep(length).await;
+                self.last(length).await;
                 network.heal();
             }
             Fault::Loss => {
@@ -133,6 +138,13 @@ impl Stage {
         self.cluster.trace(&format!("{what} for {length:?}"));
     }
 
+    /// At the end, those who were cut off are furthest behind. So they get requests then.
+    async fn last(&self, length: Duration) {
+        sleep(length).await;
+        self.cluster.hurry_clients();
+        sleep(MILLISECOND).await;
+    }
+
     async fn befall(&self, machine: usize, mishap: Mishap, length: Duration) {
         let (cluster, network, name) = (&self.cluster, &self.cluster.network, NAMES[machine]);
         let ends = matches!(mishap, Mishap::Crash | Mishap::Stop | Mishap::Wipe);
@@ -147,7 +159,7 @@ impl Stage {
         };
         cluster.count(what, 1);
         drop(node);
-        sleep(length).await;
+        self.last(length).await;
         network.resume(name);
         network.repair_disk(name);
         if ends {

@@ -55,16 +55,17 @@ pub(crate) fn run(seed: u64, planted: Planted) -> Result<History, Failure> {
 }
 
 async fn play(cluster: &Arc<Cluster>) -> Result<(), &'static str> {
-    let mut clients = JoinSet::new();
+    let (mut clients, mut readers) = (JoinSet::new(), JoinSet::new());
     for machine in 0..cluster.size() {
         clients.spawn(Client::new(cluster, machine).work());
+        readers.spawn(Client::new(cluster, machine).watch());
     }
     within("ends its faults", faults::happen(cluster)).await?;
     cluster.dismiss_clients();
-    let mut clients = within("answers all requests", clients.join_all()).await?;
-    for client in &mut clients {
-        within("accepts writes through every node", client.finish()).await?;
-    }
+    let clients = within("answers all requests", clients.join_all()).await?;
+    within("answers all reads", readers.join_all()).await?;
+    let finishing = clients.into_iter().map(Client::finish).collect::<JoinSet<_>>();
+    within("accepts writes through every node", finishing.join_all()).await?;
     within("has voters that all work and agree", async {
         while agreement(cluster).await.is_none() {
             cluster.trace("the voters do not agree yet");
