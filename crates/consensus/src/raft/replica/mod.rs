@@ -220,7 +220,10 @@ impl Replica {
 
     /// `NotLeader` also stands for a change that is refused, such as one during another.
     async fn change(&self, change: ChangeMembers<VoterId, String>) -> Result<(), RaftError> {
-        if !self.shared.metrics.borrow_watched().state.is_leader() {
+        // A leader that has removed itself leads a moment longer, but openraft asserts that it
+        // makes no further change.
+        let ReplicaStatus { leads, voters, .. } = self.status();
+        if !leads || voters.iter().all(|voter| voter.id != *self.shared.raft.node_id()) {
             return Err(RaftError::NotLeader);
         }
         // A joint change has two entries, and the second can be refused after the first.
