@@ -8,7 +8,7 @@ use tidings::Node;
 use tidings::testing::Network;
 use tidings_consensus::Consensus;
 use tidings_consensus::model::Voter;
-use tidings_consensus::raft::Location;
+use tidings_consensus::raft::{Location, MemoryDisk};
 use tidings_proto::base::rng::Rng;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -30,6 +30,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     planted: Planted,
     snapshot_entries: u64,
+    disks: Arc<Mutex<Vec<MemoryDisk>>>,
     began: Instant,
     /// Makes all waiting clients send a request now.
     hurry: Notify,
@@ -63,14 +64,19 @@ impl Cluster {
             voters: BTreeSet::new(),
             is_over: false,
         });
-        let (began, hurry) = (Instant::now(), Notify::new());
-        let cluster = Cluster { network, planted, snapshot_entries, began, hurry, state };
+        let (disks, began, hurry) = (Arc::default(), Instant::now(), Notify::new());
+        let cluster = Cluster { network, planted, snapshot_entries, disks, began, hurry, state };
         for machine in 0..machines {
             cluster.start(machine).await;
         }
         sleep(Duration::from_millis(300)).await;
         let voters = NAMES[1..=voters].iter().map(|name| name.to_string()).collect();
         cluster.consensus(0).unwrap().init(voters, false).await.unwrap();
+        // Only now, because a cluster that forgets its founding gives no answers to check.
+        if planted == Planted::MissingFlush {
+            sleep(Duration::from_millis(100)).await;
+            cluster.disks.lock().unwrap().iter().for_each(MemoryDisk::skip_flushes);
+        }
         Arc::new(cluster)
     }
 
@@ -80,14 +86,13 @@ impl Cluster {
             node = node.voter();
         }
         let (planted, snapshot_entries) = (self.planted, self.snapshot_entries);
+        let disks = self.disks.clone();
         let node = node.tune_consensus(move |settings| {
             settings.snapshot_entries = snapshot_entries;
             settings.replace_after = Duration::from_secs(1);
             settings.stale_reads = planted == Planted::StaleReads;
-            if let (Some(Location::Memory(disk)), Planted::MissingFlush) =
-                (&settings.voter, planted)
-            {
-                disk.skip_flushes();
+            if let Some(Location::Memory(disk)) = &settings.voter {
+                disks.lock().unwrap().push(disk.clone());
             }
         });
         // A node that has no data needs another one to join.

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::cluster::{Cluster, NAMES};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+pub(crate) enum Fault {
     Machine(Mishap),
     CrashOfAllVoters,
     Partition,
@@ -20,7 +20,7 @@ enum Fault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mishap {
+pub(crate) enum Mishap {
     Crash,
     Stop,
     Wipe,
@@ -55,8 +55,13 @@ struct Stage {
     loss: Mutex<()>,
 }
 
+/// The kinds take turns in this place, so that even a few seeds have all of them.
+pub(crate) fn last_of(seed: u64) -> Fault {
+    FAULTS[seed as usize % FAULTS.len()]
+}
+
 /// Returns when all faults have ended.
-pub(crate) async fn happen(cluster: &Arc<Cluster>) {
+pub(crate) async fn happen(cluster: &Arc<Cluster>, last: Fault) {
     let (machines, partition, loss) = Default::default();
     let stage = Arc::new(Stage { cluster: cluster.clone(), machines, partition, loss });
     let (mut rng, mut running, mut has_wiped) = (cluster.rng(), JoinSet::new(), false);
@@ -66,7 +71,7 @@ pub(crate) async fn happen(cluster: &Arc<Cluster>) {
         // Some follow so closely that they hit an election or a change of voters.
         let gap = if number == 0 || rng.chance(0.3) { 50 } else { 1200 };
         sleep(millis(&mut rng, gap)).await;
-        let mut fault = FAULTS[rng.index(FAULTS.len())];
+        let mut fault = if number + 1 == count { last } else { FAULTS[rng.index(FAULTS.len())] };
         // A second wipe could take the majority for good.
         if fault == Fault::Machine(Mishap::Wipe) && std::mem::replace(&mut has_wiped, true) {
             fault = Fault::Partition;

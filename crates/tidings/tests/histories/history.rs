@@ -43,7 +43,7 @@ pub(crate) fn run(seed: u64, planted: Planted) -> Result<History, Failure> {
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     let (history, reached) = runtime.block_on(async {
         let cluster = Cluster::found(seed, planted).await;
-        let reached = play(&cluster).await;
+        let reached = play(&cluster, seed).await;
         (cluster.end(), reached)
     });
     drop(runtime);
@@ -54,13 +54,13 @@ pub(crate) fn run(seed: u64, planted: Planted) -> Result<History, Failure> {
     Ok(history)
 }
 
-async fn play(cluster: &Arc<Cluster>) -> Result<(), &'static str> {
+async fn play(cluster: &Arc<Cluster>, seed: u64) -> Result<(), &'static str> {
     let (mut clients, mut readers) = (JoinSet::new(), JoinSet::new());
     for machine in 0..cluster.size() {
         clients.spawn(Client::new(cluster, machine).work());
         readers.spawn(Client::new(cluster, machine).watch());
     }
-    within("ends its faults", faults::happen(cluster)).await?;
+    within("ends its faults", faults::happen(cluster, faults::last_of(seed))).await?;
     cluster.dismiss_clients();
     let clients = within("answers all requests", clients.join_all()).await?;
     within("answers all reads", readers.join_all()).await?;

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cluster::Planted;
+use faults::Fault;
 use history::{Failure, Tally};
 use model::Violation;
 
@@ -44,7 +45,7 @@ const EXPECTED: [&str; 21] = [
 
 fn seeds() -> Range<u64> {
     let Ok(range) = std::env::var("SEEDS") else {
-        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..48 };
+        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..28 };
     };
     let ends = range.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
     ends.unwrap_or_else(|| panic!("SEEDS={range}: expected a range such as 17..18"))
@@ -64,7 +65,7 @@ fn histories_are_linearizable_and_tokens_only_rise() {
                 failed.insert(seed, format!("FAULTS=1 SEEDS={seed}..{} {replay}", seed + 1));
             }
         }
-        if seed % 1000 == 999 {
+        if seed % 250 == 249 {
             eprintln!("up to seed {seed}: {} have failed", failed.len());
         }
     }
@@ -87,17 +88,18 @@ fn one_seed_gives_one_history() {
 
 #[test]
 fn a_planted_stale_read_is_found() {
-    assert!(is_found(Planted::StaleReads));
+    assert!(is_found(Planted::StaleReads, Fault::Partition));
 }
 
 #[test]
 fn a_planted_missing_flush_is_found() {
-    assert!(is_found(Planted::MissingFlush));
+    assert!(is_found(Planted::MissingFlush, Fault::CrashOfAllVoters));
 }
 
 /// Only the checker counts, not a panic or a cluster that stays down.
-fn is_found(planted: Planted) -> bool {
-    (0..300).any(|seed| match history::run(seed, planted) {
+fn is_found(planted: Planted, revealing: Fault) -> bool {
+    let seeds = (0..).filter(|&seed| faults::last_of(seed) == revealing);
+    seeds.take(200).any(|seed| match history::run(seed, planted) {
         Err(Failure::Violation(Violation::NotLinearizable(_) | Violation::Token(_))) => {
             eprintln!("seed {seed} shows the planted fault {planted:?}");
             true
