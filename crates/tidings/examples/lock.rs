@@ -1,64 +1,47 @@
-//! A lock is refused: to say "only one" a node must have heard all others. This shows the refusal, and
-//! two holders at once where a key is used as a lock all the same.
+//! A key on gossip is no lock: two nodes that look at once both take it. A lock on a strong key has
+//! one holder, and passes on when that is cut off. The nodes run on the test network.
 //!
 //! `cargo run -p tidings --example lock`
 
 use std::error::Error;
 use std::time::Duration;
 
-use tidings::kv::{Policy, PolicyError};
-use tidings::{Config, Error as Refusal, Node};
-use tokio::time::sleep;
+use tidings::Node;
+use tidings::testing::Network;
 
-#[tokio::main(flavor = "current_thread")]
+#[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), Box<dyn Error>> {
     run().await
 }
 
 pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
-    match Policy::default().set("consistency", "strong") {
-        Err(refused @ PolicyError::Strong { .. }) => println!("refused: {refused}"),
-        other => return Err(format!("strong was not refused: {other:?}").into()),
-    }
-    let nodes = cluster(2).await?;
-    let holders = tokio::join!(try_lock(&nodes[0]), try_lock(&nodes[1]));
-    let holders = usize::from(holders.0?) + usize::from(holders.1?);
-    println!("{holders} nodes found the key free and took it: not a lock");
-    if holders != 2 {
-        return Err("two nodes that look at once both find the key free".into());
-    }
-    // Later all agree who is named, which helps nobody who acted meanwhile.
-    loop {
-        let (a, b) = (nodes[0].keyspace("locks"), nodes[1].keyspace("locks"));
-        if a.get("leader").await? == b.get("leader").await? {
-            return Ok(());
-        }
-        sleep(Duration::from_millis(5)).await;
-    }
+    let network = Network::seeded(1);
+    let start = |name| network.node(name).voter().data_dir("data").strong("locks/").start();
+    let (a, b, c) = (start("a").await?, start("b").await?, start("c").await?);
+    tokio::time::sleep(Duration::from_secs(2)).await; // the nodes meet
+    c.strong().init(["a", "b", "c"]).await?;
+
+    let both = tokio::try_join!(biased; take_if_free(&a), take_if_free(&b))?;
+    println!("on gossip, both nodes found the key free and took it");
+    assert_eq!(both, (true, true));
+
+    let first = a.strong().lock("locks/report").await?;
+    assert!(b.strong().try_lock("locks/report").await?.is_none());
+    println!("a holds the lock with the token {}, and b is refused", first.token());
+
+    network.partition(["a"]);
+    let second = b.strong().lock("locks/report").await?;
+    assert!(first.is_lost() && second.token() > first.token());
+    println!("a was cut off and gave up; b holds the lock with the token {}", second.token());
+    Ok(second.release().await?)
 }
 
 /// Looks, and writes if nobody is there.
-async fn try_lock(node: &Node) -> Result<bool, Refusal> {
-    let locks = node.keyspace("locks");
-    let free = locks.get("leader").await?.is_none();
+async fn take_if_free(node: &Node) -> Result<bool, tidings::Error> {
+    let jobs = node.keyspace("jobs");
+    let free = jobs.get("report").await?.is_none();
     if free {
-        locks.set("leader", node.name()).await?;
+        jobs.set("report", node.name()).await?;
     }
     Ok(free)
-}
-
-/// Nodes of one cluster that know each other.
-async fn cluster(n: usize) -> Result<Vec<Node>, Box<dyn Error>> {
-    let mut nodes: Vec<Node> = Vec::new();
-    for i in 0..n {
-        let builder = Node::builder(format!("n{i}")).config(Config::local());
-        nodes.push(builder.join(nodes.iter().map(Node::addr)).start().await?);
-    }
-    for node in &nodes {
-        node.joined().await?;
-        while node.members().len() < n {
-            sleep(Duration::from_millis(10)).await;
-        }
-    }
-    Ok(nodes)
 }

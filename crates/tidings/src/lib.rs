@@ -29,6 +29,7 @@
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
 //! | something that happened | events: [`Node::emit`], [`Node::watch`] |
+//! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
 //!
 //! # Tests
 //!
@@ -42,7 +43,7 @@
 //!
 //! - **A write may still happen** after its future was dropped. So a timeout does not mean that
 //!   nothing was written. This concerns keys, tags, flags, events and leases; the key of a lease
-//!   expires after its lifetime.
+//!   expires after its lifetime. A request for a lock leaves no lock behind.
 //! - [`Watch::next`] and [`services::InstanceWatch::next`] lose no change: the next call returns it.
 //! - Reads and waits, such as [`Keyspace::get`] and [`kv::Token::receipt`], have no effect.
 //! - [`Node::leave`] and [`Node::stop`] may still take effect. Call them again to wait for the end.
@@ -51,6 +52,7 @@
 //!
 //! | feature | default | adds |
 //! |---|---|---|
+//! | `consensus` | no | the module `strong`: a Raft log on three or five of the nodes |
 //! | `disk` | yes | [`Builder::data_dir`] |
 //! | `encryption` | yes | [`Builder::keyring`]; needs a C compiler |
 //! | `serde` | no | `Keyspace::typed`, and `Serialize` for [`Members`] and [`stats::Stats`] |
@@ -80,6 +82,8 @@ pub mod questions;
 pub mod receipt;
 pub mod services;
 pub mod session;
+#[cfg(feature = "consensus")]
+pub mod strong;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod watch;

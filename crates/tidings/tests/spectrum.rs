@@ -7,8 +7,6 @@ use std::time::Duration;
 mod dns_cache;
 #[path = "../examples/load_balancer.rs"]
 mod load_balancer;
-#[path = "../examples/lock.rs"]
-mod lock;
 #[path = "../examples/profile_update.rs"]
 mod profile_update;
 #[path = "../examples/session_store.rs"]
@@ -30,4 +28,4 @@ macro_rules! runs {
     )* };
 }
 
-runs!(session_store, social_feed, profile_update, dns_cache, transaction_log, lock, load_balancer);
+runs!(session_store, social_feed, profile_update, dns_cache, transaction_log, load_balancer);

@@ -78,6 +78,11 @@ impl Consensus {
         self.0.tasks.run(serving).await;
     }
 
+    /// Runs a task that pauses and ends with the node. Its future is dropped then.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.tasks.spawn(task);
+    }
+
     /// Takes a record of [`Cluster::publish`], whenever gossip has a new one, and at the start.
     pub fn learn(&self, record: &[u8]) {
         self.0.learn(record);

@@ -1,0 +1,16 @@
+//! Runs the examples, which check themselves.
+#![allow(dead_code)] // each example has a `main` of its own
+
+#[path = "../../examples/leader_election.rs"]
+mod leader_election;
+#[path = "../../examples/lock.rs"]
+mod lock;
+#[path = "../../examples/transfer.rs"]
+mod transfer;
+
+#[tokio::test(start_paused = true)]
+async fn the_examples_run() {
+    super::within(60, lock::run()).await.unwrap();
+    super::within(60, leader_election::run()).await.unwrap();
+    super::within(60, transfer::run()).await.unwrap();
+}
