@@ -1,5 +1,6 @@
-//! A log of transactions is refused: two nodes that append at once would both get the same place.
-//! This shows the refusal, and what would become of the money without it.
+//! Gossip refuses a log of transactions: two nodes that append at once would both get the same place.
+//! This shows the refusal, and what would become of the money without it. The example `transfer`
+//! moves money safely, with strong keys.
 //!
 //! `cargo run -p tidings --example transaction_log`
 

@@ -11,14 +11,14 @@ pub enum Error {
     #[error("the cluster has no Raft log: expected voters, and one call of `Strong::init`")]
     NoLog,
     /// This node reaches no majority of the voters. Nothing has happened, so you can try again.
-    #[error("{}", Inner::NoQuorum { silent: .silent.clone() })]
+    #[error("{}", Inner::NoQuorum { silent: silent.clone() })]
     NoQuorum {
         /// The names of the voters that do not answer.
         silent: Vec<String>,
     },
     /// The write was sent, but no answer came. It may have taken effect, or may do so later. Repeat
     /// it only with a condition that the first attempt would have broken.
-    #[error("{}", Inner::OutcomeUnknown { silent: .silent.clone() })]
+    #[error("{}", Inner::OutcomeUnknown { silent: silent.clone() })]
     OutcomeUnknown {
         /// The names of the voters that do not answer.
         silent: Vec<String>,

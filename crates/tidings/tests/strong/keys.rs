@@ -28,14 +28,14 @@ async fn every_node_reads_a_write_at_once() {
 #[tokio::test(start_paused = true)]
 async fn compare_and_set_loses_no_increment() {
     let cluster = Cluster::start(2).await;
-    let count = async |strong: Strong| {
+    async fn count(strong: Strong) {
         let mut left = 5;
         while left > 0 {
             let seen = strong.get("s/count").await.unwrap();
             let (index, count) = seen.map_or((None, 0), |it| (Some(it.index), it.value[0]));
             left -= u8::from(strong.compare_and_set("s/count", index, [count + 1]).await.unwrap());
         }
-    };
+    }
     let tasks: Vec<_> = cluster.nodes.iter().map(|it| tokio::spawn(count(it.strong()))).collect();
     for task in tasks {
         task.await.unwrap();
