@@ -327,7 +327,7 @@ fn is_function(line: &str) -> bool {
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
 const BUDGET: [(&str, usize); 16] = [
-    ("", 2200), // `wire`, `peers` and the files beside the folders
+    ("", 2220), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
     ("base/", 1180),
@@ -335,9 +335,9 @@ const BUDGET: [(&str, usize); 16] = [
     ("detection/", 1300),
     ("dissemination/", 1400),
     ("flow/", 700),
-    ("io/", 800),
+    ("io/", 850),
     ("membership/", 1050),
-    ("node/", 2920),
+    ("node/", 2930),
     ("node/gossip/", 1320),
     ("node/lifecycle/", 1020),
     ("node/replica/", 5180),

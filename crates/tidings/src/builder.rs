@@ -216,7 +216,6 @@ impl Builder {
         let host = self.host(bind)?;
         let (bound, fresh_id) = (host.bind(bind)?, NodeId(random(&host)?));
         let (disk, recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
-        let (ready, starting) = oneshot::channel();
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let address = advertised(&host, advertise, bound.addr, &seeds);
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
@@ -224,7 +223,7 @@ impl Builder {
         let (registry, wakeup) = Registry::new();
         let (indexes_out, indexes) = watch::channel(Indexes { members: 1, entries: 1, events: 1 });
         let (id_out, id) = watch::channel(identity.id);
-        let (ended_out, ended) = watch::channel(None);
+        let ((ready, starting), (ended_out, ended)) = (oneshot::channel(), watch::channel(None));
         let (synced_out, synced) = watch::channel(false);
         let (leaving, services) = (Departure::default(), Follower::default());
         let (links, addr) = (services.links(), address.shown.subscribe());

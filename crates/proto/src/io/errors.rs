@@ -291,9 +291,7 @@ impl CommandError {
             }
             CommandError::Flag { name, refused } => write!(f, "flag {name:?}: {refused}"),
             CommandError::StrongKey { key } => put_strong_key(f, key),
-            CommandError::Reserved { keyspace } => {
-                write!(f, "keyspace {keyspace:?} is reserved: its own commands write there")
-            }
+            CommandError::Reserved { keyspace } => put_reserved(f, keyspace),
             CommandError::Operation(refused) => write!(f, "{refused}"),
             CommandError::UnknownKeyspace { name } => {
                 write!(f, "unknown keyspace {name:?}: it was never declared or written to")
@@ -328,6 +326,10 @@ impl CommandError {
 
 /// An address, if there is one, and why it cannot be joined.
 type Attempt = (Option<SocketAddr>, JoinFailure);
+
+fn put_reserved(f: &mut fmt::Formatter<'_>, keyspace: &str) -> fmt::Result {
+    write!(f, "keyspace {keyspace:?} is reserved: its own commands write there")
+}
 
 fn put_strong_key(f: &mut fmt::Formatter<'_>, key: &[u8]) -> fmt::Result {
     write!(f, "the key {:?} is under a strong prefix: ", String::from_utf8_lossy(key))?;
