@@ -131,6 +131,8 @@ pub(super) async fn keep(
                 }
                 Some(Order::Close(done)) => {
                     keeper.hand_over().await;
+                    // Raft does not end while it waits for the disk. Closing the file ends that wait.
+                    let _ = timeout(timing.heartbeat * STOP_BEATS, keeper.stop_raft()).await;
                     keeper.close("it has stopped".to_owned()).await;
                     return done.send(()).unwrap_or_default();
                 }
@@ -316,3 +318,4 @@ impl Peers for RaftPeers {
 /// A file that has failed is opened again after this time, because a full disk may have room again.
 const REOPEN_BEATS: u32 = 50;
 const HAND_OVER_BEATS: u32 = 10;
+const STOP_BEATS: u32 = 10;
