@@ -229,7 +229,14 @@ impl Replica {
         // A joint change has two entries, and the second can be refused after the first.
         let is_single = !matches!(change, ChangeMembers::ReplaceAllVoters(_));
         match self.shared.call(Box::pin(self.shared.raft.change_membership(change, false))).await {
-            Some(Ok(_)) => Ok(()),
+            Some(Ok(written)) => {
+                // The answer overtakes the metrics, and `status` must show the change as committed.
+                let mut metrics = self.shared.metrics.clone();
+                while metrics.borrow_watched().last_applied < Some(written.log_id) {
+                    metrics.changed().await.map_err(|_| RaftError::Unknown)?;
+                }
+                Ok(())
+            }
             Some(Err(Failed::APIError(
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
             ))) if is_single => Err(RaftError::NotLeader),

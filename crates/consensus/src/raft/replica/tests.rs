@@ -208,6 +208,7 @@ async fn learners_take_the_place_of_voters_even_of_the_leader() {
     assert_eq!(leader.status().learners, [voter(3)]);
     rig.start(3).await;
     leader.set_voters(&[VoterId(kept), VoterId(3)]).await.unwrap();
+    assert_eq!(leader.status().applied, leader.status().voters_position);
     assert_eq!(leader.add_learner(&voter(4)).await, Err(RaftError::NotLeader));
     assert!(until(|| rig.leading().is_some_and(|it| it != old)).await < HEARTBEAT * 3);
     rig.write("key", b"2").await;
