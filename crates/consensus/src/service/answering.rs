@@ -16,12 +16,6 @@ impl Shared {
                 let answer = self.seat.enter(log, voter)?.replica.answer(&message).await;
                 answer.map(|bytes| Answer::Bytes(bytes.into())).ok_or(Refusal::NotVoter)
             }
-            #[cfg(feature = "_trials")]
-            Request::Leader { log, task: super::messages::Task::Read(read) }
-                if self.stale_reads =>
-            {
-                self.seat.member_of(log)?.read(read, false).await
-            }
             Request::Leader { log, task } => self.seat.member_of(log)?.lead(self, task).await,
             Request::Stale { log, read } => {
                 let member = self.seat.copy_of(log).ok_or(Refusal::NotVoter)?;

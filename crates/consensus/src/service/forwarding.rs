@@ -173,6 +173,8 @@ impl Shared {
         consistency: Consistency,
         wait: Option<Wait>,
     ) -> Result<Found, Error> {
+        #[cfg(feature = "_trials")]
+        let consistency = if self.stale_reads { Consistency::Stale } else { consistency };
         let began = Instant::now();
         let read = || {
             let rest = |wait: Wait| wait.limit.min(WAIT_MAX).saturating_sub(began.elapsed());
