@@ -48,9 +48,9 @@ impl Shared {
         // Gossip entries under a prefix that is open already are no part of its data.
         entries.retain(|entry| !is_open(&closed, &entry.key));
         self.import(&entries).await?;
-        if self.latest_directory().await?.prefixes != closed.prefixes {
+        if self.latest_directory().await?.position != closed.position {
             return Err(blocked(
-                "the prefixes have changed meanwhile: repeat the command".to_owned(),
+                "the prefixes or the voters have changed meanwhile: repeat the command".to_owned(),
             ));
         }
         self.open_prefixes(prefixes, None).await?;
