@@ -48,6 +48,8 @@ struct Keeper {
     timing: Timing,
     store: Result<Store, String>,
     duties: Option<AbortHandle>,
+    /// The position of the last configuration in its own log in which the member was a voter.
+    voted_at: Option<u64>,
 }
 
 impl Seat {
@@ -99,7 +101,8 @@ pub(super) async fn keep(
     timing: Timing,
     mut orders: mpsc::Receiver<Order>,
 ) {
-    let mut keeper = Keeper { shared, location, timing, store: Err(String::new()), duties: None };
+    let store = Err(String::new());
+    let mut keeper = Keeper { shared, location, timing, store, duties: None, voted_at: None };
     keeper.open().await;
     let mut retry = Box::pin(sleep(timing.heartbeat * REOPEN_BEATS));
     loop {
@@ -115,6 +118,9 @@ pub(super) async fn keep(
                     "the log {} was recovered elsewhere: leaving it",
                     member.founding.log
                 );
+                keeper.reset().await;
+            } else if keeper.is_removed(&member) {
+                tracing::info!("this voter has been removed from the log: it is a spare now");
                 keeper.reset().await;
             }
         }
@@ -176,6 +182,20 @@ impl Keeper {
             self.duties = Some(shared.tasks.spawn(shared.clone().do_duties(member)));
         }
         self.offer(Some(id)).await;
+    }
+
+    /// Raft stops writing to a voter when it removes it, so the voter may never learn of that and
+    /// would campaign for ever. A leader steps down first.
+    fn is_removed(&mut self, member: &Member) -> bool {
+        let is_in = |voters: &[Voter]| voters.iter().any(|voter| voter.id == member.id);
+        let status = member.replica.status();
+        if is_in(&status.voters) {
+            self.voted_at = Some(status.voters_position);
+        }
+        let known = self.shared.knowledge.directory();
+        let known = known.filter(|known| known.founding.log == member.founding.log);
+        let later = known.filter(|known| self.voted_at.is_some_and(|at| at < known.position));
+        !status.leads && later.is_some_and(|known| !is_in(&known.voters))
     }
 
     async fn accept(&mut self, voter: VoterId, founding: Founding) -> Result<(), Refusal> {
@@ -241,6 +261,7 @@ impl Keeper {
 
     async fn stop(&mut self, member: Option<Arc<Member>>) {
         self.duties.take().iter().for_each(AbortHandle::abort);
+        self.voted_at = None;
         if let Some(member) = member {
             member.replica.stop().await;
         }

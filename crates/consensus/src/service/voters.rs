@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::answering::blocked;
 use super::member::Member;
 use super::messages::{Answer, Refusal, Reply, Request};
-use super::times::{CONTACT_BEATS, COPY_BEATS, VOTER_SILENCE_BEATS};
+use super::times::{CONTACT_BEATS, COPY_BEATS, DOUBT_BEATS, VOTER_SILENCE_BEATS};
 use crate::Error;
 use crate::cluster::{Health, Trouble};
 use crate::limits::VOTERS_MAX;
@@ -37,6 +38,14 @@ impl Shared {
         if wanted.iter().all(|voter| voter.id != member.id) {
             member.replica.hand_over().await;
         }
+        // Those who were removed take new ids, which the next change must find. Gossip reaches those
+        // who do not answer now.
+        let removed = status.voters.iter().filter(|it| !wanted.contains(it) && it.id != member.id);
+        let learn = |voter: &'_ Voter| (voter.name.clone(), Request::Learn(directory.clone()));
+        join_all(removed.map(learn).map(|(name, request)| async move {
+            self.ask(&name, request, self.beats(DOUBT_BEATS)).await
+        }))
+        .await;
         Ok(Answer::Directory(directory))
     }
 
