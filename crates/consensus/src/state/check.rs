@@ -55,7 +55,7 @@ fn session(spec: &SessionSpec) -> Result<(), Error> {
     if let Some(ttl) = spec.ttl
         && !(TTL_MIN..=TTL_MAX).contains(&ttl)
     {
-        // Patroni looks for the first three words, and reads the minimum after the bracket.
+        // Patroni looks for the first three words.
         let reason =
             format!("Invalid Session TTL '{}', must be between [10s=24h0m0s]", ttl.as_nanos());
         return Err(Error::Invalid { reason });
