@@ -288,8 +288,8 @@ impl fmt::Display for PolicyError {
             }
             PolicyError::Strong { asked } => write!(
                 f,
-                "consistency {asked:?} needs consensus: gossip can provide eventual or causal, and no \
-                 consensus provider is attached; see docs/concepts/gossip-or-consensus.md"
+                "consistency {asked:?} needs consensus: gossip can provide eventual or causal; put \
+                 such keys under a strong prefix (docs/operating/consensus.md)"
             ),
         }
     }

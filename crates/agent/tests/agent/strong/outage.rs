@@ -27,7 +27,7 @@ fn assert_all_fail(agent: &Agent, requests: &[(&str, String, &str)], words: &str
     std::thread::scope(|threads| {
         for (method, path, body) in requests {
             threads.spawn(move || {
-                assert_refused(agent.request(method, path, body.as_bytes()), 500, words)
+                assert_refused(agent.request(method, path, body.as_bytes()), 500, words);
             });
         }
     });

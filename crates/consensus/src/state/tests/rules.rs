@@ -135,7 +135,7 @@ fn after_a_recovery_keys_keep_their_indexes_and_locks_are_withheld() {
     let withhold = Some(Duration::from_secs(90));
     state.next(Command::OpenPrefix { prefix: bytes(""), withhold }).unwrap();
     let began = state.index();
-    assert_eq!(state.delays().collect::<Vec<_>>(), [(began, withhold.unwrap())]);
+    assert_eq!(state.delays().collect::<Vec<_>>(), [(began, Duration::from_secs(90))]);
     assert_eq!(state.entry("k"), imported("k", 17));
 
     state.next(create(1, 0, Behavior::Release)).unwrap();

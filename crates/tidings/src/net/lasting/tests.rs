@@ -108,9 +108,10 @@ async fn another_node_cluster_protocol_or_lane_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_starting_node_is_busy_and_does_not_deny_its_protocols() {
     let (a, b) = pair(&Network::seeded(3)).await;
-    let mut state = locked(&b.shared().streams.state);
-    (state.phase, state.protocols) = (Phase::Starting, BTreeMap::new());
-    drop(state);
+    {
+        let mut state = locked(&b.shared().streams.state);
+        (state.phase, state.protocols) = (Phase::Starting, BTreeMap::new());
+    }
     assert_eq!(refusal(open(&a, &b, 0).await).0, ErrorKind::ResourceBusy);
 }
 
