@@ -289,7 +289,7 @@ impl fmt::Display for PolicyError {
             PolicyError::Strong { asked } => write!(
                 f,
                 "consistency {asked:?} needs consensus: gossip can provide eventual or causal; put \
-                 such keys under a strong prefix (docs/operating/consensus.md)"
+                 such keys under a strong prefix; see docs/concepts/gossip-or-consensus.md"
             ),
         }
     }
