@@ -114,8 +114,8 @@ impl Member {
         let session = session.ok_or(Error::UnknownSession { id })?;
         match locked(&self.timers).of(term).map(|timers| timers.renew(id, Instant::now())) {
             Some(true) => Ok(Answer::Session(session)),
-            Some(false) => Err(Error::UnknownSession { id }.into()),
-            None => Err(Refusal::NotLeader),
+            // Its end has been proposed, but may never commit. The node asks again until that is clear.
+            Some(false) | None => Err(Refusal::NotLeader),
         }
     }
 
