@@ -38,6 +38,18 @@ pub enum Error {
     Stopped,
 }
 
+impl Error {
+    /// For an operation of several steps: after the first, "nothing happened" is no longer true.
+    pub(crate) fn midway(self) -> Error {
+        match self {
+            Error::NoQuorum { silent } | Error::OutcomeUnknown { silent } => Error::Blocked {
+                reason: format!("the operation is unfinished, so repeat it: {}", silence(&silent)),
+            },
+            other => other,
+        }
+    }
+}
+
 variants!(Error {
     1 NoLog,
     2 NoQuorum { silent },

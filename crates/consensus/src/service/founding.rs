@@ -40,7 +40,7 @@ impl Shared {
             }
             Some(founding) => return Err(exists(founding)),
         }
-        self.add_prefixes(&prefixes, import).await.map(drop)
+        self.add_prefixes(&prefixes, import).await.map(drop).map_err(Error::midway)
     }
 
     /// Resumes an interrupted founding with the same voters. Any other one is discarded.

@@ -214,8 +214,10 @@ impl Consensus {
 
     pub async fn cancel_prefix(&self, prefix: Bytes) -> Result<(), Error> {
         self.operation(async {
+            recovery::check_recovered(&self.0.latest_directory().await?)?;
             self.0.propose(Command::CancelPrefix { prefix }).await?;
-            let learn = messages::Request::Learn(self.0.latest_directory().await?);
+            let directory = self.0.latest_directory().await.map_err(Error::midway)?;
+            let learn = messages::Request::Learn(directory);
             // Members that are away hear of it by gossip.
             self.0.ask_all(&learn, Absent::Skip).await.map(drop)
         })
@@ -225,12 +227,19 @@ impl Consensus {
     pub async fn set_voters(&self, voters: Vec<String>) -> Result<Status, Error> {
         let names = voters::checked_names(&voters)?;
         self.operation(async {
-            match self.0.ask_leader(|| Task::SetVoters(names.clone())).await? {
-                Answer::Directory(directory) => self.0.hear_all([&directory]),
-                other => return Err(other.unexpected()),
-            }
-            // If the leader was among those that left, this waits for the next one.
             self.0.latest_directory().await?;
+            let changed = async {
+                match self.0.ask_leader(|| Task::SetVoters(names.clone())).await? {
+                    Answer::Directory(directory) => self.0.hear_all([&directory]),
+                    other => return Err(other.unexpected()),
+                }
+                // If the leader was among those that left, this waits for the next one.
+                self.0.latest_directory().await
+            };
+            changed.await.map_err(|error| match error {
+                Error::NoQuorum { silent } => Error::OutcomeUnknown { silent },
+                other => other,
+            })?;
             self.0.status().await
         })
         .await
@@ -238,6 +247,7 @@ impl Consensus {
 
     /// A linearizable copy of the state, as a file with a version and a checksum.
     pub async fn backup(&self) -> Result<Vec<u8>, Error> {
+        recovery::check_recovered(&self.operation(self.0.latest_directory()).await?)?;
         match self.operation(self.0.ask_leader(|| Task::Backup)).await? {
             Answer::Bytes(file) => Ok(file.to_vec()),
             other => Err(other.unexpected()),
@@ -259,7 +269,7 @@ impl Consensus {
         backup: Vec<u8>,
         force: bool,
     ) -> Result<Recovered, Error> {
-        self.operation(self.0.recover(&voters, backup, force)).await
+        self.operation(self.0.recover(&voters, backup, force)).await.map_err(Error::midway)
     }
 
     fn request<'a, T: 'a>(
@@ -272,6 +282,9 @@ impl Consensus {
     async fn count<T>(&self, work: Later<'_, Result<T, Error>>) -> Result<T, Error> {
         locked(&self.0.counters).requests += 1;
         let result = self.run(work).await;
+        if let Err(Error::NotStrong { .. } | Error::NotOpen { .. }) = result {
+            recovery::check_recovered(&*self.0.directory()?)?;
+        }
         match &result {
             Err(Error::NoQuorum { .. }) => locked(&self.0.counters).no_quorum += 1,
             Err(Error::OutcomeUnknown { .. }) => locked(&self.0.counters).outcome_unknown += 1,

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::answering::blocked;
 use super::knowledge::shown;
 use super::messages::{Answer, Found, Request, Subject, Task};
+use super::recovery::check_recovered;
 use super::survey::Absent;
 use super::{Consistency, Shared};
 use crate::Error;
@@ -22,13 +23,14 @@ impl Shared {
     ) -> Result<u64, Error> {
         crate::state::check(&Command::ClosePrefix { prefix: prefix.clone() })?;
         let directory = self.latest_directory().await?;
+        check_recovered(&directory)?;
         if is_open(&directory, &prefix) {
             return self.delete_originals(prefix, import).await.map(|()| 0);
         }
         // What is known to fail should not leave the prefix closed.
         self.greet_all(Absent::Block).await?;
         self.keys_to_import(std::slice::from_ref(&prefix), import).await?;
-        self.add_prefixes(&[prefix], import).await
+        self.add_prefixes(&[prefix], import).await.map_err(Error::midway)
     }
 
     /// Returns how many keys it has imported.
@@ -178,7 +180,7 @@ pub(super) fn outermost(prefixes: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
     prefixes
 }
 
-fn is_open(directory: &Directory, key: &[u8]) -> bool {
+pub(super) fn is_open(directory: &Directory, key: &[u8]) -> bool {
     directory.prefixes.iter().any(|prefix| prefix.open && key.starts_with(&prefix.bytes))
 }
 

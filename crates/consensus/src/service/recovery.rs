@@ -6,21 +6,23 @@ use std::time::Duration;
 use super::answering::blocked;
 use super::founding::is_in_use;
 use super::messages::{Answer, Hello, Request};
-use super::prefixes::outermost;
+use super::prefixes::{is_open, outermost};
 use super::survey::{Absent, explain};
 use super::times::COPY_BEATS;
 use super::voters::checked_names;
 use super::{Shared, backup};
 use crate::Error;
 use crate::limits::LOCK_DELAY_MAX;
-use crate::model::{Behavior, Bytes, Entry, Founding, LogId, Recovered, SessionSpec};
+use crate::model::{Behavior, Bytes, Directory, Entry, Founding, LogId, Recovered, SessionSpec};
 use crate::state::State;
 
 impl Shared {
     /// The backup of the voter whose last entry has the highest term and position. By Raft's rule for
     /// elections, no other survivor has a committed entry that it lacks.
     pub(super) async fn salvage(&self) -> Result<(String, Bytes), Error> {
-        let (log, mut best) = (self.directory()?.founding.log, None);
+        let directory = self.directory()?;
+        check_recovered(&directory)?;
+        let (log, mut best) = (directory.founding.log, None);
         for (name, hello) in self.greet_voters().await? {
             let Some(Hello { voter: Some(Ok(voter)), copy: Some(copy), .. }) = hello.as_deref()
             else {
@@ -96,6 +98,17 @@ impl Shared {
             locks_withheld,
         })
     }
+}
+
+/// Until a recovery has opened all prefixes, they may lack keys and do not withhold locks. So nothing
+/// else may open them.
+pub(super) fn check_recovered(directory: &Directory) -> Result<(), Error> {
+    if directory.founding.inherited.iter().all(|prefix| is_open(directory, prefix)) {
+        return Ok(());
+    }
+    let reason = "a recovery is unfinished: if it is not running any more, repeat it with \
+                  `tidings consensus recover --from FILE`";
+    Err(blocked(reason.to_owned()))
 }
 
 /// All logs that any member still follows, so that each of them accepts the successor.

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::answering::blocked;
 use super::member::Member;
 use super::messages::{Answer, Refusal, Reply, Request};
-use super::times::{CONTACT_BEATS, COPY_BEATS, DOUBT_BEATS, VOTER_SILENCE_BEATS};
+use super::times::{CONTACT_BEATS, COPY_BEATS, VOTER_SILENCE_BEATS};
 use crate::Error;
 use crate::cluster::{Health, Trouble};
 use crate::limits::VOTERS_MAX;
@@ -29,7 +28,7 @@ impl Shared {
                 Some(voter) if !silent.contains(voter) => voter.clone(),
                 // It may have been wiped. If it is only away, it stays what it is.
                 Some(voter) => self.voter_named(&name).await.unwrap_or_else(|_| voter.clone()),
-                None => self.voter_named(&name).await?,
+                None => self.newcomer(member, &name).await?,
             });
         }
         self.change_voters(member, &wanted).await?;
@@ -38,14 +37,6 @@ impl Shared {
         if wanted.iter().all(|voter| voter.id != member.id) {
             member.replica.hand_over().await;
         }
-        // Those who were removed take new ids, which the next change must find. Gossip reaches those
-        // who do not answer now.
-        let removed = status.voters.iter().filter(|it| !wanted.contains(it) && it.id != member.id);
-        let learn = |voter: &'_ Voter| (voter.name.clone(), Request::Learn(directory.clone()));
-        join_all(removed.map(learn).map(|(name, request)| async move {
-            self.ask(&name, request, self.beats(DOUBT_BEATS)).await
-        }))
-        .await;
         Ok(Answer::Directory(directory))
     }
 
@@ -107,7 +98,7 @@ impl Shared {
                     spare
                 }
             };
-            let new = self.voter_named(&name).await?;
+            let new = self.newcomer(member, &name).await?;
             if new == *old {
                 continue; // gossip still has an earlier id of it
             }
@@ -149,16 +140,39 @@ impl Shared {
         for voter in new {
             self.wait_for_learner(member, voter).await?;
         }
-        let silent = member.silent(&member.replica.status(), CONTACT_BEATS);
-        let silent: Vec<&str> =
-            silent.iter().filter(|it| wanted.contains(it)).map(|it| it.name.as_str()).collect();
-        if 2 * silent.len() >= wanted.len() {
-            let reason =
-                format!("these voters would have no quorum, because {silent:?} are silent");
-            return Err(blocked(reason).into());
-        }
+        self.wait_for_majority(member, wanted).await?;
         let ids: Vec<VoterId> = wanted.iter().map(|voter| voter.id).collect();
         Ok(member.replica.set_voters(&ids).await?)
+    }
+
+    /// A change cannot be taken back. If most of the new voters are away, it ends the quorum.
+    async fn wait_for_majority(&self, member: &Member, wanted: &[Voter]) -> Result<(), Error> {
+        let began = Instant::now();
+        loop {
+            sleep(self.heartbeat / 2).await;
+            let (progress, waited) = (member.replica.status().progress, began.elapsed());
+            let has_answered = |voter: &Voter| {
+                let own = progress.iter().find(|progress| progress.id == voter.id);
+                voter.id == member.id || own.and_then(|it| it.silence).is_some_and(|it| it < waited)
+            };
+            let silent: Vec<_> =
+                wanted.iter().filter(|it| !has_answered(it)).map(|it| &it.name).collect();
+            if 2 * silent.len() < wanted.len() {
+                return Ok(());
+            }
+            if waited > self.beats(VOTER_SILENCE_BEATS) {
+                let reason = format!("these voters would have no quorum: {silent:?} do not answer");
+                return Err(blocked(reason));
+            }
+        }
+    }
+
+    /// A voter that was removed takes a new id when it learns of that, so it must learn it first.
+    async fn newcomer(&self, member: &Member, name: &str) -> Result<Voter, Refusal> {
+        self.voter_named(name).await?;
+        let directory = member.directory().ok_or(Refusal::NotLeader)?;
+        self.ask_member(name, Request::Learn(directory)).await?;
+        Ok(self.voter_named(name).await?)
     }
 
     async fn wait_for_learner(&self, member: &Member, learner: &Voter) -> Result<(), Refusal> {

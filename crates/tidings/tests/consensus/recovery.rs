@@ -70,3 +70,37 @@ async fn old_voters_that_return_abandon_their_log() {
     cluster.check_works("a").await;
     assert!(cluster.alarms().iter().all(|alarm| alarm.name() != "consensus_foreign_log"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_another_recovery_finishes_one_that_was_interrupted() {
+    let cluster = Cluster::founded(30).await;
+    cluster.set("x", "s/k", "saved").await;
+    let backup = cluster.on("x").backup().await.unwrap();
+    let is_closing = |on: &str| {
+        let directory = cluster.on(on).directory().unwrap();
+        directory.prefixes.first().is_some_and(|prefix| !prefix.open)
+    };
+    let closed = async {
+        while !is_closing("x") {
+            cluster.on("x").next_places().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = closed => {}
+        ended = cluster.on("x").recover(names(&VOTERS), backup.clone(), true) => panic!("{ended:?}"),
+    }
+    pass(2).await;
+    for refused in [
+        cluster.on("a").add_prefix(crate::cluster::bytes("s/"), false).await.map(drop),
+        cluster.on("a").cancel_prefix(crate::cluster::bytes("s/")).await,
+        cluster.on("a").backup().await.map(drop),
+        cluster.on("a").salvage().await.map(drop),
+        cluster.get("b", "s/k").await.map(drop),
+    ] {
+        let reason = refused.unwrap_err().to_string();
+        assert!(reason.starts_with("a recovery is unfinished"), "{reason}");
+    }
+    cluster.on("a").recover(names(&VOTERS), backup, false).await.unwrap();
+    assert_eq!(cluster.get("b", "s/k").await.unwrap().as_deref(), Some("saved"));
+}

@@ -31,6 +31,31 @@ async fn the_voters_can_grow_shrink_and_change_completely() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_voter_leaves_the_log_and_can_return_at_once() {
+    let mut cluster = Cluster::founded(20).await;
+    cluster.start("d").await;
+    pass(2).await;
+    for _ in 0..3 {
+        for voters in [["a", "b", "d"], ["b", "c", "d"], VOTERS] {
+            cluster.on("x").set_voters(names(&voters)).await.unwrap();
+        }
+    }
+    pass(2).await;
+    assert_eq!(cluster.on("d").counters().voter, None, "it runs no Raft, so it does not campaign");
+    cluster.check_works("d").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_that_have_only_just_lost_their_majority_are_refused() {
+    let cluster = Cluster::founded(21).await;
+    let (leader, [paused, _]) = cluster.roles().await;
+    cluster.network.pause(paused);
+    let reason = blocked(cluster.on("x").set_voters(names(&[leader, paused])).await);
+    assert!(reason.contains(&format!("{paused:?}")), "{reason}");
+    cluster.check_works("x").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_spare_replaces_a_dead_voter_after_the_set_time() {
     let mut cluster = Cluster::founded(2).await;
     cluster.start("d").await;

@@ -65,7 +65,8 @@ impl Files {
         if is_usable && !database::inspect(&path)?.is(Place::of(&path).map_err(text)?) && !was_moved
         {
             tracing::warn!(
-                "{}: this is a copy, so the voter starts as a new one; the file stays as {}",
+                "{}: this is a copy, so the voter starts as a new one; the file stays as {}; \
+                 if the voter has only moved, see docs/operating/consensus.md",
                 path.display(),
                 aside(DATABASE, opening.fresh)
             );
