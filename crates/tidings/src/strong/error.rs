@@ -7,8 +7,11 @@ use tidings_consensus::Error as Inner;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// This node knows no log: see [`Strong::init`](super::Strong::init).
-    #[error("the cluster has no Raft log: expected voters, and one call of `Strong::init`")]
+    /// This node knows no log. Either it has not [joined](crate::Node::joined) yet, or the cluster is
+    /// new and needs [`Strong::init`](super::Strong::init).
+    #[error(
+        "this node knows no Raft log: wait for `Node::joined`; only a new cluster needs `Strong::init`"
+    )]
     NoLog,
     /// This node reaches no majority of the voters. Nothing has happened, so you can try again.
     #[error("{}", Inner::NoQuorum { silent: silent.clone() })]

@@ -97,7 +97,7 @@ impl Keeper {
         let (again, mut release) = match end {
             End::Unwanted(release) => (None, release),
             End::Taken => {
-                self.tell(Ok(None));
+                self.reply(Ok(None));
                 (None, None)
             }
             End::Failed(error) => (self.fail(error), None),
@@ -118,11 +118,11 @@ impl Keeper {
         } else if self.wish.waits && error.passes() {
             return Some(error);
         }
-        self.tell(Err(error));
+        self.reply(Err(error));
         None
     }
 
-    fn tell(&mut self, answer: Answer) {
+    fn reply(&mut self, answer: Answer) {
         if let Some(caller) = self.answer.take() {
             let _ = caller.send(answer); // the caller gave up
         }
@@ -152,8 +152,12 @@ impl Wish {
             lock_delay: Duration::ZERO,
             behavior: Behavior::Delete,
         };
+        let has_joined = *self.strong.node.shared().synced.borrow();
         match self.consensus().create_session(spec).await {
             Ok(session) => Ok(session.id),
+            Err(Inner::NoLog) if !has_joined => {
+                Err(Error::Blocked { reason: "this node has not joined its cluster".to_owned() })
+            }
             // If the session exists, it holds nothing and expires.
             Err(Inner::OutcomeUnknown { silent }) => Err(Error::NoQuorum { silent }),
             // The request is valid, so the leader does not yet see this node as alive.
@@ -182,7 +186,7 @@ impl Wish {
         }
     }
 
-    /// Acquires the key, tells the caller, and reads the key until it is lost. It is this blocking
+    /// Acquires the key, answers the caller, and reads the key until it is lost. It is this blocking
     /// read that fails in time when the node is cut off.
     async fn hold(
         &self,

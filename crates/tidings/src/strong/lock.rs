@@ -28,7 +28,7 @@ use super::{Error, Strong};
 /// let lock = node.strong().lock("locks/report").await?;
 /// tokio::select! {
 ///     biased;
-///     () = lock.lost() => {}
+///     () = lock.lost() => return Err("the lock was lost".into()),
 ///     done = write_report(lock.token()) => done?,
 /// }
 /// lock.release().await?;

@@ -80,8 +80,21 @@ impl Strong {
         &self,
         voters: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Status, Error> {
-        let voters = voters.into_iter().map(Into::into).collect();
-        self.node.consensus().init(voters, false).await.map(Status::of).map_err(Error::of)
+        self.found(voters.into_iter().map(Into::into).collect(), false).await
+    }
+
+    /// As [`Strong::init`], and moves the keys that gossip has under the prefixes into the log.
+    pub async fn init_and_import(
+        &self,
+        voters: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Status, Error> {
+        self.found(voters.into_iter().map(Into::into).collect(), true).await
+    }
+
+    async fn found(&self, voters: Vec<String>, import: bool) -> Result<Status, Error> {
+        let joined = self.node.joined_within(JOIN_WAIT).await;
+        joined.map_err(|error| Error::Blocked { reason: error.to_string() })?;
+        self.node.consensus().init(voters, import).await.map(Status::of).map_err(Error::of)
     }
 
     /// Asks all voters, so it works without a quorum too.
@@ -164,3 +177,6 @@ impl Status {
 fn parse(prefix: &str) -> Result<Bytes, Error> {
     parse_prefix(prefix).map_err(|refused| Error::Invalid { reason: refused.to_string() })
 }
+
+/// How long `init` waits for its node to join.
+const JOIN_WAIT: std::time::Duration = std::time::Duration::from_secs(3);

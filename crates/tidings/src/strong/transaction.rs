@@ -54,7 +54,8 @@ impl Strong {
 
 impl Transaction {
     /// Requires that this lock is still held; otherwise the commit fails with [`Error::LockLost`].
-    /// The log checks that, so it is safe even if this process was paused.
+    /// The log checks that, so it is safe even if this process was paused. After [`Lock::lost`], a
+    /// commit can still succeed for as long as nobody else can take the lock.
     pub fn holding(mut self, lock: &Lock) -> Transaction {
         let (key, session) = (lock.key.clone(), lock.holder.session);
         self.conditions.push(Operation::CheckSession { key, session });

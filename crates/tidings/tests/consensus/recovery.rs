@@ -3,7 +3,7 @@
 use tidings_consensus::Error;
 use tidings_consensus::model::{Failure, Transacted};
 
-use crate::cluster::{Cluster, VOTERS, conflict, names, pass, until};
+use crate::cluster::{Cluster, VOTERS, bytes, conflict, names, pass, until};
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_replaces_a_working_log_only_by_force_and_a_damaged_one_never() {
@@ -92,8 +92,8 @@ async fn only_another_recovery_finishes_one_that_was_interrupted() {
     }
     pass(2).await;
     for refused in [
-        cluster.on("a").add_prefix(crate::cluster::bytes("s/"), false).await.map(drop),
-        cluster.on("a").cancel_prefix(crate::cluster::bytes("s/")).await,
+        cluster.on("a").add_prefix(bytes("s/"), false).await.map(drop),
+        cluster.on("a").cancel_prefix(bytes("s/")).await,
         cluster.on("a").backup().await.map(drop),
         cluster.on("a").salvage().await.map(drop),
         cluster.get("b", "s/k").await.map(drop),

@@ -68,3 +68,22 @@ async fn a_node_that_has_just_joined_can_lock() {
     let lock = within(3, late.strong().lock("s/lock")).await.unwrap();
     assert!(waits(4, lock.lost()).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_can_wait_for_a_lock_before_it_has_joined() {
+    let cluster = Cluster::start(20).await;
+    let new = cluster.builder("new").start().await.unwrap();
+    assert!(!within(5, new.strong().lock("s/k")).await.unwrap().is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_prefixes_can_take_over_keys_from_gossip() {
+    let network = Network::seeded(21);
+    let old = network.node("old").start().await.unwrap();
+    old.joined().await.unwrap();
+    old.keyspace("kv").set("s/k", "v").await.unwrap();
+    let voter = network.node("a").voter().data_dir("data").strong("s/").start().await.unwrap();
+    assert!(matches!(voter.strong().init(["a"]).await, Err(Error::Conflict { .. })));
+    voter.strong().init_and_import(["a"]).await.unwrap();
+    assert_eq!(old.strong().get("s/k").await.unwrap().unwrap().value, b"v");
+}
