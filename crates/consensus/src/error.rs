@@ -18,7 +18,10 @@ pub enum Error {
         "the key {key:?} is under no strong prefix: add one with `tidings consensus prefix add`"
     )]
     NotStrong { key: String },
-    #[error("the strong prefix {prefix:?} is not open: run `tidings consensus prefix add` for it")]
+    #[error(
+        "the strong prefix {prefix:?} is not open: run `tidings consensus prefix add` for it, \
+         or correct the setting `strong`"
+    )]
     NotOpen { prefix: String },
     #[error("invalid session \"{id}\"")]
     UnknownSession { id: SessionId },

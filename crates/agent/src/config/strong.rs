@@ -8,14 +8,15 @@ use crate::text;
 
 /// How the prefix of all keys is written.
 pub(crate) const ALL_KEYS: &str = "/";
-pub(crate) const PREFIX_EXPECTED: &str =
-    "the start of keys without a leading slash, such as locks/, or / for all keys";
+pub(crate) const PREFIX_EXPECTED: &str = "the start of keys without a leading slash, space, comma or *, such as locks/, or / for all keys";
 
 /// Reads a prefix. A prefix is strong for good, so this refuses what a variable that is not set
-/// leaves behind: an empty text, or a leading slash.
+/// leaves behind: an empty text, or a leading slash. It also refuses what looks like a pattern or a
+/// list.
 pub(crate) fn prefix(typed: &str) -> Option<String> {
     let typed = text::trim(typed);
-    let fits = (1..=KEY_BYTES_MAX).contains(&typed.len()) && !typed.contains(char::is_control);
+    let is_odd = |it: char| it.is_control() || it.is_whitespace() || matches!(it, ',' | '*');
+    let fits = (1..=KEY_BYTES_MAX).contains(&typed.len()) && !typed.contains(is_odd);
     (typed == ALL_KEYS || fits && !typed.starts_with('/')).then(|| typed.to_owned())
 }
 

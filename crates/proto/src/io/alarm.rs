@@ -163,7 +163,7 @@ impl Alarm {
             }
             Alarm::ConsensusNoQuorum { silent } => {
                 f.write_str("no leader has a majority, so strong requests fail: ")?;
-                write!(f, "start the voters {silent:?}, or repair the network to them")
+                write!(f, "start the voters {silent:?}, or see `tidings consensus status`")
             }
             Alarm::ConsensusVoterSilent { name } => {
                 write!(f, "the voter {name:?} does not answer the leader: ")?;
@@ -186,7 +186,7 @@ impl Alarm {
                 f.write_str("compare `tidings consensus status` on the agents, and keep one log")
             }
             Alarm::ConsensusStorage { reason } => {
-                write!(f, "this node has stopped voting: {reason}: repair the disk and restart")
+                write!(f, "this node has stopped voting: {reason}: free or repair the disk")
             }
             Alarm::ConsensusNearlyFull { bytes } => {
                 write!(f, "strong keys and sessions take {} MiB, ", bytes >> 20)?;

@@ -49,6 +49,7 @@ pub fn parse_prefix(text: &str) -> Result<Bytes, StartError> {
         "/" => return Ok(Bytes::from(&[][..])),
         "" => "a prefix such as locks/, or / for all keys",
         _ if text.starts_with('/') => "no leading slash, as in locks/, or / alone for all keys",
+        _ if text.contains('*') => "the start of keys, as in locks/, and no pattern",
         _ if text.len() > KEY_BYTES_MAX => "at most 512 bytes",
         _ => return Ok(Bytes::from(text.as_bytes())),
     };

@@ -35,6 +35,8 @@ fn wrong_settings_are_refused_with_what_was_expected() {
     for (flags, expected) in [
         (&["--voter"][..], "expected --data-dir DIR as well"),
         (&["--strong", "/locks/"], "without a leading slash"),
+        (&["--strong", "locks/*"], "comma or *"),
+        (&["--strong", "locks/ service/"], "space"),
         (&["--strong", ""], "--strong"),
         (&["--strong", &many], "at most 64 prefixes"),
     ] {

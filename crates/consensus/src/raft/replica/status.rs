@@ -78,7 +78,7 @@ impl ReplicaStatus {
             progress: progress.collect(),
             failure: match &metrics.running_state {
                 Ok(()) | Err(openraft::errors::Fatal::Stopped) => None,
-                Err(failure) => Some(failure.to_string()),
+                Err(failure) => Some(cause(&failure.to_string()).to_owned()),
             },
         }
     }
@@ -94,4 +94,9 @@ pub(super) fn quorum_age(metrics: &Metrics) -> Option<Duration> {
     } else {
         metrics.last_quorum_acked.map(|time| time.elapsed())
     }
+}
+
+/// Openraft puts its own types in front of an error of the disk.
+fn cause(failure: &str) -> &str {
+    failure.split_once("::Error: ").map_or(failure, |(_, cause)| cause)
 }

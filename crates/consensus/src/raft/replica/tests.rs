@@ -256,7 +256,8 @@ async fn an_error_of_the_disk_stops_one_replica_and_is_reported() {
     assert_eq!(leader.propose(set("key", b"")).await, Err(RaftError::Unknown));
     change.await;
     let status = leader.status();
-    assert!(status.failure.is_some() && !status.leads && status.leader.is_none(), "{status:?}");
+    assert!(status.failure.as_ref().is_some_and(|it| !it.contains("LogId")), "{status:?}");
+    assert!(!status.leads && status.leader.is_none(), "{status:?}");
     rig.write("key", b"").await;
     leader.stop().await;
 }
