@@ -52,14 +52,25 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 7] = [
+const DIRECTION: [(&str, &[&str]); 8] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
-    ("tidings", &["tidings-proto", "tidings"]), // its tests use its feature `testing`
+    ("consensus", &["tidings-proto", "tidings-consensus"]), // its tests use its features
+    ("tidings", &["tidings-proto", "tidings-consensus", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("attest", &["tidings-proto"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
-    ("agent", &["tidings-proto", "tidings-settings", "tidings", "tidings-sim", "tidings-lab"]),
+    (
+        "agent",
+        &[
+            "tidings-proto",
+            "tidings-consensus",
+            "tidings-settings",
+            "tidings",
+            "tidings-sim",
+            "tidings-lab",
+        ],
+    ),
 ];
 
 /// Names without a meaning.
@@ -464,5 +475,5 @@ fn crates_depend_one_way() {
             }
         }
     }
-    report("proto <- tidings <- agent, proto <- sim <- lab <- agent", findings);
+    report("proto <- consensus <- tidings <- agent, proto <- sim <- lab <- agent", findings);
 }

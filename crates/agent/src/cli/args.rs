@@ -76,7 +76,7 @@ pub(crate) enum Command {
     Lock(super::lock::Flags),
     /// The processes that `lock` starts for itself.
     #[command(subcommand, hide = true)]
-    LockHelper(super::lock::helpers::Helper),
+    LockTether(super::lock::tether::Tether),
     /// Back up keys and flags to a file, and restore them.
     #[command(subcommand)]
     Snapshot(backup::Snapshot),

@@ -77,7 +77,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Keyspace(command) => keyspace::run(&agent?, command),
         Command::Kv(flags) => kv::run(&agent?, flags),
         Command::Lock(flags) => lock::run(&agent?, &flags),
-        Command::LockHelper(helper) => lock::helpers::run(&helper),
+        Command::LockTether(tether) => lock::tether::run(&tether),
         Command::Snapshot(command) => backup::run(&agent?, command),
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),

@@ -14,9 +14,9 @@ use tokio::signal::unix;
 use tokio::time::{Instant, sleep};
 
 use super::SIGNALLED;
-use super::helpers::{self, Guard};
 use super::signals::{Signals, catch};
 use super::terminal::Terminal;
+use super::tether::{self, Guard};
 use crate::failure::print_error;
 
 pub(super) struct Group {
@@ -41,7 +41,7 @@ impl Group {
         let terminal = Terminal::open()?;
         let child_changed = catch(Signal::SIGCHLD)?;
         let guard = Rc::new(Guard::start()?);
-        let mut command = helpers::bound_to_this_process(command)?;
+        let mut command = tether::bound_to_this_process(command)?;
         command.env("TIDINGS_LOCK_NAME", name).env("TIDINGS_LOCK_TOKEN", token.to_string());
         let id = Pid::from_raw(command.process_group(0).spawn()?.id() as i32);
         guard.watch(id);

@@ -2,9 +2,9 @@
 
 mod claim;
 mod group;
-pub(super) mod helpers;
 mod signals;
 mod terminal;
+pub(super) mod tether;
 
 use std::cell::Cell;
 use std::ffi::OsString;

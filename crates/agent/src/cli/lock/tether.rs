@@ -15,7 +15,7 @@ use super::{CANNOT_RUN, FAILED, NOT_FOUND};
 use crate::failure::{Failure, print_error};
 
 #[derive(clap::Subcommand, Debug)]
-pub(crate) enum Helper {
+pub(crate) enum Tether {
     /// Kill a process group when standard input ends, or a time that it names has passed.
     Guard,
     /// Become the command, which then dies with its parent.
@@ -26,14 +26,14 @@ pub(crate) enum Helper {
     },
 }
 
-pub(crate) fn run(helper: &Helper) -> Result<(), Failure> {
-    match helper {
-        Helper::Guard => guard(),
-        Helper::Exec { parent, command } => std::process::exit(exec(*parent, command)),
+pub(crate) fn run(tether: &Tether) -> Result<(), Failure> {
+    match tether {
+        Tether::Guard => guard(),
+        Tether::Exec { parent, command } => std::process::exit(exec(*parent, command)),
     }
 }
 
-/// A process that runs [`Helper::Guard`], and gets one order per line.
+/// A process that runs [`Tether::Guard`], and gets one order per line.
 pub(super) struct Guard {
     orders: PipeWriter,
     warning: Once,
@@ -43,7 +43,7 @@ impl Guard {
     pub(super) fn start() -> io::Result<Guard> {
         let (input, orders) = io::pipe()?;
         rustix::io::ioctl_fionbio(&orders, true)?;
-        let mut command = helper("guard")?;
+        let mut command = tether("guard")?;
         // In a group of its own, it survives signals for the job that `tidings lock` belongs to.
         command.process_group(0).stdin(input).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn()?;
@@ -71,19 +71,19 @@ impl Guard {
     }
 }
 
-/// Runs `command` through [`Helper::Exec`].
+/// Runs `command` through [`Tether::Exec`].
 pub(super) fn bound_to_this_process(command: &[OsString]) -> io::Result<Command> {
-    let mut bound = helper("exec")?;
+    let mut bound = tether("exec")?;
     bound.args([&std::process::id().to_string(), "--"]).args(command);
     Ok(bound)
 }
 
-fn helper(name: &str) -> io::Result<Command> {
+fn tether(name: &str) -> io::Result<Command> {
     // This path still works if an upgrade has replaced the program during the wait for the lock.
     let running = std::path::Path::new("/proc/self/exe");
     let program = if running.exists() { running.to_owned() } else { std::env::current_exe()? };
     let mut command = Command::new(program);
-    command.arg0("tidings").args(["lock-helper", name]);
+    command.arg0("tidings").args(["lock-tether", name]);
     Ok(command)
 }
 
