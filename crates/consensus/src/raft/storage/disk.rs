@@ -77,6 +77,7 @@ pub(super) enum Slot {
     Purged,
 }
 
+#[cfg(feature = "disk")]
 impl Slot {
     /// Its key in the file.
     pub(super) fn name(self) -> &'static str {
