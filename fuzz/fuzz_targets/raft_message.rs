@@ -2,4 +2,6 @@
 //! `crates/consensus/src/raft/network/message.rs`.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = tidings_consensus::raft::decode_message(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    let _accepted = tidings_consensus::raft::decode_message(data);
+});
