@@ -185,7 +185,7 @@ impl Keeper {
     }
 
     /// Raft stops writing to a voter when it removes it, so the voter may never learn of that and
-    /// would campaign for ever. A leader steps down first.
+    /// would campaign forever. A leader steps down first.
     fn is_removed(&mut self, member: &Member) -> bool {
         let is_in = |voters: &[Voter]| voters.iter().any(|voter| voter.id == member.id);
         let status = member.replica.status();

@@ -1,4 +1,4 @@
-//! The keys of the latest changes, which tell a blocking read whether it has missed one.
+//! The keys of the latest changes, which show whether a blocking read has missed one.
 
 use std::collections::VecDeque;
 

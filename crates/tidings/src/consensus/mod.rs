@@ -41,7 +41,7 @@ impl Node {
         if let Some(consensus) = self.shared().consensus.get() {
             consensus.stop().await;
         }
-        // A stream that is refused tells its sender that nothing happened. One that ends does not.
+        // A stream that is refused shows its sender that nothing happened. One that ends does not.
         self.shared().streams.close();
     }
 }

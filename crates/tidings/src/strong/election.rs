@@ -56,7 +56,7 @@ impl Strong {
 
 impl Election {
     /// Waits, as [`Strong::lock`] does, until this candidate leads. It leads for as long as it holds
-    /// the lock. The value tells the others who it is, for example with its address.
+    /// the lock. The value shows the others who it is, for example with its address.
     pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Lock, Error> {
         self.strong.lock(&self.key).value(value).await
     }

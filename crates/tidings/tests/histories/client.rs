@@ -137,7 +137,7 @@ impl Client {
                 self.cluster.count("no quorum", 1);
                 return None;
             }
-            // A wiped node knows no log until gossip tells it.
+            // A wiped node knows no log until gossip brings its record.
             Err(Error::NoLog | Error::Stopped) => return None,
             Err(error) => panic!("{call:?} has failed: {error}"),
         };

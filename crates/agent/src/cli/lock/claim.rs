@@ -320,7 +320,7 @@ fn accepted(answer: Answer) -> Result<Bytes, Trouble> {
     }
     let text = plain(String::from_utf8_lossy(&answer.body).trim());
     let text = if text.is_empty() { answer.status.to_string() } else { text };
-    // Consul's clients need 500 for these two, so only the text tells them from other errors.
+    // Consul's clients need 500 for these two, so only their text differs from other errors.
     let election = text.starts_with("no quorum") || text.starts_with("outcome unknown");
     let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE];
     match election || busy.contains(&answer.status) {

@@ -48,7 +48,7 @@ pub(super) fn catch(signal: Signal) -> std::io::Result<unix::Signal> {
     unix::signal(SignalKind::from_raw(signal as i32))
 }
 
-/// Only Linux tells this without unsafe code.
+/// Only Linux reports this without unsafe code.
 fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -151,7 +151,7 @@ impl Guard {
 /// Checks a request against the current rules.
 pub(super) fn check(app: &App, request: &Parts) -> Result<(), ApiError> {
     let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
-    // Only the body tells whether a transaction writes, so its handler calls `check_write`.
+    // Only the body shows whether a transaction writes, so its handler calls `check_write`.
     match request.uri.path() == TRANSACTIONS && app.uses_consensus() {
         true => guard.check_for(request, Access::Read),
         false => guard.check(request),

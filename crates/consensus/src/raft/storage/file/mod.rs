@@ -93,7 +93,7 @@ fn end(helper: JoinHandle<()>, long_work: &mpsc::Sender<Option<Work>>, lock: Loc
     drop(lock);
 }
 
-/// Work for a thread that has ended is dropped with its sender, which tells the one who waits.
+/// Work for a thread that has ended is dropped with its sender, which wakes the waiting task.
 impl Disk for FileDisk {
     fn fault(&self, reason: &str) -> String {
         named(&self.directory, DATABASE, reason)

@@ -1,4 +1,4 @@
-//! Tells a file from its copies, by what the file system knows about it.
+//! Distinguishes a file from its copies, by what the file system knows about it.
 //!
 //! The number of the device and the path do not count. They can change on all voters at once, at a
 //! reboot or in a new container, and that must not cost the quorum.
