@@ -13,6 +13,7 @@ pub(super) mod gzip;
 pub(super) mod keys;
 pub(super) mod lines;
 pub(super) mod listing;
+pub(super) mod page;
 pub(super) mod pipeline;
 pub(super) mod publication;
 pub(super) mod query;
