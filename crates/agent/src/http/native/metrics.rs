@@ -1,6 +1,7 @@
 //! `/metrics`: the counters of the core and the gauges of the agent, in the text format of
 //! Prometheus.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +18,12 @@ use tidings_proto::node::PaceStatus;
 
 use crate::api::deprecated;
 use crate::http::server::{ApiError, App};
+use crate::journal::AlarmRecord;
 use crate::{log, os};
+
+/// Unavailable services that get a series, by the order of their names. The others are only
+/// counted: every agent reports the same ones, so a large outage would overload Prometheus.
+const UNAVAILABLE_NAMED_MAX: usize = 100;
 
 pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     let (stats, gauges, delays) =
@@ -30,15 +36,15 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
         page.gauge(name, help, value);
     }
     page.keys(&app.node.keys().await?);
-    for (health, instances) in instances(&app.catalog) {
-        let help = "Instances of services in the whole cluster, by health.";
-        let name = format!("tidings_service_instances{{health=\"{}\"}}", health.as_str());
-        page.gauge(&name, help, instances as f64);
-    }
+    page.services(&ServiceCounts::of(&app.catalog));
+    page.alarms(&app.journal.alarms(), os::unix_ms());
     page.histograms(&delays);
     page.agent(&app);
     #[cfg(feature = "consensus")]
     if app.node.consensus().is_used() {
+        let founded = app.node.consensus().directory().is_some();
+        let help = "1 once this agent knows a Raft log.";
+        page.gauge("tidings_consensus_founded", help, f64::from(founded));
         page.consensus(app.node.consensus().counters());
     }
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
@@ -173,6 +179,37 @@ impl Page {
         }
     }
 
+    fn services(&mut self, counts: &ServiceCounts) {
+        for health in [Health::Passing, Health::Warning, Health::Critical] {
+            let help = "Instances of services in the whole cluster, by health.";
+            let name = format!("tidings_service_instances{{health=\"{}\"}}", health.as_str());
+            self.gauge(&name, help, counts.instances[health as usize] as f64);
+        }
+        for (status, count) in [
+            ("available", counts.available),
+            ("degraded", counts.degraded),
+            ("unavailable", counts.unavailable.len()),
+        ] {
+            let help = "Services in the whole cluster, by status.";
+            self.gauge(&format!("tidings_services{{status=\"{status}\"}}"), help, count as f64);
+        }
+        for service in counts.unavailable.iter().take(UNAVAILABLE_NAMED_MAX) {
+            let name = format!("tidings_service_unavailable{{service=\"{}\"}}", escaped(service));
+            self.gauge(&name, "1 for a service of which all instances are critical.", 1.0);
+        }
+    }
+
+    /// An age, because a counter would not show an alarm from before the first scrape, and a
+    /// timestamp would have to be compared with the clock of another host.
+    fn alarms(&mut self, oldest_first: &[AlarmRecord], now_ms: u64) {
+        let latest: BTreeMap<_, _> = oldest_first.iter().map(|it| (it.alarm, it.at_ms)).collect();
+        for (alarm, at_ms) in latest {
+            let name = format!("tidings_alarm_age_seconds{{alarm=\"{alarm}\"}}");
+            let age = now_ms.saturating_sub(at_ms) as f64 / 1000.0;
+            self.gauge(&name, "Time since this agent last raised the alarm.", age);
+        }
+    }
+
     #[cfg(feature = "consensus")]
     fn consensus(&mut self, counters: tidings_consensus::service::Counters) {
         for (name, help, value) in [
@@ -273,16 +310,46 @@ fn escaped(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// The number of instances of all services, by health.
-fn instances(catalog: &Catalog) -> [(Health, usize); 3] {
-    let names = catalog.names().borrow().clone();
-    let mut counts = [Health::Passing, Health::Warning, Health::Critical].map(|health| (health, 0));
-    for name in names.tags.keys() {
-        for instance in &catalog.service(name).instances {
-            counts[instance.health() as usize].1 += 1;
+/// The health of all services.
+#[derive(Default)]
+struct ServiceCounts {
+    /// Indexed by [`Health`].
+    instances: [usize; 3],
+    available: usize,
+    /// Services that still work, but have a critical check on a live node. Instances on failed
+    /// members do not count, because `tidings_members` already shows that fault.
+    degraded: usize,
+    /// Services with only critical instances.
+    unavailable: Vec<String>,
+}
+
+impl ServiceCounts {
+    fn of(catalog: &Catalog) -> ServiceCounts {
+        let names = catalog.names().borrow().clone();
+        let mut counts = ServiceCounts::default();
+        for name in names.tags.keys() {
+            let listing = catalog.service(name);
+            counts.add(name, listing.instances.iter().map(|it| (it.health(), it.host.alive)));
+        }
+        counts
+    }
+
+    /// Takes the health of each instance, and whether its node is alive.
+    fn add(&mut self, name: &str, instances: impl IntoIterator<Item = (Health, bool)>) {
+        let (mut serves, mut critical, mut check_fails) = (false, false, false);
+        for (health, alive) in instances {
+            self.instances[health as usize] += 1;
+            serves |= health != Health::Critical;
+            critical |= health == Health::Critical;
+            check_fails |= health == Health::Critical && alive;
+        }
+        match serves {
+            true if check_fails => self.degraded += 1,
+            true => self.available += 1,
+            false if critical => self.unavailable.push(name.to_owned()),
+            false => {} // its last instance was removed after the names were read
         }
     }
-    counts
 }
 
 #[cfg(test)]
@@ -312,6 +379,41 @@ mod tests {
         page.gauge("tidings_updates_pending", "What it is.", 7.0);
         let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
         assert_eq!(samples, ["tidings_updates_pending 7", "tidings_rumours_waiting 7"]);
+    }
+
+    #[test]
+    fn a_service_is_unavailable_only_if_all_its_instances_are_critical() {
+        let mut counts = ServiceCounts::default();
+        counts.add("warned", [(Health::Warning, true)]);
+        counts.add("lost a host", [(Health::Passing, true), (Health::Critical, false)]);
+        counts.add("check fails", [(Health::Passing, true), (Health::Critical, true)]);
+        counts.add("a\"b", [(Health::Critical, true), (Health::Critical, false)]);
+        counts.add("removed", []);
+        let mut page = Page(String::new());
+        page.services(&counts);
+        let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
+        let expected = [
+            r#"tidings_service_instances{health="passing"} 2"#,
+            r#"tidings_service_instances{health="warning"} 1"#,
+            r#"tidings_service_instances{health="critical"} 4"#,
+            r#"tidings_services{status="available"} 2"#,
+            r#"tidings_services{status="degraded"} 1"#,
+            r#"tidings_services{status="unavailable"} 1"#,
+            r#"tidings_service_unavailable{service="a\"b"} 1"#,
+        ];
+        assert_eq!(samples, expected);
+    }
+
+    #[test]
+    fn a_large_outage_is_counted_but_only_partly_named() {
+        let mut counts = ServiceCounts::default();
+        for number in 0..1000 {
+            counts.add(&number.to_string(), [(Health::Critical, false)]);
+        }
+        let mut page = Page(String::new());
+        page.services(&counts);
+        assert_eq!(page.0.matches("tidings_service_unavailable{").count(), UNAVAILABLE_NAMED_MAX);
+        assert!(page.0.contains("tidings_services{status=\"unavailable\"} 1000\n"));
     }
 
     #[test]
