@@ -60,6 +60,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the star
 	./clients/migration
 	./clients/failover
 	./clients/page
+	./clients/monitoring
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./packaging/test-names
 	./release/upgrade

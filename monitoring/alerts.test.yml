@@ -1,0 +1,194 @@
+# Run with `promtool test rules alerts.test.yml`. Each test lists all alerts that fired at any time,
+# so it also shows that the other rules stayed silent. A sample is one minute.
+rule_files: [alerts.yml]
+tests:
+  - name: healthy clusters with and without consensus, beside a job of another program
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_synced{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_disk_failed{job="tidings", instance="a"}', values: 0x30}
+      - {series: 'tidings_members{job="tidings", instance="a", status="alive"}', values: 1x30}
+      - {series: 'tidings_members{job="tidings", instance="a", status="failed"}', values: 0x30}
+      - {series: 'tidings_members{job="tidings", instance="a", status="left"}', values: 5x30}
+      - {series: 'tidings_services{job="tidings", instance="a", status="degraded"}', values: 0x30}
+      - {series: 'tidings_services{job="tidings", instance="a", status="unavailable"}', values: 0x30}
+      - {series: 'tidings_consensus_founded{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_consensus_leader{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_consensus_has_leader{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_consensus_voters_silent{job="tidings", instance="a"}', values: 0x30}
+      - {series: 'tidings_spread_seconds{job="tidings", instance="a"}', values: 1x30}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="gossip", le="0.512"}', values: 0+100x30}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="gossip", le="+Inf"}', values: 0+100x30}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="sync", le="4.096"}', values: 0+100x30}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="sync", le="+Inf"}', values: 0+100x30}
+      # An old alarm, and one that was raised only once.
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="a", alarm="name_conflict"}', values: 3600+60x30}
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="a", alarm="foreign_cluster"}', values: 0+60x30}
+      - {series: 'up{job="tidings-plain", instance="a"}', values: 1x30}
+      - {series: 'tidings_synced{job="tidings-plain", instance="a"}', values: 1x30}
+      - {series: 'tidings_members{job="tidings-plain", instance="a", status="alive"}', values: 1x30}
+      - {series: 'up{job="node", instance="a"}', values: 0x30}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: &fired max without (alertstate) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples: []
+
+  - name: a slow rolling restart, in which some agent is away for nine minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidings", instance="a"}', values: 1 0 0 0 1 1 1 1 1 1 1 1}
+      - {series: 'up{job="tidings", instance="b"}', values: 1 1 1 1 0 0 0 1 1 1 1 1}
+      - {series: 'up{job="tidings", instance="c"}', values: 1 1 1 1 1 1 1 0 0 0 1 1}
+      - {series: 'tidings_synced{job="tidings", instance="a"}', values: 1 stale _ _ 0 1 1 1 1 1 1 1}
+      - {series: 'tidings_synced{job="tidings", instance="b"}', values: 1 1 1 1 stale _ _ 0 1 1 1 1}
+      - {series: 'tidings_synced{job="tidings", instance="c"}', values: 1 1 1 1 1 1 1 stale _ _ 0 1}
+      - {series: 'tidings_members{job="tidings", instance="a", status="alive"}', values: 3 stale _ _ 1 2 2 2 2 2 3 3}
+      - {series: 'tidings_members{job="tidings", instance="b", status="alive"}', values: 3 2 2 2 stale _ _ 1 2 2 3 3}
+      - {series: 'tidings_members{job="tidings", instance="c", status="alive"}', values: 3 2 2 2 2 2 2 stale _ _ 1 3}
+      - {series: 'tidings_members{job="tidings", instance="a", status="failed"}', values: 0 stale _ _ 0x7}
+      - {series: 'tidings_members{job="tidings", instance="b", status="failed"}', values: 0x3 stale _ _ 0x4}
+      - {series: 'tidings_consensus_founded{job="tidings", instance="b"}', values: 1x3 stale _ _ 1x4}
+      - {series: 'tidings_consensus_has_leader{job="tidings", instance="a"}', values: 1 stale _ _ 0 1x6}
+      - {series: 'tidings_consensus_has_leader{job="tidings", instance="b"}', values: 1 0 1 1 stale _ _ 0 1x3}
+      - {series: 'tidings_consensus_leader{job="tidings", instance="c"}', values: 0 0 1x4 stale}
+      - {series: 'tidings_consensus_voters_silent{job="tidings", instance="c"}', values: 0 0 1x4 stale}
+    promql_expr_test:
+      - {eval_time: 11m, expr: *fired, exp_samples: []}
+
+  - name: one of two clusters is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidings-eu", instance="a"}', values: 1 0x20}
+      - {series: 'up{job="tidings-eu", instance="b"}', values: 1 0x20}
+      - {series: 'tidings_members{job="tidings-eu", instance="a", status="failed"}', values: 0 stale}
+      - {series: 'up{job="tidings-us", instance="a"}', values: 1x20}
+      - {series: 'tidings_members{job="tidings-us", instance="a", status="failed"}', values: 0x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsClusterDown", job="tidings-eu", severity="critical"}', value: 1}
+
+  - name: an agent that is cut off sees members and services as failed
+    interval: 1m
+    input_series:
+      - {series: 'tidings_synced{job="tidings", instance="a"}', values: 1x20}
+      - {series: 'tidings_synced{job="tidings", instance="b"}', values: 1x20}
+      - {series: 'tidings_synced{job="tidings", instance="c"}', values: 1x20}
+      - {series: 'tidings_members{job="tidings", instance="a", status="alive"}', values: 3 2x19}
+      - {series: 'tidings_members{job="tidings", instance="b", status="alive"}', values: 3 2x19}
+      - {series: 'tidings_members{job="tidings", instance="c", status="alive"}', values: 3 3 1x18}
+      - {series: 'tidings_members{job="tidings", instance="a", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_members{job="tidings", instance="b", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_members{job="tidings", instance="c", status="failed"}', values: 0 0 2x18}
+      - {series: 'tidings_services{job="tidings", instance="a", status="unavailable"}', values: 0x20}
+      - {series: 'tidings_services{job="tidings", instance="b", status="unavailable"}', values: 0x20}
+      - {series: 'tidings_services{job="tidings", instance="c", status="unavailable"}', values: 0 0 1x18}
+      - {series: 'tidings_service_unavailable{job="tidings", instance="c", service="db"}', values: _ _ 1x18}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsClusterSplit", job="tidings", severity="critical"}', value: 1}
+
+  - name: a member crashes in one cluster, and an agent refuses the scrape in another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidings-eu", instance="a"}', values: 1x20}
+      - {series: 'up{job="tidings-eu", instance="b"}', values: 1x20}
+      - {series: 'up{job="tidings-eu", instance="c"}', values: 1 0x19}
+      - {series: 'tidings_members{job="tidings-eu", instance="a", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_members{job="tidings-eu", instance="b", status="failed"}', values: 0 1x19}
+      - {series: 'up{job="tidings-us", instance="a"}', values: 1x20}
+      - {series: 'up{job="tidings-us", instance="b"}', values: 0x20}
+      - {series: 'tidings_members{job="tidings-us", instance="a", status="failed"}', values: 0x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsMembersFailed", job="tidings-eu", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAgentsUnreachable", job="tidings-us", severity="warning"}', value: 1}
+
+  - name: two agents cannot join, and two have full disks
+    interval: 1m
+    input_series:
+      - {series: 'tidings_synced{job="tidings", instance="a"}', values: 0x10}
+      - {series: 'tidings_synced{job="tidings", instance="b"}', values: 0x10}
+      - {series: 'tidings_synced{job="tidings", instance="c"}', values: 1x10}
+      - {series: 'tidings_synced{job="tidings", instance="d"}', values: 1x10}
+      - {series: 'tidings_members{job="tidings", instance="a", status="alive"}', values: 1x10}
+      - {series: 'tidings_members{job="tidings", instance="c", status="alive"}', values: 2x10}
+      - {series: 'tidings_disk_failed{job="tidings", instance="c"}', values: 0 1x9}
+      - {series: 'tidings_disk_failed{job="tidings", instance="d"}', values: 0 1x9}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsAgentsNotSynced", job="tidings", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsDiskFailed", job="tidings", severity="critical"}', value: 1}
+
+  - name: one service has lost all its instances, and another one some
+    interval: 1m
+    input_series:
+      - {series: 'tidings_services{job="tidings", instance="a", status="unavailable"}', values: 1x20}
+      - {series: 'tidings_services{job="tidings", instance="b", status="unavailable"}', values: 1x20}
+      - {series: 'tidings_service_unavailable{job="tidings", instance="a", service="db"}', values: 1x20}
+      - {series: 'tidings_service_unavailable{job="tidings", instance="b", service="db"}', values: 1x20}
+      - {series: 'tidings_services{job="tidings", instance="a", status="degraded"}', values: 1x20}
+      - {series: 'tidings_services{job="tidings", instance="b", status="degraded"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsServiceUnavailable", job="tidings", service="db", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsChecksFailing", job="tidings", severity="warning"}', value: 1}
+
+  - name: clusters that have lost one voter, two voters and all voters, and one before `init`
+    interval: 1m
+    input_series:
+      - {series: 'tidings_consensus_founded{job="tidings-1", instance="a"}', values: 1x10}
+      - {series: 'tidings_consensus_has_leader{job="tidings-1", instance="a"}', values: 1x10}
+      - {series: 'tidings_consensus_leader{job="tidings-1", instance="a"}', values: 1x10}
+      - {series: 'tidings_consensus_voters_silent{job="tidings-1", instance="a"}', values: 0 1x9}
+      - {series: 'tidings_consensus_founded{job="tidings-2", instance="a"}', values: 1x10}
+      - {series: 'tidings_consensus_has_leader{job="tidings-2", instance="a"}', values: 1 0x9}
+      - {series: 'tidings_consensus_leader{job="tidings-2", instance="a"}', values: 1 0x9}
+      - {series: 'tidings_consensus_voters_silent{job="tidings-2", instance="a"}', values: 0 2x9}
+      - {series: 'tidings_consensus_founded{job="tidings-3", instance="d"}', values: 1x10}
+      - {series: 'tidings_consensus_has_leader{job="tidings-3", instance="a"}', values: 1 stale}
+      - {series: 'tidings_consensus_founded{job="tidings-new", instance="a"}', values: 0x10}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsVoterSilent", job="tidings-1", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsNoQuorum", job="tidings-2", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsNoQuorum", job="tidings-3", severity="critical"}', value: 1}
+
+  - name: a tenth of the updates are late
+    interval: 1m
+    input_series:
+      - {series: 'tidings_spread_seconds{job="tidings", instance="a"}', values: 1x20}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="gossip", le="0.512"}', values: 0+90x20}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="gossip", le="4.096"}', values: 0+100x20}
+      - {series: 'tidings_convergence_seconds_bucket{job="tidings", path="gossip", le="+Inf"}', values: 0+100x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsSlowSpread", job="tidings", severity="warning"}', value: 1}
+
+  - name: a name conflict occurs once, and packets of another cluster keep arriving
+    interval: 1m
+    input_series:
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="a", alarm="name_conflict"}', values: 0+60x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="b", alarm="name_conflict"}', values: 0+60x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="a", alarm="foreign_cluster"}', values: 1x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings", instance="b", alarm="foreign_cluster"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsAlarm", job="tidings", alarm="name_conflict", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings", alarm="foreign_cluster", severity="warning"}', value: 1}

@@ -1,0 +1,168 @@
+# Prometheus alert rules for Tidings. Scrape all agents of a cluster in one job, and put "tidings"
+# in its name. Each rule aggregates by job, so an incident is one alert in a cluster of any size.
+# What all agents report about the cluster is read from their majority, because an agent that is
+# cut off sees everything else as failed.
+groups:
+  - name: tidings
+    rules:
+      - alert: TidingsClusterDown
+        expr: max by (job) (up{job=~".*tidings.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No agent of {{ $labels.job }} answers Prometheus."
+          action: >-
+            Run `tidings status` on one of the hosts. If the agent runs, check the network and the
+            token of Prometheus.
+
+      # Every partition has a side with at most half of the agents.
+      - alert: TidingsClusterSplit
+        expr: |
+          count by (job) (
+            (tidings_members{status="alive"} and ignoring (status) tidings_synced == 1) * 2
+              <= on (job) group_left count by (job) (tidings_synced == 1)
+          )
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that see at most half of the cluster: {{ $value }}."
+          action: >-
+            Compare `tidings members` on several hosts, and repair the network between the sides.
+            If they were never one cluster, use `tidings join ADDRESS`.
+
+      # A member that stops cleanly has left, not failed. The rule above must come first.
+      - alert: TidingsMembersFailed
+        expr: |
+          floor(quantile by (job) (0.5, tidings_members{status="failed"})) > 0
+            unless on (job) ALERTS{alertname="TidingsClusterSplit"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Failed members in {{ $labels.job }}: {{ $value }}."
+          action: >-
+            `tidings members --status failed` names them, and `tidings why NAME` shows the evidence.
+            Start them, or remove them with `tidings force-leave NAME`.
+
+      # The range ignores a rolling restart, in which some agent is down at all times.
+      - alert: TidingsAgentsUnreachable
+        expr: |
+          count by (job) (max_over_time(up{job=~".*tidings.*"}[3m]) == 0)
+            > max by (job) (tidings_members{status="failed"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that do not answer Prometheus: {{ $value }}."
+          action: >-
+            Not all of them have failed, so some were stopped or refuse the scrape. Compare the
+            targets of Prometheus with `tidings members`.
+
+      - alert: TidingsAgentsNotSynced
+        expr: count by (job) (max_over_time(tidings_synced[3m]) == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that are not synced: {{ $value }}."
+          action: >-
+            They cannot serve clients. Query tidings_synced == 0 to find them. `tidings status` on
+            those hosts gives the reason.
+
+      - alert: TidingsDiskFailed
+        expr: count by (job) (tidings_disk_failed == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Agents of {{ $labels.job }} whose disk refuses writes: {{ $value }}."
+          action: >-
+            Query tidings_disk_failed == 1 to find them. Free or repair the disk of the data
+            directory, which `tidings status` names.
+
+      - alert: TidingsServiceUnavailable
+        expr: |
+          count by (job, service) (tidings_service_unavailable) * 2
+            > on (job) group_left count by (job) (tidings_services{status="unavailable"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "All instances of {{ $labels.service }} in {{ $labels.job }} are critical."
+          action: "`tidings why SERVICE` shows the checks and members that have failed."
+
+      - alert: TidingsChecksFailing
+        expr: floor(quantile by (job) (0.5, tidings_services{status="degraded"})) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Services in {{ $labels.job }} with a failing check: {{ $value }}."
+          action: >-
+            Other instances still serve. `tidings services` lists the services, and
+            `tidings why SERVICE` shows the checks that fail.
+
+      # Agents that are no voters keep this alert firing when all voters are gone.
+      - alert: TidingsNoQuorum
+        expr: |
+          max by (job) (tidings_consensus_founded) == 1
+            unless on (job) tidings_consensus_has_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consensus in {{ $labels.job }} has no leader: locks and strong keys fail."
+          action: >-
+            Start the voters that `tidings consensus status` names. If a majority is lost for good,
+            use `tidings consensus recover`.
+
+      - alert: TidingsVoterSilent
+        expr: |
+          max by (job) (tidings_consensus_voters_silent and tidings_consensus_leader == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voters in {{ $labels.job }} that do not answer the leader: {{ $value }}."
+          action: >-
+            Another loss may end the quorum. Start the voters that `tidings consensus status` names,
+            or replace them with `tidings consensus voters set`.
+
+      - alert: TidingsSlowSpread
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, le) (rate(tidings_convergence_seconds_bucket{path="gossip"}[5m]))
+          ) > max by (job) (tidings_spread_seconds)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            1 % of the updates in {{ $labels.job }} take over {{ $value | humanizeDuration }}.
+          action: >-
+            `tidings trace KEY` shows where a write was delayed. Look for packet loss, a lack of
+            CPU, or a byte budget that is too small (`tidings status`).
+
+      # One occurrence of these alarms needs attention, so the alert stays for a while.
+      - alert: TidingsAlarm
+        expr: |
+          count by (job, alarm) ((
+            tidings_alarm_age_seconds{alarm=~"unreadable|bit_rot|state_fault|two_values|full"}
+            or tidings_alarm_age_seconds{alarm=~"name_conflict|policy_conflict|older_release"}
+            or tidings_alarm_age_seconds{alarm=~"clock_ahead|incarnation_jump|forged_accusation"}
+            or tidings_alarm_age_seconds{alarm=~"consensus_(storage|nearly_full|foreign_log)"}
+            or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
+          ) < 15 * 60)
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that raised {{ $labels.alarm }}: {{ $value }}."
+          action: >-
+            Query tidings_alarm_age_seconds to find them. `tidings status` on those hosts shows the
+            alarm with its cause.
+
+      # A port scan or a short overload raises these alarms too, so they matter only if they last.
+      - alert: TidingsAlarmRepeats
+        expr: |
+          count by (job, alarm) ((
+            tidings_alarm_age_seconds{alarm=~"(datagrams|streams)_blocked|unreachable_address"}
+            or tidings_alarm_age_seconds{alarm=~"foreign_cluster|stranger|unknown_key|flapping"}
+            or tidings_alarm_age_seconds{alarm=~"broken_packet|unproven_connection|flood"}
+          ) < 5 * 60)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} keep raising {{ $labels.alarm }}."
+          action: >-
+            Query tidings_alarm_age_seconds to find them. `tidings status` and `tidings anomalies`
+            on those hosts name the member or address that causes it.
