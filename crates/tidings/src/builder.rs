@@ -220,9 +220,8 @@ impl Builder {
         let address = advertised(&host, advertise, bound.addr, &seeds);
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
         let (driver_requests, orders_in) = mpsc::channel(REQUESTS_WAITING_MAX);
-        let (registry, wakeup) = Registry::new();
+        let ((registry, wakeup), (id_out, id)) = (Registry::new(), watch::channel(identity.id));
         let (indexes_out, indexes) = watch::channel(Indexes { members: 1, entries: 1, events: 1 });
-        let (id_out, id) = watch::channel(identity.id);
         let ((ready, starting), (ended_out, ended)) = (oneshot::channel(), watch::channel(None));
         let (synced_out, synced) = watch::channel(false);
         let (leaving, services) = (Departure::default(), Follower::default());
@@ -273,6 +272,7 @@ impl Builder {
             keyring: self.keyring.clone().map(|file| (file, self.cluster_name().to_owned())),
             services: publisher.start(driver.offers()),
             questions: Mutex::new(Some(questions)),
+            queries: Default::default(),
             streams: driver.streams(),
             #[cfg(feature = "consensus")]
             consensus: driver.consensus.shared.clone(),
@@ -310,6 +310,7 @@ impl Builder {
             return Err(StartError::DataDir { path: path.to_owned(), reason });
         }
         node.shared().streams.start([
+            node.shared().queries.served(),
             #[cfg(feature = "consensus")]
             self.consensus.start(node, &self.config, dir, known).await?,
         ]);

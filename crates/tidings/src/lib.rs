@@ -29,6 +29,7 @@
 //! | a setting of the whole cluster | [`Node::flags`] |
 //! | a number over all instances, such as a sum or a quantile | [`Node::aggregate`] |
 //! | something that happened | events: [`Node::emit`], [`Node::watch`] |
+//! | a question to many instances, and their answers | [`Node::queries`] |
 //! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
 //!
 //! # Tests
@@ -78,6 +79,7 @@ pub mod flags;
 pub mod kv;
 pub mod members;
 pub mod merge;
+pub mod queries;
 pub mod questions;
 pub mod receipt;
 pub mod services;

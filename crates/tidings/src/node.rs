@@ -85,6 +85,7 @@ pub(crate) struct Shared {
     pub(crate) keyring: Option<(PathBuf, String)>,
     pub(crate) services: Own,
     pub(crate) questions: Mutex<Option<mpsc::Receiver<Question>>>,
+    pub(crate) queries: crate::queries::State,
     pub(crate) streams: Arc<Streams>,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: Arc<crate::consensus::Attached>,

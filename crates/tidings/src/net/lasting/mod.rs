@@ -10,8 +10,6 @@
 //! A stream belongs to a *protocol*, and to one of its *lanes*. Each lane has its own budget of
 //! accepted streams, so one kind of traffic cannot lock out another.
 
-#![cfg_attr(not(feature = "consensus"), allow(dead_code, reason = "no protocol uses them"))]
-
 pub(crate) mod framing;
 mod halves;
 pub(crate) mod opening;
