@@ -14,6 +14,7 @@ pub(crate) mod flags;
 pub(crate) mod keyspace;
 pub(crate) mod kv;
 pub(crate) mod members;
+pub(crate) mod query;
 pub(crate) mod receipt;
 pub(crate) mod reload;
 pub(crate) mod security;

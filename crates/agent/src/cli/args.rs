@@ -103,6 +103,8 @@ pub(crate) enum Command {
     /// Send events to all nodes, and list the events that the agent received.
     #[command(subcommand)]
     Event(event::Event),
+    /// Ask members a query, group their answers, and name those that did not answer.
+    Query(super::query::Flags),
     /// Print changes in the cluster as they happen.
     #[command(alias = "watch")]
     Monitor(monitor::Flags),

@@ -135,15 +135,31 @@ impl Client {
             let body = body.collect().await.map_err(|error| self.failed(&error))?.to_bytes();
             Ok(Answer { status: head.status, headers: head.headers, body })
         };
-        tokio::time::timeout(self.answer_wait, whole)
+        self.in_time(whole).await
+    }
+
+    /// Fails if the agent takes too long for this step.
+    pub(crate) async fn in_time<T>(
+        &self,
+        step: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        tokio::time::timeout(self.answer_wait, step)
             .await
             .unwrap_or_else(|_| Err(self.failed(&"no answer in time")))
     }
 
     /// Follows a stream of server-sent events.
     pub(crate) async fn events(&self, path: &str) -> Result<Events, Failure> {
-        let (body, failed) = (self.stream(path).await?, self.failed(&"the stream ended"));
-        Ok(Events { body, buffer: Vec::new(), failed })
+        Ok(self.events_in(self.stream(path).await?))
+    }
+
+    /// Follows the server-sent events with which the agent answers a PUT.
+    pub(crate) async fn events_of_put(&self, path: &str, body: Bytes) -> Result<Events, Failure> {
+        Ok(self.events_in(successful(self.send(Method::PUT, path, body).await?).await?))
+    }
+
+    fn events_in(&self, body: Incoming) -> Events {
+        Events { body, buffer: Vec::new(), failed: self.failed(&"the stream ended") }
     }
 
     /// Reads a long answer as it arrives. This blocks, so it must be called outside a runtime.
@@ -156,14 +172,7 @@ impl Client {
     }
 
     async fn stream(&self, path: &str) -> Result<Incoming, Failure> {
-        let response = self.send(Method::GET, path, Bytes::new()).await?;
-        let status = response.status();
-        let body = response.into_body();
-        if !status.is_success() {
-            let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            return Err(refused(status, String::from_utf8_lossy(&text).into_owned()));
-        }
-        Ok(body)
+        successful(self.send(Method::GET, path, Bytes::new()).await?).await
     }
 
     async fn send(
@@ -248,7 +257,7 @@ pub(crate) struct Events {
 }
 
 impl Events {
-    /// Returns the next JSON object. The stream never ends by itself, so an end is a failure.
+    /// Returns the next JSON object. The caller expects one, so an end is a failure.
     pub(crate) async fn next(&mut self) -> Result<Vec<u8>, Failure> {
         let mut searched = 0;
         loop {
@@ -270,6 +279,17 @@ impl Events {
             }
         }
     }
+}
+
+/// The body of a successful answer, still unread.
+async fn successful(response: Response<Incoming>) -> Result<Incoming, Failure> {
+    let status = response.status();
+    let body = response.into_body();
+    if !status.is_success() {
+        let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+        return Err(refused(status, String::from_utf8_lossy(&text).into_owned()));
+    }
+    Ok(body)
 }
 
 /// The user's token as a header.

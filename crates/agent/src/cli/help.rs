@@ -21,6 +21,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "anomalies",
             "rtt",
             "monitor",
+            "query",
             "join",
             "force-leave",
             "tags",

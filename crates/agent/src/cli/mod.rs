@@ -29,6 +29,7 @@ mod members;
 mod monitor;
 mod private_file;
 mod progress;
+mod query;
 mod receipt;
 mod reload;
 mod rtt;
@@ -90,6 +91,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Flag(command) => flag::run(&agent?, command),
         Command::Tags(flags) => tags::run(&agent?, &flags),
         Command::Event(command) => event::run(&agent?, command),
+        Command::Query(flags) => query::run(&agent?, &flags),
         Command::Monitor(flags) => monitor::run(&agent?, &flags),
         Command::Completions(flags) => manual::completions(&flags),
         Command::Version => help::version(),

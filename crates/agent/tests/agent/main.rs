@@ -44,6 +44,7 @@ mod node_checks;
 mod operations;
 mod overload;
 mod plan;
+mod queries;
 mod receipts;
 mod registration;
 mod releases;

@@ -11,6 +11,7 @@ mod keyspace;
 mod members;
 mod metrics;
 mod output;
+mod query;
 mod ready;
 mod receipt;
 mod reload;
@@ -50,6 +51,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/rtt/{a}", get(rtt::from_here))
         .route("/v1/tidings/rtt/{a}/{b}", get(rtt::pair))
         .route("/v1/tidings/events", get(events::events))
+        .route("/v1/tidings/query/{name}", put(query::ask))
         .route("/v1/tidings/tags", get(tags::tags).put(tags::set_tags))
         .route("/v1/tidings/tags/{key}", delete(tags::unset_tag))
         .route("/v1/tidings/reload", put(reload::reload).post(reload::reload))

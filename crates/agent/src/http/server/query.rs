@@ -59,6 +59,10 @@ impl Query {
         own.map(|(_, value)| String::from_utf8_lossy(value).into_owned())
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned())
+    }
+
     pub(crate) fn pretty(&self) -> bool {
         self.has("pretty")
     }
