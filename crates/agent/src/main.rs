@@ -3,6 +3,7 @@
 mod api;
 mod backup;
 mod checks;
+mod children;
 mod cli;
 mod config;
 mod connections;
@@ -10,6 +11,7 @@ mod daemon;
 #[cfg(feature = "dns")]
 mod dns;
 mod failure;
+mod handlers;
 mod http;
 mod journal;
 mod log;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The parts of the agent, highest first. Parts in the same row must not name each other.
-const ROWS: [&[&str]; 13] = [
+const ROWS: [&[&str]; 14] = [
     &["main"],
     &["cli"],
     &["daemon"],
@@ -13,11 +13,12 @@ const ROWS: [&[&str]; 13] = [
     &["http::consul", "http::native", "http::ui"],
     &["http::kv"],
     &["http::server"],
+    &["handlers"],
     &["checks"],
     &["backup"],
     &["api"],
     &["config"],
-    &["connections", "failure", "journal", "log", "name_service", "os", "text"],
+    &["children", "connections", "failure", "journal", "log", "name_service", "os", "text"],
 ];
 
 /// The row and the name of the innermost part that holds a path.

@@ -13,6 +13,6 @@ pub(crate) struct Reloaded {
     pub(crate) restart: Vec<String>,
     /// Live members that have no key in common with this node any more.
     pub(crate) cut_off: Vec<String>,
-    /// What the agent does not use as the service files say it.
+    /// What the agent does not use as the service files say it, and handlers without a program.
     pub(crate) warnings: Vec<String>,
 }

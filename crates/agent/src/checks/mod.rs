@@ -21,7 +21,6 @@ mod store;
 mod views;
 
 // Running checks.
-mod children;
 mod clock;
 mod grpc;
 mod http;

@@ -12,7 +12,8 @@ use super::clock::Clock;
 use super::definition::admit;
 use super::state::{self, NODE, NODE_MAINTENANCE, SERVICE_MAINTENANCE, State, Subject};
 use super::store::Saver;
-use super::{CheckDefinition, Defined, Definition, Saved, children, cut, namesakes};
+use super::{CheckDefinition, Defined, Definition, Saved, cut, namesakes};
+use crate::children;
 
 /// All registrations of this agent.
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod flags;
+pub(crate) mod handlers;
 mod sources;
 pub(crate) mod strong;
 mod table;
@@ -21,6 +22,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use self::dns::DnsAnswers;
 use self::flags::Agent;
+use self::handlers::Handler;
 use self::sources::{from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
@@ -69,6 +71,8 @@ pub(crate) struct Settings {
     pub(crate) scripts: bool,
     /// Declarations of keyspaces, which apply unless the cluster has declared them already.
     pub(crate) keyspaces: BTreeMap<String, Policy>,
+    /// Programs that run for queries, events and member changes. Only the file names them.
+    pub(crate) handlers: Vec<Handler>,
 }
 
 /// Where a value comes from.
@@ -129,13 +133,14 @@ pub(crate) fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
 }
 
 fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
-    let mut given = Vec::new();
-    if let Some(path) = &flags.config {
-        given.extend(from_file(&text::path(path), failures));
-    }
+    let file = flags.config.as_ref().map(|path| from_file(&text::path(path), failures));
+    let (mut given, handlers) = file.unwrap_or_default();
     given.extend(from_environment().map_err(|failure| failures.push(failure)).unwrap_or_default());
     given.extend(from_flags(flags));
     let mut loaded = assemble(&given, failures);
+    for (handler, origins) in handlers {
+        loaded.add_handler(handler, origins);
+    }
     failures.extend(restrict_to_loopback(&mut loaded).err());
     failures.extend(strong::check(&loaded).err());
     loaded
@@ -151,7 +156,7 @@ fn or_first(read: impl FnOnce(&mut Vec<Failure>) -> Loaded) -> Result<Loaded, Fa
 /// The protocol settings of an agent that has only this file.
 #[cfg(feature = "lab")]
 pub(crate) fn gossip_of_file(path: &Path) -> Result<Config, Failure> {
-    let settings = or_first(|failures| assemble(&from_file(path, failures), failures))?.settings;
+    let settings = or_first(|failures| assemble(&from_file(path, failures).0, failures))?.settings;
     Ok(Config { durable: settings.data_dir.is_some(), ..settings.gossip })
 }
 
@@ -174,17 +179,19 @@ impl Loaded {
             let origin = self.origin(&key).to_string();
             rows.push((key, value.clone(), origin));
         }
+        rows.extend(self.handler_rows());
         rows
     }
 
-    /// Warns of stray spaces in names. They stay, because a cluster may have run under such a name.
+    /// Warns of missing programs, and of stray spaces in names. The spaces stay, because a cluster
+    /// may have run under such a name.
     pub(crate) fn doubts(&self) -> Vec<String> {
         let names = [("name", &self.settings.name), ("cluster", &self.settings.gossip.cluster)];
         let stray = names.into_iter().filter(|(_, name)| text::trim(name) != *name);
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        stray.map(doubt).collect()
+        stray.map(doubt).chain(self.missing_programs()).collect()
     }
 
     fn origin(&self, key: &str) -> Origin {
@@ -217,6 +224,9 @@ impl Loaded {
             keys.partition(|key| is_live(key));
         if old.tags != new.tags {
             live.push("tags".to_owned());
+        }
+        if old.handlers != new.handlers {
+            live.push("handlers".to_owned());
         }
         if old.keyspaces != new.keyspaces {
             restart.push("keyspace".to_owned());
@@ -270,6 +280,7 @@ impl Settings {
             scripts: false,
             gossip: Config::lan(),
             keyspaces: BTreeMap::new(),
+            handlers: Vec::new(),
         }
     }
 

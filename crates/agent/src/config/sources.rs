@@ -8,6 +8,7 @@ use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 use super::flags::Agent;
+use super::handlers::{self, SourcedHandler};
 use super::table::{BOOLEAN_EXPECTED, settings};
 use super::{Origin, SourcedValue, refuse};
 use crate::failure::Failure;
@@ -118,7 +119,10 @@ fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
 }
 
 /// Continues after a key that is refused.
-pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Vec<SourcedValue> {
+pub(super) fn from_file(
+    path: &Path,
+    failures: &mut Vec<Failure>,
+) -> (Vec<SourcedValue>, Vec<SourcedHandler>) {
     let text = text::read(path).unwrap_or_else(|error| {
         let path = path.display().to_string();
         let unreadable = format!("--config {path:?}: {error}: expected a readable TOML file");
@@ -126,8 +130,14 @@ pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Vec<Sourced
         String::new()
     });
     let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
-    let mut file =
-        File { path, line_ends, given: Vec::new(), spellings: BTreeMap::new(), failures };
+    let mut file = File {
+        path,
+        line_ends,
+        given: Vec::new(),
+        handlers: Vec::new(),
+        spellings: BTreeMap::new(),
+        failures,
+    };
     match DeTable::parse(&text) {
         Ok(document) => file.section("", document.get_ref()),
         Err(error) => {
@@ -136,13 +146,14 @@ pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Vec<Sourced
             file.failures.push(Failure::Misuse(invalid));
         }
     }
-    file.given
+    (file.given, file.handlers)
 }
 
 struct File<'a> {
     path: &'a Path,
     line_ends: Vec<usize>,
     given: Vec<SourcedValue>,
+    handlers: Vec<SourcedHandler>,
     /// How the file spells each setting that it has.
     spellings: BTreeMap<String, String>,
     failures: &'a mut Vec<Failure>,
@@ -177,6 +188,13 @@ impl File<'_> {
             "gossip." => format!("{prefix}{}", current_name(&text::word(spelt))),
             _ => format!("{prefix}{}", text::word(spelt)),
         };
+        if key == "handlers" {
+            let mut failures = Vec::new();
+            let read = handlers::read(value, &origin, &|at| self.origin(at), &mut failures);
+            self.handlers.extend(read);
+            self.failures.append(&mut failures);
+            return Ok(());
+        }
         let expected = match (prefix, key.as_str()) {
             ("", "gossip" | "tags" | "keyspace") => Some("a section of keys"),
             ("keyspace.", _) => Some("a section of kind, consistency, lifetime, mode and hot"),
@@ -222,7 +240,7 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
         .filter_map(|s| s.key.strip_prefix(section).filter(|rest| !rest.contains('.')))
         .collect();
     if section.is_empty() {
-        names.extend(["tags", "gossip", "keyspace"]);
+        names.extend(["tags", "gossip", "keyspace", "handlers"]);
     }
     let name = key.strip_prefix(section).unwrap_or(key);
     let names = names.join(", ");

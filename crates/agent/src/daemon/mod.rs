@@ -22,6 +22,7 @@ use crate::config::{self, Loaded, Settings};
 #[cfg(feature = "dns")]
 use crate::dns::Dns;
 use crate::failure::Failure;
+use crate::handlers::Handlers;
 use crate::http::{self, AgentInfo, App, Guard, ReloadRequest};
 use crate::log::{self, Log};
 use crate::os;
@@ -112,11 +113,14 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         () = signals.end() => return Ok(()),
     };
     let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
-    let (reload_orders, mut reloads) = mpsc::channel(RELOADS_WAITING_MAX);
+    let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     let about = AgentInfo::new(&loaded.settings, http);
     let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
         .map_err(|error| Failure::Failed(format!("services: {error}")))?;
+    let mut handlers = Handlers::new(node.clone(), Arc::clone(&registrar), http);
+    handlers.prepare(&loaded.settings.handlers)?;
+    handlers.apply(&loaded.settings.handlers).await;
     let app = App::new(node.clone(), about, registrar, guard, newest_ms, reload_orders);
     let app = Arc::new(app);
     let listener = listener.into_std();
@@ -132,36 +136,52 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded, &node);
+    serve(flags, &mut loaded, &app, &mut handlers, log, &mut signals, reloads).await?;
+    app.registrar.close().await;
+    node.stop().await;
+    drop(handlers);
+    tracing::info!("agent ended");
+    Ok(())
+}
+
+/// Answers signals and requests for a reload until the agent has to stop.
+async fn serve(
+    flags: &Agent,
+    loaded: &mut Loaded,
+    app: &App,
+    handlers: &mut Handlers,
+    log: &Log,
+    signals: &mut Signals,
+    mut reloads: mpsc::Receiver<ReloadRequest>,
+) -> Result<(), Failure> {
     loop {
         tokio::select! {
             action = signals.next() => match action {
-                SignalAction::Reload => note_reload(&reload(flags, &mut loaded, &app, log, false).await),
+                SignalAction::Reload => {
+                    note_reload(&reload(flags, loaded, app, handlers, log, false).await);
+                }
                 SignalAction::End => {
                     tracing::info!("leaving");
                     systemd::stopping();
-                    leave(&node, &mut signals).await;
-                    break;
+                    leave(&app.node, signals).await;
+                    return Ok(());
                 }
             },
             Some(ReloadRequest { force, answer }) = reloads.recv() => {
-                let result = reload(flags, &mut loaded, &app, log, force).await;
+                let result = reload(flags, loaded, app, handlers, log, force).await;
                 note_reload(&result);
                 let _ = answer.send(result); // who asked may have gone
             }
             () = app.leaving.notified() => {
                 tokio::time::sleep(LAST_ANSWER_WAIT).await;
-                break;
+                return Ok(());
             }
-            reason = node.stopped() => match reason {
+            reason = app.node.stopped() => match reason {
                 Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
-                None => break,
+                None => return Ok(()),
             },
         }
     }
-    app.registrar.close().await;
-    node.stop().await;
-    tracing::info!("agent ended");
-    Ok(())
 }
 
 /// Logs what an operator may not have meant.
@@ -254,13 +274,14 @@ async fn reload(
     flags: &Agent,
     running: &mut Loaded,
     app: &App,
+    handlers: &mut Handlers,
     log: &Log,
     force: bool,
 ) -> Result<Reloaded, Failure> {
     let nothing = |failure: Failure| failure.after("nothing changed");
     let newer = config::load(flags).map_err(nothing)?;
     let rekeyed = reload_keyring(&running.settings, &app.node, force).await.map_err(nothing)?;
-    let reloaded = reload_settings(running, newer, app, log).await;
+    let reloaded = reload_settings(running, newer, app, handlers, log).await;
     match reloaded {
         Ok(mut reloaded) => {
             reloaded.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
@@ -287,11 +308,13 @@ async fn reload_settings(
     running: &mut Loaded,
     newer: Loaded,
     app: &App,
+    handlers: &mut Handlers,
     log: &Log,
 ) -> Result<Reloaded, Failure> {
     let guard = Guard::new(&newer, running.settings.http)?;
     let services =
         service_files(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
+    handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
     apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
         |error| match error {
@@ -309,8 +332,11 @@ async fn reload_settings(
     if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
+    handlers.apply(&newer.settings.handlers).await;
+    let mut warnings = app.registrar.file_warnings();
+    warnings.extend(newer.missing_programs().inspect(|missing| tracing::warn!("{missing}")));
     running.apply_reloadable(newer);
-    Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings: app.registrar.file_warnings() })
+    Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })
 }
 
 /// Tags may be refused for their size, so they come first.

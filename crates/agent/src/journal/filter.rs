@@ -65,7 +65,7 @@ impl EventFilter {
     }
 
     /// The filter of an event, and the event as it was fired. `None` if it has no filter.
-    pub(super) fn unwrap(event: &UserEvent) -> Option<(EventFilter, UserEvent)> {
+    pub(crate) fn unwrap(event: &UserEvent) -> Option<(EventFilter, UserEvent)> {
         let name = event.name.strip_prefix(NAME_PREFIX)?.to_owned();
         let end = event.payload.iter().position(|&byte| byte == b'\n')?;
         let [node, service, tag] = serde_json::from_slice(&event.payload[..end]).ok()?;

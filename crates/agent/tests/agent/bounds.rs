@@ -85,7 +85,7 @@ fn process_1_reaps_orphans_and_still_learns_the_result_of_checks() {
     eventually("no child is left", || children(first).is_empty().then_some(()));
 }
 
-fn children(parent: u32) -> Vec<u32> {
+pub(crate) fn children(parent: u32) -> Vec<u32> {
     let ids =
         fs::read_dir("/proc").unwrap().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     let status = |id: &u32| fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();

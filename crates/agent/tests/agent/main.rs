@@ -25,6 +25,8 @@ mod external;
 mod flags;
 mod guard;
 #[cfg(target_os = "linux")]
+mod handlers;
+#[cfg(target_os = "linux")]
 mod history;
 mod http;
 mod key_indexes;

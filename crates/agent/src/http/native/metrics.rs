@@ -19,7 +19,7 @@ use tidings_proto::node::PaceStatus;
 use crate::api::deprecated;
 use crate::http::server::{ApiError, App};
 use crate::journal::AlarmRecord;
-use crate::{log, os};
+use crate::{handlers, log, os};
 
 /// Unavailable services that get a series, by the order of their names. The others are only
 /// counted: every agent reports the same ones, so a large outage would overload Prometheus.
@@ -253,6 +253,9 @@ impl Page {
         self.counter("tidings_watch_events_missed_total", missed, count);
         let lines = "Log lines dropped because nobody read them.";
         self.counter("tidings_log_lines_dropped_total", lines, log::lines_dropped() as f64);
+        for (name, help, count) in handlers::counters() {
+            self.counter(name, help, count as f64);
+        }
         let memory = "Resident memory of the agent.";
         self.gauge("process_resident_memory_bytes", memory, usage.resident_bytes as f64);
         let cpu = "CPU time that the agent has used.";

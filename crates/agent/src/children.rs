@@ -1,0 +1,195 @@
+//! Runs the programs of checks and handlers within limits. As process 1, the agent also inherits
+//! every orphan of its container, and has to wait for those too, or they stay as zombies.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, wait};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, ChildStdin, Command};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+
+/// How long the output is read after the end. A child outside the group can keep the pipes open.
+const PIPES_WAIT: Duration = Duration::from_millis(100);
+
+/// The limits on one of a program's two outputs.
+#[derive(Clone, Copy)]
+pub(crate) struct OutputLimit {
+    /// Bytes at the beginning that are kept.
+    pub(crate) kept: usize,
+    /// A program that writes more is killed.
+    pub(crate) allowed: usize,
+}
+
+/// How a program ended, and the beginning of what it wrote.
+pub(crate) struct Finished {
+    pub(crate) end: End,
+    pub(crate) stdout: Vec<u8>,
+    pub(crate) stderr: Vec<u8>,
+}
+
+pub(crate) enum End {
+    Exited(ExitStatus),
+    /// It wrote more than this many bytes to one output.
+    Flooded(usize),
+    TimedOut,
+}
+
+/// Runs a program in a process group of its own. The group is killed when the program ends, when it
+/// exceeds a limit, and when the future is dropped. A child that has left the group survives, but
+/// delays nothing.
+pub(crate) async fn run(
+    command: &mut Command,
+    input: &[u8],
+    [stdout, stderr]: [OutputLimit; 2],
+    timeout: impl Future<Output = ()>,
+) -> io::Result<Finished> {
+    command.stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() });
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
+    let mut program = Program::start(command).map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("{}: {error}", command.as_std().get_program().display()),
+        )
+    })?;
+    let child = &mut program.child;
+    let group = child.id().and_then(|id| Pid::from_raw(id as i32)).map(Group);
+    let stdin = child.stdin.take();
+    let mut stdout = Output::new(child.stdout.take(), stdout);
+    let mut stderr = Output::new(child.stderr.take(), stderr);
+    let end = tokio::select! {
+        biased; // an agent that was paused does not blame a program that has ended meanwhile
+        status = program.wait() => End::Exited(status?),
+        () = timeout => End::TimedOut,
+        end = stdout.flood() => end,
+        end = stderr.flood() => end,
+        end = feed(stdin, input) => end,
+    };
+    drop(group);
+    // What the program wrote last can still be in the pipes.
+    let rest = async { tokio::join!(stdout.read(), stderr.read(), program.wait()) };
+    let _ = tokio::time::timeout(PIPES_WAIT, rest).await;
+    let end = stdout.flooded().or(stderr.flooded()).unwrap_or(end);
+    Ok(Finished { end, stdout: stdout.kept, stderr: stderr.kept })
+}
+
+/// Reaps all children from now on, if this is process 1.
+pub(crate) fn reap_orphans(runtime: &Handle) -> io::Result<()> {
+    if std::process::id() != 1 {
+        return Ok(());
+    }
+    let _inside = runtime.enter();
+    let mut ended = signal(SignalKind::child())?;
+    runtime.spawn(async move {
+        reap();
+        while ended.recv().await.is_some() {
+            reap();
+        }
+    });
+    Ok(())
+}
+
+/// Writes the input and closes it. Never completes, because a program need not read its input.
+async fn feed(stdin: Option<ChildStdin>, input: &[u8]) -> End {
+    if let Some(mut stdin) = stdin {
+        let _ = stdin.write_all(input).await; // the program may have closed it
+    }
+    std::future::pending().await
+}
+
+/// One output of a program.
+struct Output<R> {
+    pipe: Option<R>,
+    limit: OutputLimit,
+    kept: Vec<u8>,
+    total: usize,
+}
+
+impl<R: AsyncRead + Unpin> Output<R> {
+    fn new(pipe: Option<R>, limit: OutputLimit) -> Output<R> {
+        Output { pipe, limit, kept: Vec::new(), total: 0 }
+    }
+
+    /// Completes only if the program writes too much.
+    async fn flood(&mut self) -> End {
+        self.read().await;
+        match self.flooded() {
+            Some(end) => end,
+            None => std::future::pending().await, // the program may close its output and continue
+        }
+    }
+
+    fn flooded(&self) -> Option<End> {
+        (self.total > self.limit.allowed).then_some(End::Flooded(self.limit.allowed))
+    }
+
+    /// Reads to the end, or until the limit is exceeded.
+    async fn read(&mut self) {
+        let Some(pipe) = &mut self.pipe else { return };
+        let mut part = [0; 4096];
+        while self.total <= self.limit.allowed
+            && let Ok(bytes @ 1..) = pipe.read(&mut part).await
+        {
+            let room = self.limit.kept.saturating_sub(self.kept.len());
+            self.kept.extend_from_slice(&part[..bytes.min(room)]);
+            self.total += bytes;
+        }
+    }
+}
+
+/// A process group that is killed when this is dropped.
+struct Group(Pid);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        let _ = kill_process_group(self.0, Signal::KILL); // it has ended already
+    }
+}
+
+/// A program that the agent has started itself.
+struct Program {
+    child: Child,
+    /// The reaper cannot wait for orphans alone, so it passes on the status of other children.
+    reaped: oneshot::Receiver<ExitStatus>,
+}
+
+impl Program {
+    fn start(command: &mut Command) -> io::Result<Program> {
+        // The lock keeps the reaper away until it can know the child.
+        let mut started = started();
+        let child = command.spawn()?;
+        let (status, reaped) = oneshot::channel();
+        started.retain(|_, status| !status.is_closed());
+        started.extend(child.id().map(|id| (id as i32, status)));
+        Ok(Program { child, reaped })
+    }
+
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.child.wait().await.or_else(|error| {
+            let _reaper_is_done = started();
+            self.reaped.try_recv().map_err(|_| error)
+        })
+    }
+}
+
+fn reap() {
+    let mut started = started();
+    // An error means that there are no children.
+    while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+        if let Some(waiting) = started.remove(&pid.as_raw_nonzero().get()) {
+            let _ = waiting.send(ExitStatus::from_raw(status.as_raw())); // it may have timed out
+        }
+    }
+}
+
+/// Where the status of each program goes, by process id.
+fn started() -> MutexGuard<'static, BTreeMap<i32, oneshot::Sender<ExitStatus>>> {
+    static STARTED: Mutex<BTreeMap<i32, oneshot::Sender<ExitStatus>>> = Mutex::new(BTreeMap::new());
+    STARTED.lock().unwrap_or_else(PoisonError::into_inner)
+}
