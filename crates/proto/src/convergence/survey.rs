@@ -56,6 +56,8 @@ pub struct Survey {
     members: BTreeMap<NodeId, Queried>,
     /// Number of members that meet the goal, including members that have departed since.
     satisfied: usize,
+    /// Number of members that have answered, including members that have departed since.
+    pub answered: usize,
     /// This node's fingerprints when they were counted.
     own: Own,
 }
@@ -63,7 +65,7 @@ pub struct Survey {
 impl Survey {
     pub fn new(goal: Goal) -> Survey {
         debug_assert!(goal.runs.len() <= RUNS_PER_REQUEST);
-        Survey { goal, members: BTreeMap::new(), satisfied: 0, own: Own::default() }
+        Survey { goal, members: BTreeMap::new(), satisfied: 0, answered: 0, own: Own::default() }
     }
 
     pub fn goal(&self) -> &Goal {
@@ -90,6 +92,7 @@ impl Survey {
             way: way.or(before.and_then(|h| h.way)),
         };
         asked.answer = Some(progress);
+        self.answered += usize::from(before.is_none());
         let counted =
             |h: &MemberProgress| usize::from(missing_reason(&self.goal, h, own).is_none());
         self.satisfied += counted(&progress);

@@ -523,7 +523,7 @@ impl ReceiptsCx<'_> {
         let Some(waiting) = self.receipts.waiting.get_mut(&number) else { return false };
         let Some(survey) = &mut waiting.survey else { return false };
         let have = survey.satisfied(own) + usize::from(waiting.own);
-        waiting.trace || have >= needed(waiting.need, size)
+        if waiting.trace { survey.answered + 1 >= size } else { have >= needed(waiting.need, size) }
     }
 
     fn end_wait(&mut self, number: u64, settled: bool, receipt: Receipted) {
