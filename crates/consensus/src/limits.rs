@@ -28,3 +28,7 @@ pub const PREFIXES_MAX: usize = 64;
 pub const VOTERS_MAX: usize = 7;
 /// One message on a stream. Longer replies and snapshots are sent in parts.
 pub const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Keys that one read examines when people look around. Its answer says where to go on.
+pub const BROWSE_STEP_MAX: usize = 8192;
+/// What such a read returns of each value.
+pub const HEAD_BYTES_MAX: usize = 320;

@@ -1,11 +1,13 @@
 //! The plain data of consensus, with its encoding.
 
+mod browse;
 mod command;
 mod directory;
 mod keys;
 mod sessions;
 mod status;
 
+pub use browse::{Browsed, Glimpse, Lock, LockSearch, Locks, Pick};
 pub use command::{Command, Outcome};
 pub use directory::{Directory, Founding, LogId, Prefix, Voter, VoterId};
 pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};

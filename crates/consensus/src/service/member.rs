@@ -88,7 +88,7 @@ impl Member {
             let machine = self.replica.machine();
             let change = wait.map(|_| match &of {
                 Subject::Keys { scope, .. } => machine.next_change(scope),
-                Subject::Sessions(_) => machine.next_other_change(),
+                _ => machine.next_other_change(),
             });
             let answer = machine.read(|state| {
                 check_open(state, &of)?;
@@ -225,7 +225,9 @@ impl From<RaftError> for Refusal {
 
 /// Keys that a read leaves out would look deleted.
 fn check_open(state: &State, subject: &Subject) -> Result<(), Error> {
-    let Subject::Keys { needs, .. } = subject else { return Ok(()) };
+    let (Subject::Keys { needs, .. } | Subject::Browse { needs, .. }) = subject else {
+        return Ok(());
+    };
     for key in needs {
         let covering = || state.prefixes().iter().filter(|prefix| key.starts_with(&prefix.bytes));
         if !covering().any(|prefix| prefix.open) {
@@ -243,6 +245,7 @@ fn has_changed(state: &State, subject: &Subject, index: u64) -> bool {
         || match subject {
             Subject::Keys { scope, .. } => state.changed_since(scope, index),
             Subject::Sessions(_) => state.sessions_index() > index,
+            Subject::Browse { .. } | Subject::Locks(_) => true,
         }
 }
 
@@ -265,5 +268,7 @@ fn find(state: &State, subject: &Subject) -> Found {
             };
             Found::Sessions(Sessions { index: state.sessions_index(), sessions })
         }
+        Subject::Browse { prefix, pick, .. } => Found::Browsed(state.browse(prefix, pick)),
+        Subject::Locks(search) => Found::Locks(state.locks(search)),
     }
 }

@@ -6,8 +6,8 @@ use super::{SessionScope, Wait};
 use crate::Error;
 use crate::codec::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
 use crate::model::{
-    Command, Directory, Founding, Listing, LogId, Operation, Outcome, Scope, Session, SessionId,
-    Sessions, Voter, VoterId,
+    Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Operation, Outcome,
+    Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
 };
 
 /// The newest kinds of commands that this release applies. A release that adds one raises this, and
@@ -86,6 +86,12 @@ pub(super) enum Subject {
         needs: Vec<Bytes>,
     },
     Sessions(SessionScope),
+    Browse {
+        prefix: Bytes,
+        pick: Pick,
+        needs: Vec<Bytes>,
+    },
+    Locks(LockSearch),
 }
 
 pub(super) type Reply = Result<Answer, Refusal>;
@@ -119,6 +125,8 @@ pub(super) enum Answer {
 pub(super) enum Found {
     Keys(Listing),
     Sessions(Sessions),
+    Browsed(Browsed),
+    Locks(Locks),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,7 +234,12 @@ variants!(Task {
     8 Backup,
 });
 record!(Read { of, wait });
-variants!(Subject { 1 Keys { scope, needs }, 2 Sessions(scope) });
+variants!(Subject {
+    1 Keys { scope, needs },
+    2 Sessions(scope),
+    3 Browse { prefix, pick, needs },
+    4 Locks(search),
+});
 variants!(Answer {
     1 Done,
     2 Bytes(bytes),
@@ -238,7 +251,7 @@ variants!(Answer {
     8 Directory(directory),
     9 Salvaged { last, backup },
 });
-variants!(Found { 1 Keys(listing), 2 Sessions(sessions) });
+variants!(Found { 1 Keys(listing), 2 Sessions(sessions), 3 Browsed(browsed), 4 Locks(locks) });
 variants!(Refusal { 1 NotVoter, 2 NotLeader, 3 Unknown, 4 Error(error) });
 record!(Hello { version, directory, configured, voter, copy });
 record!(Copy {

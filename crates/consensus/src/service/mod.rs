@@ -31,6 +31,7 @@ pub mod trials;
 mod voters;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -44,8 +45,8 @@ use crate::Error;
 use crate::cluster::{Cluster, Health, Later, Stream};
 use crate::machine::locked;
 use crate::model::{
-    Bytes, Command, Directory, Listing, Operation, Outcome, Recovered, Scope, Session, SessionId,
-    SessionSpec, Sessions, Status, Transacted,
+    Browsed, Bytes, Command, Directory, Listing, LockSearch, Locks, Operation, Outcome, Pick,
+    Recovered, Scope, Session, SessionId, SessionSpec, Sessions, Status, Transacted,
 };
 use crate::raft::Tasks;
 
@@ -149,7 +150,7 @@ impl Consensus {
         let of = Subject::Keys { needs: self.0.knowledge.needs(&scope), scope };
         match self.request(self.0.read(of, consistency, wait)).await? {
             Found::Keys(listing) => Ok(listing),
-            Found::Sessions(_) => Err(Answer::Done.unexpected()),
+            _ => Err(Answer::Done.unexpected()),
         }
     }
 
@@ -191,13 +192,45 @@ impl Consensus {
     ) -> Result<Sessions, Error> {
         match self.request(self.0.read(Subject::Sessions(scope), consistency, wait)).await? {
             Found::Sessions(sessions) => Ok(sessions),
-            Found::Keys(_) => Err(Answer::Done.unexpected()),
+            _ => Err(Answer::Done.unexpected()),
+        }
+    }
+
+    /// One step through the strong keys under a prefix.
+    pub async fn browse(
+        &self,
+        prefix: Bytes,
+        pick: Pick,
+        consistency: Consistency,
+    ) -> Result<Browsed, Error> {
+        let needs = self.0.knowledge.needs(&Scope { key: prefix.clone(), is_prefix: true });
+        let of = Subject::Browse { prefix, pick, needs };
+        match self.request(self.0.read(of, consistency, None)).await? {
+            Found::Browsed(browsed) => Ok(browsed),
+            _ => Err(Answer::Done.unexpected()),
+        }
+    }
+
+    /// One step through the sessions and their keys.
+    pub async fn locks(
+        &self,
+        search: LockSearch,
+        consistency: Consistency,
+    ) -> Result<Locks, Error> {
+        match self.request(self.0.read(Subject::Locks(search), consistency, None)).await? {
+            Found::Locks(locks) => Ok(locks),
+            _ => Err(Answer::Done.unexpected()),
         }
     }
 
     /// Asks all voters and spares, so it works without a quorum too.
     pub async fn status(&self) -> Result<Status, Error> {
-        self.operation(self.0.status()).await
+        self.status_within(Duration::MAX).await
+    }
+
+    /// A voter that needs longer than this counts as silent.
+    pub async fn status_within(&self, patience: Duration) -> Result<Status, Error> {
+        self.operation(self.0.status(patience)).await
     }
 
     /// Founds the log, and opens the configured prefixes of this node and of the voters. Repeating
@@ -240,7 +273,7 @@ impl Consensus {
                 Error::NoQuorum { silent } => Error::OutcomeUnknown { silent },
                 other => other,
             })?;
-            self.0.status().await
+            self.0.status(Duration::MAX).await
         })
         .await
     }

@@ -23,7 +23,7 @@ impl Shared {
         let directory = self.directory()?;
         check_recovered(&directory)?;
         let (log, mut best) = (directory.founding.log, None);
-        for (name, hello) in self.greet_voters().await? {
+        for (name, hello) in self.greet_voters(Duration::MAX).await? {
             let Some(Hello { voter: Some(Ok(voter)), copy: Some(copy), .. }) = hello.as_deref()
             else {
                 continue;
@@ -92,7 +92,7 @@ impl Shared {
         let locks_withheld = time_to_withhold(&state);
         self.open_prefixes(&prefixes, Some(locks_withheld)).await?;
         Ok(Recovered {
-            status: self.status().await?,
+            status: self.status(Duration::MAX).await?,
             kept_until: state.index(),
             sessions_ended: state.sessions().len() as u64,
             locks_withheld,

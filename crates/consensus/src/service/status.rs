@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 
@@ -17,8 +18,8 @@ use crate::model::{Directory, Role, Status, Voter, VoterStatus};
 type Greeted = (String, Option<Arc<Hello>>);
 
 impl Shared {
-    pub(super) async fn status(&self) -> Result<Status, Error> {
-        let hellos = self.greet_voters().await?;
+    pub(super) async fn status(&self, patience: Duration) -> Result<Status, Error> {
+        let hellos = self.greet_voters(patience).await?;
         let directory = self.directory()?;
         let copies = hellos.iter().filter_map(|(name, hello)| {
             let copy = hello.as_ref()?.copy.as_ref()?;
@@ -46,7 +47,7 @@ impl Shared {
     }
 
     /// Asks the voters and the spares, and learns their directories.
-    pub(super) async fn greet_voters(&self) -> Result<Vec<Greeted>, Error> {
+    pub(super) async fn greet_voters(&self, patience: Duration) -> Result<Vec<Greeted>, Error> {
         let directory = self.knowledge.directory();
         let listed = directory.iter().flat_map(|it| &it.voters).map(|voter| voter.name.clone());
         let members = self.cluster.members().into_iter();
@@ -55,7 +56,7 @@ impl Shared {
         let greet = |name: String| async move {
             let failed = self.cluster.member(&name).is_some_and(|it| it.health == Health::Failed);
             let limit = self.beats(if failed { LEASE_BEATS / 5 } else { LEASE_BEATS - 5 });
-            match self.ask(&name, Request::Hello, limit).await {
+            match self.ask(&name, Request::Hello, limit.min(patience)).await {
                 Ok(Ok(Answer::Hello(hello))) => (name, Some(hello)),
                 _ => (name, None),
             }

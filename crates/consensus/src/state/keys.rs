@@ -19,13 +19,26 @@ impl Keys {
     }
 
     pub(super) fn under<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Arc<Entry>> {
-        let rest = self.entries.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+        self.under_from(prefix, prefix)
+    }
+
+    pub(super) fn under_from<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        from: &[u8],
+    ) -> impl Iterator<Item = &'a Arc<Entry>> + use<'a> {
+        let first = Bound::Included(from.max(prefix));
+        let rest = self.entries.range::<[u8], _>((first, Bound::Unbounded));
         rest.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, entry)| entry)
     }
 
     pub(super) fn held_by(&self, session: SessionId) -> impl Iterator<Item = &Arc<Entry>> {
+        self.names_held_by(session).map(|key| &self.entries[key])
+    }
+
+    pub(super) fn names_held_by(&self, session: SessionId) -> impl Iterator<Item = &Bytes> {
         let rest = self.held.range((session, Bytes::default())..);
-        rest.take_while(move |(holder, _)| *holder == session).map(|(_, key)| &self.entries[key])
+        rest.take_while(move |(holder, _)| *holder == session).map(|(_, key)| key)
     }
 
     pub(super) fn insert(&mut self, entry: Arc<Entry>) {

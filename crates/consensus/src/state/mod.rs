@@ -1,5 +1,6 @@
 //! The state machine: keys, sessions, lock delays and prefixes. It has no clock and no I/O.
 
+mod browse;
 mod check;
 mod commands;
 mod delays;

@@ -20,6 +20,10 @@ impl Sessions {
         self.by_id.values()
     }
 
+    pub(super) fn iter_from(&self, id: SessionId) -> impl Iterator<Item = &Arc<Session>> {
+        self.by_id.range(id..).map(|(_, session)| session)
+    }
+
     /// The id is new.
     pub(super) fn insert(&mut self, session: Arc<Session>) {
         self.bytes += weight(&session.spec);

@@ -1,5 +1,6 @@
 //! Tests of the state machine, and the short names in which they are written.
 
+mod browse;
 mod formats;
 mod limits;
 mod model;
