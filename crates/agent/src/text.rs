@@ -41,6 +41,12 @@ pub(crate) fn word(text: &str) -> String {
     trimmed(text).to_lowercase()
 }
 
+/// In lower case, for a search.
+/// Letter by letter, because `str::to_lowercase` treats a sigma at the end of a word differently.
+pub(crate) fn folded(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).map(|c| if c == 'ς' { 'σ' } else { c }).collect()
+}
+
 /// Without spaces and byte order marks at both ends.
 pub(crate) fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')

@@ -25,12 +25,17 @@ pub(crate) struct Write {
     #[serde(flatten)]
     pub(crate) dot: Dot,
     pub(crate) stamp: u64,
+    #[serde(default)]
+    pub(crate) at_ms: u64,
 }
 
 impl Conflict {
     pub(crate) fn of(lost: &tidings::kv::Conflict, writers: &mut Writers) -> Conflict {
-        let mut write =
-            |(dot, stamp): (_, tidings::kv::Hlc)| Write { dot: writers.dot(dot), stamp: stamp.0 };
+        let mut write = |(dot, stamp): (_, tidings::kv::Hlc)| Write {
+            dot: writers.dot(dot),
+            stamp: stamp.0,
+            at_ms: stamp.wall_ms(),
+        };
         Conflict {
             keyspace: lost.keyspace.to_string(),
             key: Key::of(&lost.key),

@@ -75,3 +75,41 @@ pub(crate) struct Recovered {
     pub(crate) sessions_ended: u64,
     pub(crate) locks_withheld_ms: u64,
 }
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Locks {
+    pub(crate) sessions: Vec<Session>,
+    /// The matches before the limit was applied.
+    pub(crate) sessions_total: u64,
+    pub(crate) locks: Vec<Lock>,
+    pub(crate) locks_total: u64,
+    /// No quorum has answered in time, so this is the copy of any voter.
+    pub(crate) stale: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) node: String,
+    pub(crate) ttl_ms: Option<u64>,
+    pub(crate) lock_delay_ms: u64,
+    /// `release` or `delete`.
+    pub(crate) behavior: String,
+    pub(crate) checks: Vec<String>,
+    /// How many keys it holds.
+    pub(crate) keys: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Lock {
+    pub(crate) key: String,
+    /// The bytes of a key that is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_b64: Option<String>,
+    pub(crate) session: String,
+    pub(crate) session_name: String,
+    pub(crate) node: String,
+    /// The fencing token.
+    pub(crate) token: u64,
+}

@@ -27,6 +27,9 @@ pub(crate) struct Stage {
     pub(crate) percent: f64,
     pub(crate) zone: Option<String>,
     pub(crate) here: bool,
+    /// The live members that the stage selects, and all live members. Older agents omit them.
+    pub(crate) members: Option<usize>,
+    pub(crate) members_total: Option<usize>,
     /// The reasons why it was stopped.
     pub(crate) stopped: Option<Vec<String>>,
 }

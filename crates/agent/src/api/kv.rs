@@ -29,6 +29,9 @@ pub(crate) struct Entry {
     pub(crate) dot: Option<Dot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stamp_ms: Option<u64>,
+    /// The whole lifetime of a key that expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lifetime_ms: Option<u64>,
     /// For a value that merges: its kind, and the context for a later assignment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) kind: Option<String>,

@@ -4,6 +4,7 @@
 //! `--json` they print the answer as it came, which keeps the fields of newer agents.
 
 pub(crate) mod aggregate;
+pub(crate) mod browse;
 pub(crate) mod catalog;
 pub(crate) mod conflict;
 #[cfg(feature = "consensus")]

@@ -26,6 +26,16 @@ pub(crate) struct Receipt {
     pub(crate) certificate: Option<Certificate>,
 }
 
+/// How a write reached each live member.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Trace {
+    #[serde(flatten)]
+    pub(crate) receipt: Receipt,
+    /// The members that have failed, and so cannot answer.
+    #[serde(default)]
+    pub(crate) failed: Vec<String>,
+}
+
 /// Consecutive writes of one writer.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Writes {

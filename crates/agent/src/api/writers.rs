@@ -21,28 +21,31 @@ pub(crate) struct Dot {
     #[serde(flatten)]
     pub(crate) by: Author,
     pub(crate) seq: u64,
+    /// The name of the member, if the answer has names and this agent knows the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 /// Finds the members of writers. It searches once per writer, as a long list has few of them.
 pub(crate) struct Writers {
     members: Members,
-    found: HashMap<NodeId, NodeId>,
+    /// The id and the name of each writer's member.
+    found: HashMap<NodeId, Option<(NodeId, String)>>,
+    has_names: bool,
 }
 
 impl Writers {
     pub(crate) fn new(members: Members) -> Writers {
-        Writers { members, found: HashMap::new() }
+        Writers { members, found: HashMap::new(), has_names: false }
+    }
+
+    /// Makes dots carry the names of their members.
+    pub(crate) fn with_names(self) -> Writers {
+        Writers { has_names: true, ..self }
     }
 
     pub(crate) fn member(&mut self, writer: NodeId) -> NodeId {
-        *self.found.entry(writer).or_insert_with(|| {
-            let dot = tidings::kv::Dot { origin: writer, seq: 0 };
-            self.members
-                .iter()
-                .map(|member| member.id)
-                .find(|&id| dot.is_from(id))
-                .unwrap_or(writer)
-        })
+        self.find(writer).map_or(writer, |(id, _)| *id)
     }
 
     pub(crate) fn author(&mut self, writer: NodeId) -> Author {
@@ -50,6 +53,15 @@ impl Writers {
     }
 
     pub(crate) fn dot(&mut self, dot: tidings::kv::Dot) -> Dot {
-        Dot { by: self.author(dot.origin), seq: dot.seq }
+        let named = self.has_names.then(|| self.find(dot.origin)).flatten();
+        let name = named.map(|(_, name)| name.clone());
+        Dot { by: self.author(dot.origin), seq: dot.seq, name }
+    }
+
+    fn find(&mut self, writer: NodeId) -> Option<&(NodeId, String)> {
+        let dot = tidings::kv::Dot { origin: writer, seq: 0 };
+        let search = || self.members.iter().find(|member| dot.is_from(member.id));
+        let known = self.found.entry(writer);
+        known.or_insert_with(|| search().map(|member| (member.id, member.name.clone()))).as_ref()
     }
 }

@@ -186,7 +186,9 @@ async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
 
 fn describe_stage(stage: &Stage) -> String {
     let zone = stage.zone.as_ref().map_or(String::new(), |zone| format!(" of zone {zone}"));
-    let text = format!("{} at {} %{zone}", shown(&stage.value), stage.percent);
+    let counts = stage.members.zip(stage.members_total);
+    let members = counts.map_or(String::new(), |(some, all)| format!(" ({some} of {all} members)"));
+    let text = format!("{} at {} %{zone}{members}", shown(&stage.value), stage.percent);
     match &stage.stopped {
         Some(reasons) => plain(&format!("stopped ({}): {text}", reasons.join("; "))),
         None => plain(&text),

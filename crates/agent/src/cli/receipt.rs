@@ -12,7 +12,7 @@ use super::client::{Client, refused, segment, segment_of_bytes};
 use super::flags::timeout;
 use super::{block_on, counted, plain, print_json, print_line, read_json, table};
 use crate::api::kv::Written;
-use crate::api::receipt::{Holder, Receipt, Waited};
+use crate::api::receipt::{self as api, Holder, Receipt, Waited};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -44,14 +44,16 @@ pub(crate) fn trace(agent: &Client, flags: &Trace) -> Result<(), Failure> {
     let keyspace = segment(&flags.keyspace);
     let timeout = timeout_of(flags.timeout);
     let url = format!("/v1/tidings/trace/{key}?keyspace={keyspace}&{timeout}");
-    let receipt: Receipt = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
+    let api::Trace { receipt, failed } =
+        ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
     if flags.json {
         return Ok(());
     }
     let mut rows: Vec<Vec<String>> = receipt.have.iter().map(row).collect();
     rows.sort();
-    let missing = receipt.missing.iter();
-    rows.extend(missing.map(|m| vec![plain(&m.name), m.why.clone(), dash(), dash(), dash()]));
+    let missing = receipt.missing.iter().map(|missing| (&missing.name, missing.why.as_str()));
+    let others = missing.chain(failed.iter().map(|name| (name, "failed")));
+    rows.extend(others.map(|(name, why)| vec![plain(name), plain(why), dash(), dash(), dash()]));
     print_line(&table(&["MEMBER", "APPLIED", "PATH", "HOPS", "AFTER"], rows))
 }
 

@@ -9,6 +9,7 @@ mod blocking;
 #[cfg(target_os = "linux")]
 mod bounds;
 mod broadcast;
+mod browse;
 mod catalog;
 #[cfg(target_os = "linux")]
 mod chaos;

@@ -1,5 +1,6 @@
 //! Tests Consul's sessions, locks and transactions, and keys under strong prefixes.
 
+mod browse;
 mod keys;
 mod outage;
 mod sessions;

@@ -57,6 +57,9 @@ pub struct EntryView {
     /// When the entry expires, on this node's monotonic clock.
     #[doc(hidden)]
     pub expires: Option<Time>,
+    /// The whole lifetime that the write has given the entry, in milliseconds; 0 for none.
+    #[doc(hidden)]
+    pub lifetime_ms: u64,
     /// An opaque number that the client stored with the value.
     pub client_flags: u64,
     /// Position in this node's apply order. It rises with every change that this node applies.
@@ -578,6 +581,7 @@ fn entry_view(kept: &Kept) -> EntryView {
         timestamp: kept.entry.timestamp,
         dot: kept.entry.dot,
         expires: kept.entry.expires_at(),
+        lifetime_ms: kept.entry.fields.lifetime().map_or(0, |it| it.whole.as_millis() as u64),
         client_flags: kept.entry.fields.client_flags(),
         applied_index: kept.applied,
         created_index: kept.created,

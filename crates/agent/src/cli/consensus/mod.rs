@@ -14,7 +14,7 @@ use super::progress::Progress;
 use super::{block_on, confirm, counted, plain, print_json, print_line, read_json, to_json};
 use crate::api::consensus as api;
 use crate::config::strong::{self, PREFIX_EXPECTED};
-use crate::failure::Failure;
+use crate::failure::{Failure, print_error};
 
 const ROUTE: &str = "/v1/tidings/consensus";
 
@@ -32,6 +32,14 @@ pub(crate) enum Consensus {
     },
     /// Show the leader, the voters and the prefixes. Exits with 1 if there is no quorum.
     Status(Json),
+    /// List the sessions, and the keys that they hold.
+    Locks {
+        /// Only those with this text in a key, or in the id, name or node of a session, in any case.
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        #[command(flatten)]
+        output: Json,
+    },
     /// List and add the prefixes whose keys are in the log.
     #[command(subcommand)]
     Prefix(Prefix),
@@ -103,6 +111,7 @@ pub(crate) fn run(agent: &Client, command: Consensus) -> Result<(), Failure> {
             show(&operate(agent, "founding the log", Method::PUT, "init", body)?, &output)
         }
         Consensus::Status(output) => status(agent, &output),
+        Consensus::Locks { search, output } => locks(agent, &search.unwrap_or_default(), &output),
         Consensus::Prefix(command) => prefixes(agent, command),
         Consensus::Voters { command: Some(Voters::Set { voters, output }), .. } => {
             let body = to_json(&api::Voters { voters: voters.names })?;
@@ -122,6 +131,16 @@ fn status(agent: &Client, output: &Json) -> Result<(), Failure> {
     let printed = show(&json, output);
     // A reader that closes the output early must not hide a lost quorum.
     screen::why_no_quorum(&read_json(&json)?).map_or(printed, |why| Err(Failure::Failed(why)))
+}
+
+fn locks(agent: &Client, search: &str, output: &Json) -> Result<(), Failure> {
+    let json =
+        block_on(agent.get(&format!("{ROUTE}/locks?limit=1000&search={}", segment(search))))?;
+    let locks: api::Locks = read_json(&json)?;
+    if locks.stale {
+        print_error("no quorum has answered in time, so this list may be outdated");
+    }
+    if output.json { print_json(&json) } else { print_line(&screen::locks(&locks)) }
 }
 
 fn prefixes(agent: &Client, command: Prefix) -> Result<(), Failure> {

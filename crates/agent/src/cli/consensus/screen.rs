@@ -1,7 +1,12 @@
-//! The status of the log as text.
+//! The status of the log, and its locks, as text.
 
-use crate::api::consensus::{Prefix, Status, Voter};
-use crate::cli::{counted, plain, table};
+use std::time::Duration;
+
+use tidings_settings::duration;
+
+use crate::api::consensus::{Lock, Locks, Prefix, Session, Status, Voter};
+use crate::api::kv::Key;
+use crate::cli::{counted, plain, shown, table};
 
 pub(super) fn status(status: &Status) -> String {
     let Status { log, term, index, keys, sessions, .. } = status;
@@ -42,6 +47,32 @@ pub(super) fn prefixes(status: &Status) -> String {
         vec![plain(&it.prefix), state.to_owned()]
     };
     table(&["PREFIX", "STATE"], status.prefixes.iter().map(row).collect())
+}
+
+pub(super) fn locks(all: &Locks) -> String {
+    let time = |ms| duration::show(Duration::from_millis(ms));
+    let lock = |it: &Lock| {
+        let key = Key { key: Some(it.key.clone()), key_b64: it.key_b64.clone() }.into_bytes();
+        let holder = [&it.session, &it.session_name, &it.node].map(|text| plain(text));
+        [&[shown(&key)], &holder[..], &[it.token.to_string()]].concat()
+    };
+    let session = |it: &Session| {
+        let (ttl, delay) = (it.ttl_ms.map_or("-".to_owned(), time), time(it.lock_delay_ms));
+        let (keys, checks) = (it.keys.to_string(), it.checks.join(","));
+        let cells = [&it.id, &it.name, &it.node, &ttl, &delay, &it.behavior, &keys, &checks];
+        cells.map(|text| plain(text)).to_vec()
+    };
+    let list = |header: &[&str], rows: Vec<Vec<String>>, total: u64| match total
+        .saturating_sub(rows.len() as u64)
+    {
+        0 => table(header, rows),
+        more => format!("{}\nand {more} more: use --search", table(header, rows)),
+    };
+    let header = ["KEY", "SESSION", "NAME", "NODE", "TOKEN"];
+    let locks = list(&header, all.locks.iter().map(lock).collect(), all.locks_total);
+    let header = ["SESSION", "NAME", "NODE", "TTL", "DELAY", "BEHAVIOR", "KEYS", "CHECKS"];
+    let sessions = list(&header, all.sessions.iter().map(session).collect(), all.sessions_total);
+    format!("{locks}\n\n{sessions}")
 }
 
 pub(super) fn why_no_quorum(status: &Status) -> Option<String> {

@@ -1,5 +1,6 @@
 //! `tidings kv`: reads and writes keys and values of any bytes.
 
+mod lists;
 mod space;
 mod watch;
 
@@ -9,8 +10,6 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use clap::Subcommand;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
@@ -20,17 +19,16 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::lists::Search;
 use self::space::Space;
 use super::client::{Client, refused};
 use super::flags::{Json, how_many, timeout, word};
 use super::progress::Progress;
 use super::{
-    backup, block_on, confirm, counted, follow, print, print_json, print_line, read_json,
-    read_some, read_stdin, shown, table, to_json,
+    backup, block_on, confirm, counted, follow, print, print_json, read_json, read_some,
+    read_stdin, shown, to_json,
 };
-use crate::api::conflict::{Conflict, Write};
-use crate::api::kv::{Entry, OperationRequest};
-use crate::api::writers::Author;
+use crate::api::kv::OperationRequest;
 use crate::failure::{Failure, print_error};
 use crate::text;
 
@@ -102,6 +100,8 @@ pub(crate) enum Kv {
     /// List the writes that lost against concurrent writes, oldest first.
     Conflicts {
         #[command(flatten)]
+        search: Search,
+        #[command(flatten)]
         json: Json,
     },
     /// Change a value that merges: a counter, set, flag, register, bound or map.
@@ -149,6 +149,8 @@ pub(crate) enum Kv {
     List {
         #[arg(default_value = "")]
         prefix: OsString,
+        #[command(flatten)]
+        search: Search,
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]
@@ -272,7 +274,7 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
     };
     match command {
         Kv::Get { key, recurse: true, keyspace, json, side, .. } => {
-            block_on(list(&space(&keyspace, side)?, &key, json, true))
+            block_on(lists::keys(&space(&keyspace, side)?, &key, &Search::default(), json, true))
         }
         Kv::Get { key, keyspace, json, side, .. } => fetch(&space(&keyspace, side)?, &key, json),
         Kv::Put {
@@ -298,14 +300,14 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
         }
         Kv::Export(flags) => backup::export(agent, flags),
         Kv::Import(flags) => backup::import(agent, flags),
-        Kv::Conflicts { json } => list_conflicts(agent, json.json),
+        Kv::Conflicts { search, json } => lists::conflicts(agent, &search, json.json),
         Kv::Update { key, operation, with, field, keyspace, .. } => {
             let asked = to_json(&asked(operation, with, field)?)?;
             let url = gossip_path(&space(&keyspace, Side::default())?, &key)?;
             block_on(agent.call(Method::PATCH, &url, asked.into())).map(|_| ())
         }
         Kv::Delete { key, dry_run: true, keyspace, side, .. } => {
-            block_on(list(&space(&keyspace, side)?, &key, false, false))
+            block_on(lists::keys(&space(&keyspace, side)?, &key, &Search::default(), false, false))
         }
         Kv::Delete { key, recurse: true, keyspace, yes, side, .. } => {
             block_on(delete_all(&space(&keyspace, side)?, &key, yes))
@@ -314,8 +316,8 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
             change(agent, Method::DELETE, &space(&keyspace, side)?.path(&key), Vec::new(), cas)?;
             confirm(&format!("deleted {}", shown(key.as_bytes())))
         }
-        Kv::List { prefix, keyspace, json, side, .. } => {
-            block_on(list(&space(&keyspace, side)?, &prefix, json, false))
+        Kv::List { prefix, search, keyspace, json, side, .. } => {
+            block_on(lists::keys(&space(&keyspace, side)?, &prefix, &search, json, false))
         }
         Kv::Watch { prefix, keyspace, json, initial } => {
             follow(watch::watch(space(&keyspace, Side::default())?, &prefix, json, initial))
@@ -461,30 +463,6 @@ async fn is_replaced(agent: &Client, url: &str, own: &[u8]) -> Result<bool, Fail
     }
 }
 
-fn list_conflicts(agent: &Client, json: bool) -> Result<(), Failure> {
-    let body = block_on(agent.get("/v1/tidings/conflicts"))?;
-    if json {
-        return print_json(&body);
-    }
-    let conflicts: Vec<Conflict> = read_json(&body)?;
-    let row = |lost: Conflict| {
-        let value = lost.value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
-        let name = |write: Write| {
-            let Author { node, writer } = write.dot.by;
-            format!("{}:{}", if writer.is_empty() { node } else { writer }, write.dot.seq)
-        };
-        vec![
-            super::plain(&lost.keyspace),
-            shown(&lost.key.into_bytes()),
-            value.map_or("(delete)".to_owned(), |value| shown(&value).chars().take(40).collect()),
-            name(lost.discarded),
-            lost.kept.map_or("(an old delete)".to_owned(), name),
-        ]
-    };
-    let rows: Vec<_> = conflicts.into_iter().map(row).collect();
-    print_line(&table(&["KEYSPACE", "KEY", "LOST", "WRITE", "LOST TO"], rows))
-}
-
 async fn delete_all(space: &Space, prefix: &OsStr, yes: bool) -> Result<(), Failure> {
     // Some keyspaces refuse a read at times, which must not prevent the delete.
     let keys = space.under(prefix, "keys").await;
@@ -512,20 +490,6 @@ fn ask_first(question: &str) -> Result<(), Failure> {
         "y" | "yes" => Ok(()),
         _ => Err(Failure::Failed("nothing was deleted".to_owned())),
     }
-}
-
-async fn list(space: &Space, prefix: &OsStr, json: bool, values: bool) -> Result<(), Failure> {
-    let body = space.under(prefix, "recurse").await?;
-    if json {
-        return print_json(&body);
-    }
-    let entries: Vec<Entry> = read_json(&body)?;
-    for entry in entries {
-        let key = shown(&entry.key_bytes());
-        let value = BASE64_STANDARD.decode(entry.value.unwrap_or_default()).unwrap_or_default();
-        print_line(&if values { format!("{key} = {}", shown(&value)) } else { key })?;
-    }
-    Ok(())
 }
 
 fn print_note(text: &str) {

@@ -129,10 +129,14 @@ async fn list(agent: &Client, url: &str) -> Result<Bytes, Failure> {
     list_in(agent.answer(Method::GET, url, Bytes::new()).await?)
 }
 
-/// The key of a name or of an entry. Entries stay plain JSON, with the fields of any release.
-fn key_of(item: &Value) -> Vec<u8> {
+/// The key of a name, an entry or a conflict. They stay plain JSON, with the fields of any release.
+pub(super) fn key_of(item: &Value) -> Vec<u8> {
     match item["KeyB64"].as_str() {
         Some(encoded) => BASE64_STANDARD.decode(encoded).unwrap_or_default(),
-        None => item.as_str().or(item["Key"].as_str()).unwrap_or_default().into(),
+        None => [item, &item["Key"], &item["key"]]
+            .into_iter()
+            .find_map(Value::as_str)
+            .unwrap_or("")
+            .into(),
     }
 }

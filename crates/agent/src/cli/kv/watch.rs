@@ -14,6 +14,7 @@ use tidings_proto::base::policy::DEFAULT_KEYSPACE;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
+use super::lists::{self, Search};
 use super::space::{Space, list_in, strong_path};
 use crate::api::kv::{Entry, Key};
 use crate::api::watch::{Line, Record};
@@ -37,7 +38,7 @@ pub(super) async fn watch(
     let mut strong = StrongKeys::start(&space, prefix.as_bytes(), json).await;
     if initial {
         events.next().await?; // the snapshot of the members shows that the watch has begun
-        super::list(&space, prefix, json, true).await?;
+        lists::keys(&space, prefix, &Search::default(), json, true).await?;
     }
     let mut looks = interval_at(Instant::now() + PERIOD, PERIOD);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);

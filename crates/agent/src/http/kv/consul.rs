@@ -29,7 +29,7 @@ pub(crate) async fn read(
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let key = path_bytes(uri.path(), PATH);
+    let key = query.key(path_bytes(uri.path(), PATH));
     let scope = scope(CONSUL_KEYSPACE, &key, &query);
     if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
         return Ok(redirect);
@@ -46,8 +46,8 @@ pub(crate) async fn read(
 /// `None` leaves the request to [`read`], which gives the same answer.
 pub(crate) fn quick_read(app: &App, uri: &Uri) -> Option<Response> {
     uri.path().strip_prefix(PATH)?;
-    let key = path_bytes(uri.path(), PATH);
     let query = Query::parse(uri.query().unwrap_or(""));
+    let key = query.key(path_bytes(uri.path(), PATH));
     let scope = scope(CONSUL_KEYSPACE, &key, &query);
     query.check_common(app.datacenter()).ok()?;
     if scope.is_prefix || Wait::parse(&query).ok()?.may_block() {
@@ -74,7 +74,7 @@ pub(crate) async fn write(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let key = path_bytes(uri.path(), PATH);
+    let key = query.key(path_bytes(uri.path(), PATH));
     let scope = Scope { keyspace: CONSUL_KEYSPACE, key: &key, is_prefix: false };
     if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
         // Many clients read the answer only after they have sent their body.
@@ -94,7 +94,7 @@ pub(crate) async fn delete(
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let key = path_bytes(uri.path(), PATH);
+    let key = query.key(path_bytes(uri.path(), PATH));
     let scope = Scope { keyspace: CONSUL_KEYSPACE, key: &key, is_prefix: query.has("recurse") };
     if let Some(redirect) = redirect(&app, &uri, scope, &query).await? {
         return Ok(redirect);

@@ -2,6 +2,7 @@
 //!
 //! Both have the same rules for keys on gossip. Only `/v1/kv` reaches strong keys.
 
+pub(super) mod browse;
 pub(super) mod consul;
 mod gossip;
 pub(super) mod native;

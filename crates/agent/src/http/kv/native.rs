@@ -5,13 +5,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use tidings::kv::Token;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 
 use super::gossip::{self, check_read, check_write, scope};
 use crate::api::conflict::Conflict;
 use crate::api::kv::{OperationRequest, Written};
+use crate::http::server::page::Page;
 use crate::http::server::query::{Query, path_bytes};
 use crate::http::server::receipt::ReceiptRequest;
 use crate::http::server::{ApiError, App, body_within, json, session};
@@ -24,7 +25,7 @@ pub(crate) async fn read(
     session: session::SessionHeader,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (keyspace, key) = named_key(&uri)?;
+    let (keyspace, key) = named_key(&uri, &query)?;
     let session = session.enter(&app, &keyspace, &query, false).await?;
     let scope = scope(&keyspace, &key, &query);
     let wait = check_read(&app, scope, &query)?;
@@ -39,7 +40,7 @@ pub(crate) async fn write(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (keyspace, key) = named_key(&uri)?;
+    let (keyspace, key) = named_key(&uri, &query)?;
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let token = gossip::write(&app, &keyspace, key, &query, body).await?;
@@ -53,7 +54,7 @@ pub(crate) async fn delete(
     session: session::SessionHeader,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (keyspace, key) = named_key(&uri)?;
+    let (keyspace, key) = named_key(&uri, &query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let tokens = gossip::delete(&app, &keyspace, &key, &query, |_| true).await?;
     let response = json(&Written::of(&tokens, &mut app.writers()), query.pretty())?;
@@ -68,7 +69,7 @@ pub(crate) async fn update(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (keyspace, key) = named_key(&uri)?;
+    let (keyspace, key) = named_key(&uri, &query)?;
     check_write(&app, &key, &query)?;
     if query.text("ttl").is_some() {
         return Err(ApiError::bad("ttl: values that merge cannot expire".to_owned()));
@@ -97,14 +98,24 @@ pub(crate) async fn written(
     }
 }
 
-/// Writes that lost against concurrent ones on this node, oldest first.
+/// Writes that lost against concurrent ones on this node: oldest first, or with a limit newest first.
 pub(crate) async fn conflicts(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let (conflicts, mut writers) = (app.node.conflicts().await?, app.writers());
+    let (page, mut conflicts) = (Page::parse(&query)?, app.node.conflicts().await?);
+    let is = |name, found: &[u8]| query.bytes(name).is_none_or(|it| it.is_empty() || it == found);
+    conflicts.retain(|lost| {
+        is("keyspace", lost.keyspace.as_bytes())
+            && is("key", &lost.key)
+            && page.matches(&String::from_utf8_lossy(&lost.key))
+    });
+    if page.is_limited() {
+        conflicts.reverse();
+    }
+    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers().with_names());
     let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
-    json(&records, query.pretty())
+    Ok((headers, json(&records, query.pretty())?).into_response())
 }
 
 /// The names of all keyspaces.
@@ -116,10 +127,10 @@ pub(crate) async fn keyspaces(
     json(&names.iter().map(|name| name.to_string()).collect::<Vec<String>>(), query.pretty())
 }
 
-fn named_key(uri: &Uri) -> Result<(String, Vec<u8>), ApiError> {
+fn named_key(uri: &Uri, query: &Query) -> Result<(String, Vec<u8>), ApiError> {
     let path = uri.path().strip_prefix(PATH).unwrap_or("");
     let (keyspace, key) = path.split_once('/').unwrap_or((path, ""));
     let keyspace = String::from_utf8(path_bytes(keyspace, ""))
         .map_err(|_| ApiError::bad(format!("keyspace {keyspace:?}: expected UTF-8")))?;
-    Ok((keyspace, path_bytes(key, "")))
+    Ok((keyspace, query.key(path_bytes(key, ""))))
 }

@@ -123,6 +123,7 @@ pub(super) fn entry_record(entry: &EntryView, writers: Option<&mut Writers>) -> 
         modify_index: entry.applied_index,
         dot: writers.map(|writers| writers.dot(entry.dot)),
         stamp_ms: native.then(|| entry.timestamp.wall_ms()),
+        lifetime_ms: (native && entry.lifetime_ms > 0).then_some(entry.lifetime_ms),
         kind: merged.map(|merged| merged.kind().as_str().to_owned()),
         context: merged.map(|merged| value::context(merged)),
     }

@@ -141,6 +141,7 @@ pub(crate) fn record(entry: &model::Entry) -> Entry {
         modify_index: entry.modify_index,
         dot: None,
         stamp_ms: None,
+        lifetime_ms: None,
         kind: None,
         context: None,
     }

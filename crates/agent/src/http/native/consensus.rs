@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
+use axum::{Extension, Router};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
 use tidings_consensus::{Consensus, Error};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
@@ -26,10 +27,17 @@ use crate::text;
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// How long a backup may take to arrive.
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(3600);
+/// How long the status with `?brief` waits for a voter, and how long it is reused.
+const BRIEF_WAIT: Duration = Duration::from_millis(850);
+const BRIEF_REUSE: Duration = Duration::from_secs(1);
+
+/// The last status with `?brief`, and when it came. Viewers wait here while one of them asks.
+type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
 
 pub(super) fn routes() -> Router<Arc<App>> {
     Router::new()
-        .route("/v1/tidings/consensus", get(status))
+        .route("/v1/tidings/consensus", get(status).layer(Extension(Brief::default())))
+        .route("/v1/tidings/consensus/locks", super::locks::route())
         .route("/v1/tidings/consensus/init", put(init))
         .route("/v1/tidings/consensus/prefix", get(prefixes).put(add_prefix).delete(cancel_prefix))
         .route("/v1/tidings/consensus/voters", put(set_voters))
@@ -37,8 +45,20 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/consensus/recover", put(recover))
 }
 
-async fn status(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    json(&shape(app.node.consensus().status().await?), query.pretty())
+async fn status(
+    State(app): State<Arc<App>>,
+    Extension(brief): Extension<Brief>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    if !switch(&query, "brief")? {
+        return json(&shape(app.node.consensus().status().await?), query.pretty());
+    }
+    let mut last = brief.lock().await;
+    let (status, _) = match last.as_ref().filter(|(_, at)| at.elapsed() < BRIEF_REUSE) {
+        Some(recent) => recent,
+        None => last.insert((app.node.consensus().status_within(BRIEF_WAIT).await, Instant::now())),
+    };
+    json(&shape(status.clone()?), query.pretty())
 }
 
 async fn init(State(app): State<Arc<App>>, query: Query, body: Body) -> Result<Response, ApiError> {

@@ -15,14 +15,14 @@ use crate::api::writers::Writers;
 use crate::http::kv::native::written;
 use crate::http::server::query::Query;
 use crate::http::server::receipt::ReceiptRequest;
+use crate::http::server::stages::Roster;
 use crate::http::server::{ApiError, App, body_within, json};
 
 /// The largest body that is read. The limit of the value itself is much lower.
 const BODY_MAX: usize = 64 * 1024;
 
 pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    let (flags, mut writers) = (app.node.flags().list(), app.writers());
-    json(&flags.iter().map(|flag| record(flag, &mut writers)).collect::<Vec<_>>(), query.pretty())
+    json(&records(&app, &app.node.flags().list()), query.pretty())
 }
 
 pub(super) async fn read(
@@ -31,7 +31,7 @@ pub(super) async fn read(
     query: Query,
 ) -> Result<Response, ApiError> {
     match app.node.flags().get(&name) {
-        Some(flag) => json(&record(&flag, &mut app.writers()), query.pretty()),
+        Some(flag) => json(&records(&app, &[flag])[0], query.pretty()),
         None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
     }
 }
@@ -151,7 +151,13 @@ fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
     Ok(text)
 }
 
-fn record(flag: &Flag, writers: &mut Writers) -> api::Flag {
+fn records(app: &App, flags: &[Arc<Flag>]) -> Vec<api::Flag> {
+    let (members, mut writers) = (app.node.members(), app.writers());
+    let roster = Roster::new(&members, &app.about.cluster);
+    flags.iter().map(|flag| record(app, flag, &roster, &mut writers)).collect()
+}
+
+fn record(app: &App, flag: &Flag, roster: &Roster<'_>, writers: &mut Writers) -> api::Flag {
     let shown = |text: &str| typed(text, flag.kind);
     let stage = flag.stage.as_ref().map(|stage| {
         let stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
@@ -160,6 +166,8 @@ fn record(flag: &Flag, writers: &mut Writers) -> api::Flag {
             percent: f64::from(stage.share.basis_points) / 100.0,
             zone: stage.share.zone.clone(),
             here: stage.here,
+            members: Some(roster.selected(&flag.name, &stage.share, &app.stages)),
+            members_total: Some(roster.total()),
             stopped: (!stops.is_empty()).then_some(stops),
         }
     });

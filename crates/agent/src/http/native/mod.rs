@@ -8,6 +8,8 @@ mod events;
 mod flags;
 mod keys;
 mod keyspace;
+#[cfg(feature = "consensus")]
+mod locks;
 mod members;
 mod metrics;
 mod output;
@@ -59,6 +61,8 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/keys", get(keys::keys))
         .route("/v1/tidings/receipt", get(receipt::receipt))
         .route("/v1/tidings/agreement", get(receipt::agreement))
+        .route("/v1/tidings/trace", get(receipt::trace))
+        .route("/v1/tidings/trace/", get(receipt::trace))
         .route("/v1/tidings/trace/{*key}", get(receipt::trace))
         .route("/v1/tidings/watch", get(watch::watch))
         .route("/v1/tidings/aggregate", get(aggregate::names))
@@ -73,6 +77,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/flags/{name}/rollback", put(flags::roll_back))
         .route("/v1/tidings/flags/{name}/alarm", put(flags::alarm))
         .route("/v1/tidings/snapshot", get(snapshot::save).put(snapshot::restore))
+        .route("/v1/tidings/browse/{keyspace}", kv::browse::route())
         .route("/v1/tidings/conflicts", get(kv::native::conflicts))
         .route("/v1/tidings/keyspace", get(keyspace::list))
         .route("/v1/tidings/keyspace/{name}", get(keyspace::one).put(keyspace::declare))

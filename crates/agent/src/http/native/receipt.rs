@@ -9,8 +9,10 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
+use tidings::{Member, Status};
 
 use super::ready::ready;
+use crate::api::receipt::{Trace, Waited};
 use crate::http::server::query::{Query, path_bytes};
 use crate::http::server::receipt::{ReceiptRequest, outcome, respond, timeout};
 use crate::http::server::{ApiError, App};
@@ -64,10 +66,18 @@ pub(super) async fn trace(
     uri: Uri,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let key = path_bytes(uri.path(), TRACE_PREFIX);
+    let key = query.key(path_bytes(uri.path(), TRACE_PREFIX));
     let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
-    respond(
-        &outcome(app.node.trace(keyspace, key, timeout(&query)?).await, &mut app.writers())?,
-        query.pretty(),
-    )
+    if key.is_empty() {
+        return Err(ApiError::bad("Missing key name"));
+    }
+    let traced = app.node.trace(keyspace, key, timeout(&query)?).await;
+    let Waited { answer: receipt, error } = outcome(traced, &mut app.writers())?;
+    // A member that has come back with a new identity has not failed.
+    let members = app.node.members();
+    let is_latest =
+        |member: &&Member| members.get(&member.name).is_some_and(|it| it.id == member.id);
+    let failed = members.iter().filter(|member| member.status == Status::Failed).filter(is_latest);
+    let failed = failed.map(|member| member.name.clone()).collect();
+    respond(&Waited { answer: Trace { receipt, failed }, error }, query.pretty())
 }

@@ -43,6 +43,7 @@ pub(crate) struct App {
     /// Added to indexes that count from the start, so that they do not fall over a restart.
     pub(crate) index_base: u64,
     pub(crate) keys: keys::Keys,
+    pub(crate) stages: super::stages::Stages,
     #[cfg(feature = "consensus")]
     pub(crate) sums: super::sums::Sums,
     pub(crate) listings: listing::Listings,
@@ -86,6 +87,7 @@ impl App {
         App {
             catalog: node.catalog(),
             keys: keys::Keys::new(node.clone(), index_base),
+            stages: super::stages::Stages::new(),
             answers: Answers::default(),
             registrar,
             node,

@@ -10,6 +10,9 @@ pub(super) mod error;
 pub(super) mod feed;
 pub(super) mod guard;
 pub(super) mod gzip;
+#[cfg(feature = "consensus")]
+pub(super) mod hurried;
+pub(super) mod kept;
 pub(super) mod keys;
 pub(super) mod lines;
 pub(super) mod listing;
@@ -21,6 +24,7 @@ pub(super) mod receipt;
 pub(super) mod reload;
 pub(super) mod serve;
 pub(super) mod session;
+pub(super) mod stages;
 #[cfg(feature = "consensus")]
 pub(super) mod strong;
 #[cfg(feature = "consensus")]

@@ -4,10 +4,13 @@ use axum::http::{HeaderMap, HeaderName};
 
 use super::ApiError;
 use super::query::Query;
+use crate::text::folded;
 
 /// The number of matches before `offset` and `limit` were applied.
 const TOTAL: HeaderName = HeaderName::from_static("x-tidings-total");
 const LIMIT_MAX: usize = 10_000;
+const ROWS: usize = 100;
+const ROWS_MAX: usize = 1000;
 /// The cost of a search grows with its length.
 const SEARCH_BYTES_MAX: usize = 256;
 
@@ -47,6 +50,19 @@ impl Page {
         }
     }
 
+    /// In lower case.
+    pub(crate) fn search(&self) -> &str {
+        &self.search
+    }
+
+    /// The limit of a list that is never sent whole.
+    pub(crate) fn rows(&self) -> Result<usize, ApiError> {
+        match self.limit.unwrap_or(ROWS) {
+            rows @ 1..=ROWS_MAX => Ok(rows),
+            rows => Err(ApiError::bad(format!("limit {rows}: expected 1 to {ROWS_MAX}"))),
+        }
+    }
+
     pub(crate) fn is_limited(&self) -> bool {
         self.limit.is_some()
     }
@@ -68,11 +84,6 @@ fn number(query: &Query, name: &str) -> Result<Option<usize>, ApiError> {
     let Some(text) = query.text(name).filter(|text| !text.is_empty()) else { return Ok(None) };
     let refused = |_| ApiError::bad(format!("{name} {text:?}: expected a whole number"));
     text.parse().map(Some).map_err(refused)
-}
-
-/// Letter by letter, because `str::to_lowercase` treats a sigma at the end of a word differently.
-fn folded(text: &str) -> String {
-    text.chars().flat_map(char::to_lowercase).map(|c| if c == 'ς' { 'σ' } else { c }).collect()
 }
 
 #[cfg(test)]

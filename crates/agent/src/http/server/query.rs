@@ -63,6 +63,15 @@ impl Query {
         self.0.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned())
     }
 
+    /// The key in the path, or else that in `?key=`: browsers cannot put `.` and `..` in a path.
+    /// In a listing, an empty path is the prefix of all keys.
+    pub(crate) fn key(&self, in_path: Vec<u8>) -> Vec<u8> {
+        if !in_path.is_empty() || self.has("recurse") || self.has("keys") {
+            return in_path;
+        }
+        self.bytes("key").unwrap_or_default().to_vec()
+    }
+
     pub(crate) fn pretty(&self) -> bool {
         self.has("pretty")
     }

@@ -1,6 +1,7 @@
 //! Keys with their indexes, and the queries that wait for them. An index changes only with what
 //! clients of Consul see of a key: whether it exists, its value and its flags.
 
+use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
@@ -37,6 +38,8 @@ pub(crate) struct Table {
     /// The index of scopes that have not changed since the start.
     first_index: u64,
     last_index: u64,
+    /// Rises when a key appears or disappears.
+    names_version: u64,
     /// Depends on the writes of all live entries, but not on their order.
     digest: u64,
     /// The keyspaces that count their reads.
@@ -60,6 +63,7 @@ impl Table {
             deleted: Deleted::default(),
             first_index: index_base + 1,
             last_index: index_base + 1,
+            names_version: 0,
             digest: 0,
             counting: BTreeSet::new(),
             topics: Default::default(),
@@ -93,6 +97,20 @@ impl Table {
         self.entries(scope).next().is_some()
     }
 
+    /// The keys of a keyspace in order, from this one on.
+    pub(crate) fn range<'a>(
+        &'a self,
+        keyspace: &str,
+        from: &[u8],
+    ) -> Range<'a, Arc<[u8]>, Arc<EntryView>> {
+        let from = (Bound::Included(from), Bound::Unbounded);
+        self.live.get(keyspace).map(|keys| keys.range::<[u8], _>(from)).unwrap_or_default()
+    }
+
+    pub(crate) fn names_version(&self) -> u64 {
+        self.names_version
+    }
+
     pub(crate) fn counts_reads(&self, keyspace: &str) -> bool {
         self.counting.contains(keyspace)
     }
@@ -121,6 +139,7 @@ impl Table {
         let old = self.live.get(&keyspace).and_then(|keys| keys.get(&key)).cloned();
         let old = old.as_deref();
         self.digest ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
+        self.names_version += u64::from(old.is_some() != new.is_some());
         let is_same = old.map(content) == new.as_ref().map(content);
         let index = match old {
             None if is_same => return,
@@ -170,10 +189,7 @@ impl Table {
     }
 
     fn entries<'a>(&'a self, scope: Scope<'a>) -> impl Iterator<Item = &'a Arc<EntryView>> {
-        let from = (Bound::Included(scope.key), Bound::Unbounded);
-        let keys = self.live.get(scope.keyspace).into_iter();
-        let entries =
-            keys.flat_map(move |keys| keys.range::<[u8], _>(from)).map(|(_, entry)| entry);
+        let entries = self.range(scope.keyspace, scope.key).map(|(_, entry)| entry);
         entries.take_while(move |entry| match scope.is_prefix {
             true => entry.key.starts_with(scope.key),
             false => *entry.key == *scope.key,

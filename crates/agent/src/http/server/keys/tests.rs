@@ -20,6 +20,7 @@ fn write(key: &str, value: Option<u8>, seq: u64, at_us: u64) -> EntryView {
         timestamp: Hlc((at_us / 1000) << 16),
         dot: Dot { origin: NodeId::from_u128(1), seq },
         expires: None,
+        lifetime_ms: 0,
         client_flags: value.map_or(0, |value| u64::from(value % 2)),
         applied_index: seq,
         created_index: seq,
