@@ -43,6 +43,9 @@ spec:
             - agent
             - --config=/etc/tidings/agent.toml
             - --advertise=$(POD_IP)
+            # Not the port of the seeds. Otherwise, agents that got the old addresses of voters
+            # would count as seeds while DNS lags, and start a cluster without any keys.
+            - --bind=[::]:7947
             - --name=$(NODE_NAME)
             - --tag=kubernetes.node=$(NODE_NAME)
           env:
@@ -54,8 +57,8 @@ spec:
             - name: TIDINGS_TOKEN
               valueFrom: {secretKeyRef: {name: tidings, key: write-token}}
           ports:
-            - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
-            - {name: gossip-udp, containerPort: 7946, protocol: UDP}
+            - {name: gossip-tcp, containerPort: 7947, protocol: TCP}
+            - {name: gossip-udp, containerPort: 7947, protocol: UDP}
             - {name: http, containerPort: 8500, protocol: TCP}
             - {name: dns-tcp, containerPort: 8600, protocol: TCP}
             - {name: dns-udp, containerPort: 8600, protocol: UDP}

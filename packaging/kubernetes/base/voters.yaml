@@ -61,6 +61,7 @@ spec:
             - agent
             - --config=/etc/tidings/agent.toml
             - --advertise=$(POD_IP)
+            - --bind=[::]:7946
             - --name=$(POD_NAME)
             - --voter
           env:
