@@ -1,0 +1,1 @@
+"""Runs the pods of the Kubernetes manifests in network namespaces, without Kubernetes."""

@@ -1,0 +1,182 @@
+"""What happens to the cluster, and what must hold after each event."""
+
+import signal
+import time
+
+from .checks import eventually, require
+from .cluster import NODES, Cluster
+from .guide import Guide
+from .network import LAG
+from .workload import Workload
+
+VOTERS = [f"tidings-voter-{at}" for at in range(3)]
+EVERYONE = VOTERS + NODES
+
+
+class Story:
+    def __init__(self, name: str, cluster: Cluster, guide: Guide) -> None:
+        self.name, self.cluster, self.guide = name, cluster, guide
+        self.began = time.monotonic()
+
+    def play(self, events: list[str]) -> None:
+        self.install()
+        for event in events:
+            # Through a voter, because only its disk outlasts the pod.
+            eventually(lambda: self.workload.write(self.http(VOTERS[0]), "gossip"))
+            getattr(self, event)()
+            self.check(event.replace("_", " "))
+        self.workload.pass_lock_on()
+        self.report(f"refused the held lock {self.workload.refusals} times, then passed it on")
+
+    def report(self, text: str) -> None:
+        print(f"{time.monotonic() - self.began:4.0f} s  {self.name}: {text}", flush=True)
+
+    def http(self, place: str) -> tuple[str, int]:
+        pod = self.cluster.pods[place]
+        return pod.address, pod.port_number("http")
+
+    def check(self, event: str) -> None:
+        self.cluster.wait_until_ready(EVERYONE)
+        eventually(self.check_members)
+        eventually(self.check_voters)
+        eventually(self.workload.check_data)
+        self.report(f"{event}: one encrypted cluster, {len(self.workload.acknowledged)} keys kept")
+
+    def check_members(self) -> None:
+        expected = sorted(
+            (place, "alive", pod.address, place if place in NODES else None)
+            for place, pod in self.cluster.pods.items()
+        )
+        for place in EVERYONE:
+            members = self.workload.request(self.http(place), "GET", "/v1/tidings/members")
+            seen = sorted(
+                (it["name"], it["status"], host(it["addr"]), it["tags"].get("kubernetes.node"))
+                for it in members
+            )
+            require(seen == expected, f"{place} lists {seen}, not {expected}")
+            keys = self.workload.request(self.http(place), "GET", "/v1/tidings/keys")
+            used = [(it["key"] != "plain", it["held_by"]) for it in keys if it["in_use"]]
+            require(used == [(True, len(EVERYONE))], f"{place} has the keys {keys}")
+
+    def check_voters(self) -> str:
+        """Returns the leader."""
+        status = self.workload.request(self.http(NODES[0]), "GET", "/v1/tidings/consensus")
+        voting = [it for it in status["voters"] if it["role"] in ["leader", "follower"]]
+        working = sorted(it["name"] for it in voting if not it["trouble"])
+        require(status["leader"] and working == VOTERS, f"not all voters work: {status}")
+        return str(status["leader"])
+
+    def require_that_none_is_ready(self, when: str) -> None:
+        time.sleep(LAG + 3)
+        pods = self.cluster.pods.items()
+        early = [place for place, pod in pods if pod.passes(pod.container["readinessProbe"])]
+        require(not early, f"{early} are ready {when}")
+
+    def install(self) -> None:
+        self.guide.follow("Install")
+        token = (self.guide.directory / "secret/write-token").read_text()
+        self.workload = Workload(self.cluster, token)
+        # The other voters wait for their volumes.
+        self.cluster.create([VOTERS[0], *NODES])
+        self.require_that_none_is_ready("with one voter of three")
+        self.cluster.create(VOTERS[1:])
+        self.guide.follow("Found the log")
+        self.workload.hold_lock()
+        eventually(lambda: self.workload.write(self.workload.agent(NODES[1]), "gossip"))
+        self.check("install")
+        for pod in self.cluster.pods.values():
+            doubts = [line for line in pod.log.read_text().splitlines() if "/data" in line]
+            require(not any("WARN" in line for line in doubts), f"{pod.name} logs {doubts}")
+
+    def use_the_service(self) -> None:
+        network, node = self.cluster.network, NODES[0]
+        # Without kube-proxy, the name leads straight to the agent.
+        network.publish("tidings.tidings", self.workload.agent(node)[0], lag=0)
+        pod = {"TOKEN": self.workload.token, "POD_IP": network.own, "HOSTNAME": "web-1"}
+        eventually(lambda: self.guide.follow("Use it from a workload", None, **pod))
+        for path, status in [("/", 200), ("/readyz", 200), ("/v1/kv/?keys", 403)]:
+            for name in ["tidings.tidings", "tidings.tidings.svc.cluster.local"]:
+                headers = {"Host": f"{name}:8500"}
+                answer, _ = self.workload.send(self.workload.agent(node), "GET", path, "", headers)
+                require(answer.status == status, f"{name}{path} without a token: {answer.status}")
+        # The registration outlasts the container.
+        self.cluster.pods[node].stop(signal.SIGKILL)
+        self.cluster.pods[node].start()
+
+        def resolves() -> None:
+            for node in NODES:
+                server = self.cluster.endpoint("tidings", 53, "UDP", node)
+                found = network.look_up("web.service.consul", server)
+                require(found == network.own, f"web is at {found} for {node}")
+
+        eventually(resolves)
+
+    def change_the_key(self) -> None:
+        def reload(expected: int) -> list[str]:
+            keys = self.guide.follow("Change the key", 1).splitlines()[1:]
+            require(len(keys) == expected, f"the keys are {keys}")
+            return keys
+
+        def new_key_is_used() -> str:
+            (new,) = [it for it in reload(2) if it.split()[0] != old]
+            require("in use" in new, f"the new key is {new}")
+            return new.split()[0]
+
+        (old,) = [it["key"] for it in self.workload.ask("GET", "/v1/tidings/keys")]
+        self.guide.follow("Change the key", 0)
+        new = eventually(new_key_is_used)
+        self.guide.follow("Change the key", 2)
+        (left,) = eventually(lambda: reload(1))
+        require(left.split()[0] == new, f"the key {new} should be left, not {left}")
+
+    def upgrade(self) -> None:
+        def write_with_two_voters() -> None:
+            voter = next(place for place in VOTERS if place in self.cluster.pods)
+            eventually(lambda: self.workload.write(self.http(voter), "service"))
+
+        before = dict(self.cluster.pods)
+        with (self.guide.directory / "agent.toml").open("a") as settings:
+            settings.write("# A change replaces all pods.\n")
+        self.guide.run("kubectl apply -k .", {})
+        self.cluster.roll_out(write_with_two_voters)
+        for place, pod in self.cluster.pods.items():
+            require(pod.address != before[place].address, f"{place} has a new address")
+        eventually(lambda: self.guide.follow("Upgrade or change settings"))
+
+    def replace(self, places: list[str], keep_volumes: bool = True) -> None:
+        """The new pods start at once, before anybody has noticed the crash."""
+        self.cluster.delete(places, crash=True, keep_volumes=keep_volumes)
+        self.cluster.create(places)
+
+    def crash_the_leader(self) -> None:
+        """Its Node's agent crashes with it."""
+        leader = eventually(self.check_voters)
+        self.replace([leader, self.cluster.pods[leader].node])
+
+    def crash_each_pod(self) -> None:
+        for place in EVERYONE:
+            self.replace([place])
+            self.check(f"crash {place}")
+
+    def lose_a_volume(self) -> None:
+        self.replace([VOTERS[-1]], keep_volumes=False)
+
+    def crash_all_pods(self) -> None:
+        """Where addresses are reused, voters get those of other voters."""
+        self.cluster.delete(EVERYONE, crash=True)
+        self.cluster.create(NODES + VOTERS)
+
+    def crash_with_late_voters(self) -> None:
+        """Agents without data get the voters' addresses, to which the seeds' names still lead."""
+        self.cluster.delete(NODES + VOTERS, crash=True)
+        self.cluster.create(NODES)
+        self.require_that_none_is_ready("without any voter, and so without the keys")
+        self.cluster.create(VOTERS)
+
+    def delete_all_pods(self) -> None:
+        self.cluster.delete(EVERYONE, crash=False)
+        self.cluster.create(EVERYONE)
+
+
+def host(address: str) -> str:
+    return address.rpartition(":")[0].strip("[]")
