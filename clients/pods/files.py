@@ -7,7 +7,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -23,8 +22,7 @@ class Image:
     def __init__(self, program: Path) -> None:
         self.root = Path("image").resolve()
         call([sys.executable, CHECKOUT / "packaging/oci.py", os.devnull, os.devnull, 0, "oci.tar"])
-        with tarfile.open("oci.tar") as archive:
-            archive.extractall("oci", filter="data")
+        call(["tar", "--extract", "--file", "oci.tar", "--one-top-level=oci"])
 
         def blob(described: Object) -> Path:
             return Path("oci/blobs", *described["digest"].split(":"))
