@@ -34,6 +34,10 @@ mod inbox;
 mod message;
 mod query;
 mod responses;
+#[cfg(all(test, feature = "testing"))]
+mod tests;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

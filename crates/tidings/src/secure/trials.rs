@@ -15,6 +15,7 @@ use super::handshake::{
 use super::keyring::{KEYS_MAX, Keyring, KeyringFault};
 use super::packet;
 use crate::net::lasting::trials as lasting;
+use crate::queries::trials as queries;
 
 /// A fuzz target. `run` panics if the input violates an invariant.
 pub struct Target {
@@ -24,11 +25,12 @@ pub struct Target {
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 4] = [
+pub const TARGETS: [Target; 5] = [
     Target { name: "keyring", run: keyring, samples: keyrings },
     Target { name: "encrypted_packet", run: encrypted_packet, samples: encrypted_packets },
     Target { name: "handshake", run: handshake, samples: handshakes },
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
+    Target { name: "query_message", run: queries::message, samples: queries::samples },
 ];
 
 /// Runs the target of this name.
