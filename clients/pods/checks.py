@@ -17,7 +17,7 @@ def require(condition: object, what: str) -> None:
         raise Failed(what)
 
 
-def eventually(check: Callable[[], Result], pause: float = 0.2) -> Result:
+def eventually(check: Callable[[], Result], pause: float = 0.5) -> Result:
     """Repeats a check until it passes. Otherwise its last failure is the reason."""
     deadline = time.monotonic() + PATIENCE
     while True:

@@ -58,7 +58,7 @@ class Workload:
             rival.start()
 
     def contend(self, node: str) -> None:
-        while not self.ending.wait(0.3):
+        while not self.ending.wait(0.7):
             try:
                 self.write(self.agent(node), "service")
                 granted = self.request(self.agent(node), "PUT", f"{LOCK}?acquire={self.rival}")
