@@ -17,6 +17,7 @@ mod journal;
 mod log;
 mod name_service;
 mod os;
+mod outbound;
 mod text;
 
 use std::process::ExitCode;

@@ -18,7 +18,17 @@ const ROWS: [&[&str]; 14] = [
     &["backup"],
     &["api"],
     &["config"],
-    &["children", "connections", "failure", "journal", "log", "name_service", "os", "text"],
+    &[
+        "children",
+        "connections",
+        "failure",
+        "journal",
+        "log",
+        "name_service",
+        "os",
+        "outbound",
+        "text",
+    ],
 ];
 
 /// The row and the name of the innermost part that holds a path.

@@ -8,6 +8,7 @@ use tidings::{Error, Service};
 
 use super::document::{Fields, short};
 use super::{address, mesh, probe};
+use crate::outbound::{Trust, Verification};
 
 /// A service with the checks that its agent runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -93,6 +94,13 @@ pub(crate) struct Tls {
     pub(crate) skip_verify: bool,
     /// The name to ask for and to verify, instead of the host in the address.
     pub(crate) server_name: Option<String>,
+}
+
+impl Tls {
+    pub(super) fn verification(&self) -> Verification<'_> {
+        let trust = if self.skip_verify { Trust::AnyServer } else { Trust::System };
+        Verification { trust, server_name: self.server_name.as_deref() }
+    }
 }
 
 impl Probe {

@@ -6,10 +6,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1;
 use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, Uri, header};
-use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use tidings::services::Health;
 use tokio::task::JoinSet;
@@ -17,11 +15,9 @@ use url::{Position, Url};
 
 use super::OUTPUT_BYTES_MAX;
 use super::definition::{HttpProbe, Tls};
-use super::runner::connect;
+use crate::outbound;
 
 const REDIRECTS_MAX: usize = 10;
-/// Headers of an answer that are accepted.
-const HEADERS_MAX: usize = 1000;
 /// Headers that are sent unless the check sets them. Some services expect those of Consul.
 const DEFAULTS: [(&str, &str); 2] =
     [("user-agent", "Consul Health Check"), ("accept", "text/plain, text/*, */*")];
@@ -89,14 +85,9 @@ async fn send(
     connections: &mut JoinSet<hyper::Result<()>>,
 ) -> io::Result<Response<Incoming>> {
     let host = uri.host().unwrap_or_default();
-    let tls = (scheme_of(uri) == "https").then_some(tls);
+    let tls = (scheme_of(uri) == "https").then_some(tls.verification());
     let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let stream = connect(&format!("{host}:{port}"), tls, &["http/1.1"]).await?;
-    let mut client = http1::Builder::new();
-    let handshake = client.max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-    connections.spawn(connection);
-    sender.send_request(request).await.map_err(io::Error::other)
+    outbound::send(&format!("{host}:{port}"), tls, request, connections).await
 }
 
 async fn result(request: &str, response: Response<Incoming>) -> (Health, String) {

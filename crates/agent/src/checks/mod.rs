@@ -27,8 +27,6 @@ mod http;
 mod results;
 mod runner;
 mod script;
-#[cfg(feature = "tls")]
-mod tls;
 
 pub(crate) use definition::{CheckDefinition, Definition, Probe, Source};
 pub(crate) use document::Fields;

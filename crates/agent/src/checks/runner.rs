@@ -1,21 +1,17 @@
 //! Runs one check again and again, each time within its timeout.
 
-use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tidings::services::Health;
 use tidings::{Member, Status};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::clock::Clock;
 use super::definition::Tls;
-#[cfg(feature = "tls")]
-use super::tls::handshake;
 use super::{CheckDefinition, Probe, Registrar, grpc, http, script};
+use crate::outbound::connect;
 
 /// Runs until it is aborted or the agent ends.
 pub(super) async fn run(
@@ -131,34 +127,12 @@ async fn probe(probe: &Probe) -> (Health, String) {
         }
         Probe::Script(args) => script::run(args).await,
         Probe::Grpc(target, tls) => grpc::ask(target, tls.as_ref()).await,
-        Probe::Tcp(addr, tls) => connect(addr, tls.as_ref(), &[])
+        Probe::Tcp(addr, tls) => connect(addr, tls.as_ref().map(Tls::verification), &[])
             .await
             .map(|_| (Health::Passing, format!("{addr}: connected"))),
         Probe::Http(probe) => http::fetch(probe).await,
     };
     result.unwrap_or_else(|error| (Health::Critical, error.to_string()))
-}
-
-/// A connection with or without TLS.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-/// Connects to `HOST:PORT`. With TLS, it offers these application protocols.
-pub(super) async fn connect(
-    addr: &str,
-    tls: Option<&Tls>,
-    protocols: &[&str],
-) -> io::Result<Box<dyn Stream>> {
-    let named = |error: io::Error| io::Error::new(error.kind(), format!("{addr}: {error}"));
-    let stream = TcpStream::connect(addr).await.map_err(named)?;
-    let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    Ok(Box::new(handshake(stream, addr, tls, protocols).await.map_err(named)?))
-}
-
-#[cfg(not(feature = "tls"))]
-async fn handshake(_: TcpStream, _: &str, _: &Tls, _: &[&str]) -> io::Result<TcpStream> {
-    Err(io::Error::other("this agent was built without TLS: expected the feature `tls`"))
 }
 
 /// A number from 0 to 1 that depends on the name.

@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 
 use self::messages::{request_message, serving_status};
 use super::definition::Tls;
-use super::runner::{Stream, connect};
+use crate::outbound::{Stream, connect};
 
 /// `target` is `HOST:PORT` or `HOST:PORT/SERVICE`.
 pub(super) async fn ask(target: &str, tls: Option<&Tls>) -> io::Result<(Health, String)> {
     let (addr, service) = target.split_once('/').unwrap_or((target, ""));
-    let stream = connect(addr, tls, &["h2"]).await?;
+    let stream = connect(addr, tls.map(Tls::verification), &["h2"]).await?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let (health, text) = match call(stream, &format!("{scheme}://{addr}"), service).await {
         Ok(SERVING) => (Health::Passing, "SERVING".to_owned()),

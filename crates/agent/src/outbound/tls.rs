@@ -1,4 +1,4 @@
-//! TLS for health checks. Nothing is set up, and no certificate is read, until a check needs it.
+//! TLS as a client. Nothing is set up, and no certificate is read, until a connection needs it.
 
 use std::io;
 use std::sync::Arc;
@@ -12,37 +12,50 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::definition::Tls;
+use super::{Trust, Verification};
 
 /// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
 /// is resumed, so each run sees the certificate that the server has now.
 pub(super) async fn handshake(
     stream: TcpStream,
     addr: &str,
-    tls: &Tls,
+    tls: Verification<'_>,
     protocols: &[&str],
 ) -> io::Result<TlsStream<TcpStream>> {
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
-    let name = tls.server_name.as_deref().unwrap_or(host);
+    let name = tls.server_name.unwrap_or(host);
     let name = ServerName::try_from(name.to_owned()).map_err(|_| {
         io::Error::other(format!("server name {name:?}: expected a DNS name or an IP address"))
     })?;
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-    let verifier: Arc<dyn ServerCertVerifier> = match tls.skip_verify {
-        true => Arc::new(AnyServer),
-        false => trusted().await?,
+    let verifier: Arc<dyn ServerCertVerifier> = match tls.trust {
+        Trust::AnyServer => Arc::new(AnyServer),
+        Trust::System => trusted().await?,
+        Trust::Authorities(pem) => Arc::new(authorities(pem)?),
     };
     let config = config.dangerous().with_custom_certificate_verifier(verifier);
     let mut config = config.with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
+}
+
+/// Fails unless the text has certificates that can be trusted.
+pub(crate) fn check_authorities(pem: &str) -> io::Result<()> {
+    authorities(pem).map(drop)
+}
+
+fn authorities(pem: &str) -> io::Result<Trusted> {
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
+    let trusted = certificates.ok().and_then(|certificates| Trusted::new(certificates).ok());
+    trusted.ok_or_else(|| io::Error::other("expected certificates in PEM format"))
 }
 
 /// The root certificates of the system. They are kept once some have been found.
@@ -170,8 +183,6 @@ impl ServerCertVerifier for AnyServer {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
-
-    use tokio_rustls::rustls::pki_types::pem::PemObject;
 
     use super::*;
 
