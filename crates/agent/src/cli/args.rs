@@ -108,6 +108,8 @@ pub(crate) enum Command {
     /// Print changes in the cluster as they happen.
     #[command(alias = "watch")]
     Monitor(monitor::Flags),
+    /// Set a condition on each Kubernetes Node whose agent has failed.
+    KubernetesReporter(super::kubernetes::Flags),
     /// Show the settings of an agent and where each value comes from.
     #[command(subcommand)]
     Config(config::Config),

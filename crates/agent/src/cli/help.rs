@@ -27,6 +27,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "tags",
             "keys",
             "consensus",
+            "kubernetes-reporter",
         ],
     ),
     ("Services", "tidings services web", &["services"]),
@@ -53,7 +54,10 @@ pub(crate) fn grouped(command: Command) -> Command {
         let found = names.iter().filter_map(|name| command.find_subcommand(name));
         let line = |found: &Command| {
             let about = found.get_about().map(ToString::to_string).unwrap_or_default();
-            format!("  {:<12} {about}\n", found.get_name())
+            match found.get_name() {
+                name if name.len() > 12 => format!("  {name}\n  {:<12} {about}\n", ""),
+                name => format!("  {name:<12} {about}\n"),
+            }
         };
         let lines: String = found.filter(|found| !found.is_hide_set()).map(line).collect();
         if !lines.is_empty() {

@@ -19,6 +19,7 @@ mod join;
 mod keygen;
 mod keys;
 mod keyspace;
+mod kubernetes;
 mod kv;
 #[cfg(feature = "lab")]
 mod lab;
@@ -93,6 +94,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Event(command) => event::run(&agent?, command),
         Command::Query(flags) => query::run(&agent?, &flags),
         Command::Monitor(flags) => monitor::run(&agent?, &flags),
+        Command::KubernetesReporter(flags) => kubernetes::run(&agent?, &flags),
         Command::Completions(flags) => manual::completions(&flags),
         Command::Version => help::version(),
         Command::Man(flags) => manual::pages(&flags),

@@ -33,6 +33,7 @@ mod http;
 mod key_indexes;
 mod keys;
 mod kill;
+mod kubernetes;
 mod kv;
 mod lifecycle;
 #[cfg(all(target_os = "linux", feature = "consensus"))]

@@ -13,7 +13,8 @@ use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::support::{Agent, eventually, tidings};
 
-const CERTIFICATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/certificate.pem");
+pub(crate) const CERTIFICATE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/certificate.pem");
 /// The same as `openssl req -x509` makes it by default: marked as an authority.
 const AUTHORITY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/tls/authority.pem");
 
@@ -25,8 +26,7 @@ const SERVING: [&[u8]; 4] = [
     b"\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010",
 ];
 
-/// Starts a server that is healthy over HTTP and gRPC.
-fn serve(certificate: &str) -> SocketAddr {
+pub(crate) fn server_config(certificate: &str) -> Arc<ServerConfig> {
     let chain = vec![CertificateDer::from_pem_file(certificate).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("tls/key.pem")).unwrap();
     let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
@@ -36,7 +36,13 @@ fn serve(certificate: &str) -> SocketAddr {
         .with_single_cert(chain, key)
         .unwrap();
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let (config, listener) = (Arc::new(config), TcpListener::bind("127.0.0.1:0").unwrap());
+    Arc::new(config)
+}
+
+/// Starts a server that is healthy over HTTP and gRPC.
+fn serve(certificate: &str) -> SocketAddr {
+    let (config, listener) =
+        (server_config(certificate), TcpListener::bind("127.0.0.1:0").unwrap());
     let addr = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
