@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -62,6 +62,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the star
 	./clients/page
 	./clients/monitoring
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
+	./clients/kubernetes
 	./packaging/test-names
 	./release/upgrade
 
@@ -130,6 +131,9 @@ bench-discovery: build      ## lookups beside a real Consul, registrations and p
 
 bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd; QUICK=1 only tries it
 	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus.md)
+
+bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to its Node's condition (needs root, nft); QUICK=1 only tries it
+	./bench/kubernetes/run $(if $(QUICK),--quick,--page docs/results/kubernetes.md)
 
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md

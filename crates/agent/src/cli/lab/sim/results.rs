@@ -135,11 +135,12 @@ fn verdict((passed, of): (usize, usize)) -> String {
 }
 
 /// The pages that other targets of the Makefile write: name, subject and target.
-const MEASURED: [(&str, &str, &str); 9] = [
+const MEASURED: [(&str, &str, &str); 10] = [
     ("serf", "agents compared with Serf, on real sockets", "bench-readme"),
     ("writes", "the cost of a write, compared with release 0.2", "bench-broadcast"),
     ("discovery", "service discovery with real agents", "bench-discovery"),
     ("consensus", "fail-over, writes and memory, beside Consul and etcd", "bench-consensus"),
+    ("kubernetes", "from a failed agent to its Node's condition", "bench-kubernetes"),
     ("core", "the core compared with foca", "bench-core"),
     ("state", "replicated state compared with chitchat and merkle-search-tree", "bench-state"),
     ("service", "one service, with this library and with chitchat", "bench-service"),

@@ -1,0 +1,1 @@
+"""Runs the Kubernetes reporter with real agents and a real kube-apiserver, on loopback."""

@@ -1,0 +1,10 @@
+# The base, with a reporter beside each voter. See docs/guides/kubernetes-reporter.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: tidings
+resources:
+  - ../base
+  - rights.yaml
+  - policy.yaml
+patches:
+  - path: sidecar.yaml
