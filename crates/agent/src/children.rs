@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, wait};
@@ -17,6 +18,11 @@ use tokio::sync::oneshot;
 
 /// How long the output is read after the end. A child outside the group can keep the pipes open.
 const PIPES_WAIT: Duration = Duration::from_millis(100);
+/// When the reaper tries again if a program is starting.
+const REAP_AGAIN: Duration = Duration::from_millis(20);
+
+/// Shared by all starts. It keeps the reaper away until it can know their children.
+static STARTING: RwLock<()> = RwLock::new(());
 
 /// The limits on one of a program's two outputs.
 #[derive(Clone, Copy)]
@@ -45,21 +51,22 @@ pub(crate) enum End {
 /// exceeds a limit, and when the future is dropped. A child that has left the group survives, but
 /// delays nothing.
 pub(crate) async fn run(
-    command: &mut Command,
+    mut command: Command,
     input: &[u8],
     [stdout, stderr]: [OutputLimit; 2],
     timeout: impl Future<Output = ()>,
 ) -> io::Result<Finished> {
     command.stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() });
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
-    let mut program = Program::start(command).map_err(|error| {
-        io::Error::new(
-            error.kind(),
-            format!("{}: {error}", command.as_std().get_program().display()),
-        )
-    })?;
+    let mut timeout = pin!(timeout);
+    let mut program = tokio::select! {
+        biased;
+        program = Program::start(command) => program?,
+        () = &mut timeout => {
+            return Ok(Finished { end: End::TimedOut, stdout: Vec::new(), stderr: Vec::new() });
+        }
+    };
     let child = &mut program.child;
-    let group = child.id().and_then(|id| Pid::from_raw(id as i32)).map(Group);
     let stdin = child.stdin.take();
     let mut stdout = Output::new(child.stdout.take(), stdout);
     let mut stderr = Output::new(child.stderr.take(), stderr);
@@ -71,12 +78,17 @@ pub(crate) async fn run(
         end = stderr.flood() => end,
         end = feed(stdin, input) => end,
     };
-    drop(group);
+    program.group = None;
     // What the program wrote last can still be in the pipes.
     let rest = async { tokio::join!(stdout.read(), stderr.read(), program.wait()) };
     let _ = tokio::time::timeout(PIPES_WAIT, rest).await;
     let end = stdout.flooded().or(stderr.flooded()).unwrap_or(end);
     Ok(Finished { end, stdout: stdout.kept, stderr: stderr.kept })
+}
+
+/// Blocks until no program is starting. Those whose [`run`] was dropped are then killed.
+pub(crate) fn wait_for_starts() {
+    drop(STARTING.write());
 }
 
 /// Reaps all children from now on, if this is process 1.
@@ -87,9 +99,12 @@ pub(crate) fn reap_orphans(runtime: &Handle) -> io::Result<()> {
     let _inside = runtime.enter();
     let mut ended = signal(SignalKind::child())?;
     runtime.spawn(async move {
-        reap();
-        while ended.recv().await.is_some() {
-            reap();
+        loop {
+            if !reap() {
+                tokio::time::sleep(REAP_AGAIN).await;
+            } else if ended.recv().await.is_none() {
+                return;
+            }
         }
     });
     Ok(())
@@ -154,20 +169,36 @@ impl Drop for Group {
 
 /// A program that the agent has started itself.
 struct Program {
+    group: Option<Group>,
     child: Child,
     /// The reaper cannot wait for orphans alone, so it passes on the status of other children.
     reaped: oneshot::Receiver<ExitStatus>,
 }
 
 impl Program {
-    fn start(command: &mut Command) -> io::Result<Program> {
-        // The lock keeps the reaper away until it can know the child.
+    /// A start blocks its thread while the program's file system does not answer, so it gets one of
+    /// its own.
+    async fn start(mut command: Command) -> io::Result<Program> {
+        let (result, received) = oneshot::channel();
+        tokio::task::spawn_blocking(move || {
+            let _starting = STARTING.read().unwrap_or_else(PoisonError::into_inner);
+            if !result.is_closed() {
+                drop(result.send(Program::spawn(&mut command))); // killed if nobody waits any more
+            }
+        });
+        received.await.map_err(io::Error::other)?
+    }
+
+    fn spawn(command: &mut Command) -> io::Result<Program> {
+        let child = command.spawn().map_err(|error| {
+            let program = command.as_std().get_program().display();
+            io::Error::new(error.kind(), format!("{program}: {error}"))
+        })?;
+        let (id, (status, reaped)) = (child.id().map(|id| id as i32), oneshot::channel());
         let mut started = started();
-        let child = command.spawn()?;
-        let (status, reaped) = oneshot::channel();
         started.retain(|_, status| !status.is_closed());
-        started.extend(child.id().map(|id| (id as i32, status)));
-        Ok(Program { child, reaped })
+        started.extend(id.map(|id| (id, status)));
+        Ok(Program { group: id.and_then(Pid::from_raw).map(Group), child, reaped })
     }
 
     async fn wait(&mut self) -> io::Result<ExitStatus> {
@@ -178,7 +209,9 @@ impl Program {
     }
 }
 
-fn reap() {
+/// Returns false if a program is starting.
+fn reap() -> bool {
+    let Ok(_none_starts) = STARTING.try_write() else { return false };
     let mut started = started();
     // An error means that there are no children.
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
@@ -186,6 +219,7 @@ fn reap() {
             let _ = waiting.send(ExitStatus::from_raw(status.as_raw())); // it may have timed out
         }
     }
+    true
 }
 
 /// Where the status of each program goes, by process id.

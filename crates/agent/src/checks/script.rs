@@ -14,7 +14,7 @@ const OUTPUT: OutputLimit = OutputLimit { kept: OUTPUT_BYTES_MAX, allowed: 1024 
 pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
     let mut command = Command::new(&args[0]);
     command.args(&args[1..]);
-    let finished = children::run(&mut command, &[], [OUTPUT; 2], std::future::pending()).await?;
+    let finished = children::run(command, &[], [OUTPUT; 2], std::future::pending()).await?;
     let mut text = String::from_utf8_lossy(&finished.stdout).into_owned();
     text += &String::from_utf8_lossy(&finished.stderr);
     let End::Exited(status) = finished.end else {

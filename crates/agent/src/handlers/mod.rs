@@ -1,6 +1,6 @@
 //! Runs the programs that the settings file names for queries, user events and member changes.
 //!
-//! One thread does all of it, so neither gossip nor HTTP ever waits for a program to start.
+//! They have a thread of their own, so neither gossip nor HTTP ever waits for them.
 
 mod dispatcher;
 mod events;
@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::dispatcher::{Dispatcher, Update};
 use crate::checks::Registrar;
+use crate::children;
 use crate::config::handlers::Handler;
 use crate::failure::Failure;
 
@@ -57,6 +58,7 @@ impl Handlers {
         let runtime = builder.enable_all().build().map_err(failed)?;
         let work = move || {
             runtime.block_on(dispatcher.run(received));
+            children::wait_for_starts();
             drop(running);
         };
         std::thread::Builder::new().name("handlers".to_owned()).spawn(work).map_err(failed)?;

@@ -43,7 +43,7 @@ async fn execute(
         OutputLimit { kept: ANSWER_BYTES_MAX, allowed: logged.allowed.min(ANSWER_BYTES_MAX) };
     let limits = [if matches!(job, Job::Query(_)) { answer } else { logged }, logged];
     let (stdin, timeout) = (input::standard_input(job), tokio::time::sleep(handler.timeout));
-    let finished = children::run(&mut command, &stdin, limits, timeout).await;
+    let finished = children::run(command, &stdin, limits, timeout).await;
     let Finished { end, stdout, stderr } =
         finished.map_err(|error| input::escaped(&format!("cannot run {error}")))?;
     tracing::debug!(
