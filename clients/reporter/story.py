@@ -114,13 +114,17 @@ def the_minority_side_is_silent(cluster: Cluster) -> None:
     lost, others = ["node-0", "node-1"], {"node-2", "node-3", "node-4"}
     untouched = {node: cluster.conditions(node) for node in others}
     for refusing in [True, False]:
-        before = [cluster.log(voter).count(f"set {TYPE}") for voter in VOTERS[1:]]
+        for voter in VOTERS[1:]:  # for logs without the earlier writes
+            cluster.reporters[voter].stop()
+            cluster.start_reporter(voter)
+            cluster.wait_for_line(voter, "listed the Nodes")
         cluster.cut(VOTERS[1:] + lost, refusing)
         for node in lost:
             cluster.expect(node, "True")
         wait("the minority has its verdicts", lambda: others <= cluster.listed(VOTERS[1], "failed"))
-        after = [cluster.log(voter).count(f"set {TYPE}") for voter in VOTERS[1:]]
-        require(after == before, "the reporters of the minority have written nothing")
+        for voter in VOTERS[1:]:
+            cluster.wait_for_line(voter, "reports nothing: the agents of at most half")
+            require(f"set {TYPE}" not in cluster.log(voter), f"{voter} has written nothing")
         if not refusing:
             restart_alone(cluster, VOTERS[2])
         cluster.heal()
