@@ -1,10 +1,11 @@
-//! The encoding of everything that consensus stores or sends.
+//! The encoding of everything that consensus and the store keep or send.
 //!
 //! Numbers are varints. Lists and byte strings begin with their length. A record begins with its
 //! length too, and a variant with its number and its length. So a later release can append fields,
 //! which this one skips. Decoding never panics, and allocates only as it reads.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ pub trait Wire: Sized {
 pub type Bytes = Arc<[u8]>;
 
 /// Encodes a struct as its fields, in this order: `record!(Voter { id, name });`.
+#[macro_export]
 macro_rules! record {
     ($name:ident { $($field:ident),* $(,)? }) => {
         impl $crate::codec::Wire for $name {
@@ -52,6 +54,7 @@ macro_rules! record {
 
 /// Encodes an enum: `variants!(Shape { 1 Point, 2 Circle { radius }, 3 Group(parts) });`. A number
 /// is never used again for something else.
+#[macro_export]
 macro_rules! variants {
     ($name:ident {
         $($number:literal $variant:ident $({ $($field:ident),* })? $(($inner:ident))?),* $(,)?
@@ -88,7 +91,7 @@ macro_rules! variants {
 pub(crate) use {record, variants};
 
 /// Writes the length of what `content` writes, and then that.
-pub(crate) fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
+pub fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.push(0);
     content(out);
@@ -100,7 +103,7 @@ pub(crate) fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) 
     }
 }
 
-pub(crate) fn nested<'a>(from: &mut Reader<'a>, what: &'static str) -> Decoded<Reader<'a>> {
+pub fn nested<'a>(from: &mut Reader<'a>, what: &'static str) -> Decoded<Reader<'a>> {
     from.bytes(usize::MAX, what).map(Reader::new)
 }
 
@@ -111,6 +114,38 @@ impl Wire for u64 {
 
     fn read(from: &mut Reader<'_>) -> Decoded<u64> {
         from.varint("a number")
+    }
+}
+
+impl Wire for usize {
+    fn put(&self, out: &mut Vec<u8>) {
+        (*self as u64).put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<usize> {
+        u64::read(from)?.try_into().map_err(|_| DecodeError::TooLong("a number"))
+    }
+}
+
+/// The same bits as the unsigned number, so a negative one takes ten bytes.
+impl Wire for i64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.cast_unsigned().put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<i64> {
+        u64::read(from).map(u64::cast_signed)
+    }
+}
+
+/// A hash, in sixteen bytes.
+impl Wire for u128 {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.to_le_bytes().put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<u128> {
+        from.u128("a hash")
     }
 }
 
@@ -156,6 +191,27 @@ impl Wire for String {
 
     fn read(from: &mut Reader<'_>) -> Decoded<String> {
         from.text(usize::MAX, "a text").map(str::to_owned)
+    }
+}
+
+impl Wire for Arc<str> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_bytes(out, self.as_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Arc<str>> {
+        from.text(usize::MAX, "a text").map(Arc::from)
+    }
+}
+
+impl<T: Wire> Wire for Range<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.start.put(out);
+        self.end.put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Range<T>> {
+        Ok(T::read(from)?..T::read(from)?)
     }
 }
 

@@ -52,10 +52,11 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 8] = [
+const DIRECTION: [(&str, &[&str]); 9] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("consensus", &["tidings-proto", "tidings-consensus"]), // its tests use its features
-    ("tidings", &["tidings-proto", "tidings-consensus", "tidings"]), // its tests use its feature `testing`
+    ("store", &["tidings-proto", "tidings-consensus", "tidings-store"]), // the same
+    ("tidings", &["tidings-proto", "tidings-consensus", "tidings-store", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("attest", &["tidings-proto"]),
@@ -65,6 +66,7 @@ const DIRECTION: [(&str, &[&str]); 8] = [
         &[
             "tidings-proto",
             "tidings-consensus",
+            "tidings-store",
             "tidings-settings",
             "tidings",
             "tidings-sim",

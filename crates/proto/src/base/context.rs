@@ -65,6 +65,10 @@ impl Context {
         self.0.retain(|&(writer, seq)| other.upto(writer) < seq);
     }
 
+    pub(crate) fn retain(&mut self, keeps: impl Fn(u64) -> bool) {
+        self.0.retain(|&(writer, _)| keeps(writer));
+    }
+
     /// Builds a context from pairs; `None` unless writers ascend and all numbers are above 0.
     #[doc(hidden)]
     pub fn from_pairs(pairs: Vec<(u64, u64)>) -> Option<Context> {

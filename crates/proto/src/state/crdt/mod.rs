@@ -109,6 +109,13 @@ impl Merged {
         Some(rest)
     }
 
+    /// Forgets all other writers, and what they have written.
+    #[doc(hidden)]
+    pub fn retain_writers(&mut self, keeps: impl Fn(u64) -> bool) {
+        self.survivors.remove_seen(&|event: ShortDot| !keeps(event.writer));
+        self.context.retain(keeps);
+    }
+
     /// Applies a delta if all earlier writes that it needs are here.
     #[doc(hidden)]
     pub fn apply_delta(&mut self, delta: &Delta) -> DeltaResult {

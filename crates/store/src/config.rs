@@ -1,0 +1,68 @@
+//! The settings of the store.
+
+use std::time::Duration;
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// How long a request, and each call to another node, may take.
+    pub timeout: Duration,
+    /// After this time without an answer, a read asks a further owner.
+    pub hedge: Duration,
+    /// After this time without an answer, a sloppy request goes on without that member.
+    pub patience: Duration,
+    /// The time between two comparisons with the other owners, and between two searches for
+    /// tombstones.
+    pub upkeep: Duration,
+    /// The three kinds of repair. They are turned off only to measure what each contributes.
+    pub hints: bool,
+    pub read_repair: bool,
+    pub merkle_repair: bool,
+    /// Without the feature `_trials`, this has no effect.
+    pub fault: Option<Fault>,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        Config {
+            timeout: Duration::from_secs(3),
+            hedge: Duration::from_millis(25),
+            patience: Duration::from_millis(400),
+            upkeep: Duration::from_secs(30),
+            hints: true,
+            read_repair: true,
+            merkle_repair: true,
+            fault: None,
+        }
+    }
+}
+
+impl Config {
+    pub(crate) fn has(&self, fault: Fault) -> bool {
+        cfg!(feature = "_trials") && self.fault == Some(fault)
+    }
+}
+
+/// A rule that a test leaves out, to show that its checks notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// An owner answers before its disk has the write.
+    AnswersEarly,
+    /// A writer ignores that an owner has a later timestamp.
+    NoSecondRound,
+    /// One answer is enough for a read.
+    ReadsOne,
+    /// An owner serves calls that name an earlier epoch of the ring.
+    ServesOldEpochs,
+    /// A new owner copies from one old owner.
+    CopiesFromOne,
+    /// A node drops a record that it does not own, whether or not the owners have it.
+    DropsStrays,
+    /// Tombstones are removed although an owner lacks them.
+    CollectsAlone,
+    /// Writes that began before a removal of tombstones are accepted after it.
+    NoFence,
+    /// A node that has missed a removal of tombstones keeps its older records.
+    KeepsOutdated,
+    /// Tombstones stay.
+    NeverCollects,
+}

@@ -1,0 +1,294 @@
+//! The interface of the store: its inputs, outputs, commands and their results.
+//!
+//! The driver passes any number of inputs to `Store::handle`, takes `Store::outputs`, and passes
+//! [`Input::Tick`] at `Store::next_deadline`. More inputs for each call of `outputs` make fewer and
+//! larger packets and commits.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_consensus::codec::Bytes;
+use tidings_consensus::{record, variants};
+
+use crate::record::{Edit, EditError, Value};
+use crate::ring::{Member, Ring, StoreId};
+use crate::slot::Position;
+
+/// Reads what [`Output::Persist`] has written. A commit that has not ended may be visible or not.
+pub trait Disk: Send {
+    fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>>;
+    /// Visits the keys from `start` to before `end` in order, until `visit` returns false.
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> io::Result<()>;
+}
+
+#[derive(Debug)]
+pub enum Input<'a> {
+    Tick,
+    /// What another node has sent. Packets may be lost, delayed or reordered, but not duplicated.
+    Packet(&'a [u8]),
+    /// Packets to or from this node were lost, because its connection has broken or cannot be opened.
+    Broken {
+        peer: &'a str,
+    },
+    /// What gossip knows about a node. Until then, the store takes it to be alive.
+    Peer {
+        name: &'a str,
+        is_alive: bool,
+        rtt: Option<Duration>,
+    },
+    /// A ring that the Raft log has decided. An earlier one is ignored.
+    Ring(Arc<Ring>),
+    /// The end of the last [`Output::Persist`]. After an error, the same changes come again.
+    Persisted(Result<(), String>),
+    /// The driver chooses `id`.
+    Command {
+        id: u64,
+        command: Command,
+    },
+}
+
+#[derive(Debug)]
+pub enum Output {
+    Send {
+        to: Arc<str>,
+        packet: Vec<u8>,
+    },
+    /// Write all changes durably and atomically; `None` deletes. The next one follows only after
+    /// [`Input::Persisted`].
+    Persist(Vec<(Bytes, Option<Bytes>)>),
+    /// Each command gets one, within `Config::timeout`.
+    Reply {
+        id: u64,
+        result: Result<Reply, Error>,
+    },
+    /// This id is on the disk, so a layout may name it.
+    Opened(StoreId),
+    /// This node now follows this ring.
+    Adopted(Arc<Ring>),
+    /// Have the Raft log decide this ring, unless it has one of this epoch or a later one. Then pass
+    /// the log's ring to every node. The store proposes again as long as that has not happened.
+    Propose(Arc<Ring>),
+    Trouble(Trouble),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Gets [`Reply::Done`].
+    Key { key: Bytes, operation: Operation, level: Level },
+    /// Gets [`Reply::Page`] with about `limit` keys from this position on, all of one partition.
+    Scan { from: Position, limit: usize, level: Level },
+    /// Gets [`Reply::Count`].
+    Count,
+    /// Gets [`Reply::Survey`].
+    Survey,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Operation {
+    Get,
+    /// Replaces the value. It reads first only for [`Lifetime::Unchanged`].
+    Set {
+        value: Value,
+        lifetime: Lifetime,
+    },
+    /// Yields 1 if the key had a value.
+    Delete,
+    /// Yields 1 if the key has a value, but 0 if it was to stay and had no deadline. A deadline that
+    /// has passed deletes the key.
+    Expire(Lifetime),
+    Edit(Edit),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    Unlimited,
+    Unchanged,
+    For { ms: u64 },
+    Until { wall_ms: u64 },
+}
+
+/// How many owners a request needs. The default is a strict majority.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Level {
+    pub read: Option<usize>,
+    pub write: Option<usize>,
+    /// Other members stand in for silent owners, and one answer is enough if there are no more.
+    pub is_sloppy: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reply {
+    Done(Done),
+    /// `next` is [`Position::END`] after the last partition.
+    Page {
+        entries: Vec<(Bytes, Entry)>,
+        next: Position,
+    },
+    /// The keys, as one owner of each partition counts them. It includes expired keys until they
+    /// become tombstones.
+    Count(u64),
+    Survey(Survey),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Done {
+    /// What the operation has read; `None` also for a blind `Set` and for an `Edit`.
+    pub entry: Option<Entry>,
+    /// What the operation yields, or 0.
+    pub number: i64,
+    pub copies: Copies,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub value: Value,
+    pub deadline_ms: Option<u64>,
+    /// The time until the deadline, by the slowest clock among the nodes that were asked.
+    pub left_ms: Option<u64>,
+}
+
+/// Who has answered a read, or has a write on disk, when the reply is given.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    pub epoch: u64,
+    pub owners: usize,
+    /// Members that stood in for owners.
+    pub hints: usize,
+}
+
+/// Only after `Unknown` may something have changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "the store has no layout yet: start agents with --store, and run `tidings ring commit`"
+    )]
+    NoRing,
+    #[error("no quorum, and nothing was changed: {}", listed(.0))]
+    NoQuorum(Vec<Silent>),
+    #[error("no quorum, so the write may or may not take effect: {}", listed(.0))]
+    Unknown(Vec<Silent>),
+    #[error("this node coordinates too many requests; try again")]
+    Busy,
+    #[error("{0}")]
+    Invalid(String),
+    #[error(transparent)]
+    Edit(#[from] EditError),
+}
+
+/// A member that has not answered, and why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Silent {
+    pub name: Arc<str>,
+    pub why: Refusal,
+}
+
+/// Why a call to a member has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("does not answer")]
+    Silent,
+    #[error("has another store than the layout names, so its disk was wiped")]
+    Stranger,
+    #[error("is at another step of a change of the ring")]
+    Epoch,
+    #[error("has removed tombstones since the request began")]
+    Fenced,
+    #[error("cannot use its disk")]
+    Disk,
+    #[error("has too many writes waiting for its disk")]
+    Busy,
+    #[error("is still loading or repairing its data")]
+    Unready,
+    #[error("cannot accept the request")]
+    Invalid,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Survey {
+    pub ring: Arc<Ring>,
+    /// In the order of `Ring::members`.
+    pub members: Vec<(Member, Result<Report, Refusal>)>,
+}
+
+/// The state of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    pub epoch: u64,
+    /// False until it has read its disk once. The counts of records grow until then.
+    pub is_loaded: bool,
+    /// False until it has compared sums with the other owners after its start.
+    pub is_warm: bool,
+    /// Partitions that it still has to copy, for a move or after a loss.
+    pub to_copy: usize,
+    /// Records with a value, and without one, in the partitions that it owns.
+    pub keys: u64,
+    pub tombstones: u64,
+    /// Records that it holds for their owners: of sloppy writes, or of partitions that have moved.
+    pub strays: u64,
+    /// Keys that it remembers for members that have missed a write.
+    pub hints: usize,
+    /// Of keys and records, before compression.
+    pub bytes: u64,
+}
+
+/// Counters since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    pub requests: u64,
+    pub no_quorum: u64,
+    pub outcome_unknown: u64,
+    pub busy: u64,
+    pub second_rounds: u64,
+    pub read_repairs: u64,
+    pub hints_sent: u64,
+    /// Records that a comparison or a copy has changed here.
+    pub records_pulled: u64,
+    pub strays_delivered: u64,
+    pub tombstones_removed: u64,
+    pub malformed_packets: u64,
+}
+
+/// What an operator should know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// The disk has refused a read or a commit. Other owners serve the keys meanwhile.
+    Disk {
+        reason: String,
+    },
+    DiskRecovered,
+    /// The records of a slot on disk differ from what was written. Repair restores them.
+    Damaged {
+        slot: u16,
+    },
+    /// This node has missed a removal of tombstones, because it was no member then or its disk was
+    /// rolled back. It has discarded the older parts of so many records.
+    Outdated {
+        records: u64,
+    },
+    /// This node follows another ring than the one that it was given.
+    ForeignRing {
+        id: u64,
+    },
+}
+
+fn listed(members: &[Silent]) -> String {
+    let each: Vec<_> = members.iter().map(|it| format!("{} {}", it.name, it.why)).collect();
+    each.join("; ")
+}
+
+record!(Level { read, write, is_sloppy });
+record!(Copies { epoch, owners, hints });
+record!(Silent { name, why });
+record!(Report { epoch, is_loaded, is_warm, to_copy, keys, tombstones, strays, hints, bytes });
+variants!(Error {
+    1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),
+});
+variants!(Refusal {
+    1 Silent, 2 Stranger, 3 Epoch, 4 Fenced, 5 Disk, 6 Busy, 7 Unready, 8 Invalid,
+});

@@ -1,0 +1,38 @@
+//! The partitioned store: a ring of owners, quorums, hints, repair and the removal of tombstones.
+//!
+//! [`Store`] is a state machine. It has no clock, no sockets and no random source, and reads its
+//! disk only through [`Disk`]. `docs/internals/store.md` explains its rules. Each module uses only
+//! those above it:
+//!
+//! | module | contains |
+//! |---|---|
+//! | [`limits`], `config` | what is fixed, and what is chosen |
+//! | [`slot`] | where a key belongs |
+//! | [`ring`] | who owns each partition, and the steps of a change |
+//! | [`record`] | what is stored for a key, and how two copies merge |
+//! | [`io`] | inputs, outputs, commands and their results |
+//! | `message` | what nodes send to each other |
+//! | `shelf` | the records of this node: the disk, the writes that wait for it, and their sums |
+//! | `node` | the state of this node, its calls to others, and its answers to theirs |
+//! | `request` | reads and writes of clients |
+//! | `upkeep` | the work in the background: hints, repair, moves, and the removal of tombstones |
+//! | `store` | runs requests and upkeep as tasks |
+
+mod config;
+pub mod io;
+pub mod limits;
+mod message;
+mod node;
+pub mod record;
+mod request;
+pub mod ring;
+mod shelf;
+pub mod slot;
+mod store;
+mod upkeep;
+
+pub use config::{Config, Fault};
+pub use io::Disk;
+pub use message::sender_of;
+pub use store::Store;
+pub use tidings_consensus::codec::{Bytes, Wire};

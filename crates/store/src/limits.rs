@@ -1,0 +1,26 @@
+//! The fixed limits of the store.
+
+/// A longer key is refused.
+pub const KEY_BYTES_MAX: usize = 4096;
+/// A longer value is refused, and so is an addition that makes a set or a hash longer.
+pub const VALUE_BYTES_MAX: usize = tidings_proto::limits::VALUE_BYTES_MAX;
+/// Concurrent additions can take a record beyond [`VALUE_BYTES_MAX`]. Owners refuse to go past this.
+pub const RECORD_BYTES_MAX: usize = 4 << 20;
+/// No packet is longer, so a driver refuses longer ones.
+pub const PACKET_BYTES_MAX: usize = 8 << 20;
+/// The longest lifetime of a key: 1,000 years.
+pub const LIFETIME_MS_MAX: u64 = 1000 * 366 * 86_400_000;
+/// A layout with more members is refused.
+pub const MEMBERS_MAX: usize = 128;
+/// A layout with more owners for each partition is refused.
+pub const COPIES_MAX: usize = 7;
+
+/// Requests that one node coordinates at once. Further ones fail with `Error::Busy`.
+pub const REQUESTS_MAX: usize = 8192;
+/// Bytes of writes that wait for the disk. An owner refuses further writes until they are done.
+pub(crate) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
+/// Answers that wait for the disk. An owner refuses further calls that would have to wait.
+pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
+/// Bytes of the keys that a node remembers for one member that has missed writes. Beyond them, it
+/// asks that member to compare sums instead.
+pub(crate) const HINT_BYTES_MAX: usize = 4 << 20;

@@ -1,0 +1,224 @@
+//! What nodes send to each other. A packet is a version, the name of its sender, and messages.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tidings_consensus::codec::{Bytes, DecodeError, Decoded, Reader};
+use tidings_consensus::{record, variants};
+
+use crate::io::{Copies, Error, Level, Refusal, Report};
+use crate::record::{Edit, Encoded, Stamp};
+use crate::ring::{Ring, StoreId};
+use crate::slot::{Partition, Position};
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Call(Call),
+    /// `epoch` and `fence` are those of the node that answers.
+    Reply {
+        id: u64,
+        epoch: u64,
+        fence: Option<Fence>,
+        result: Outcome,
+    },
+    Ring(Arc<Ring>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) id: u64,
+    pub(crate) to: StoreId,
+    pub(crate) epoch: u64,
+    /// For a question about one partition: the caller's fence. Its `promised` is that of the moment
+    /// before the caller read or stamped what it sends.
+    pub(crate) scope: Option<(Partition, Fence)>,
+    pub(crate) question: Question,
+}
+
+/// How far the removal of tombstones has come in a partition, as times of timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fence {
+    /// This node stamps its writes later than this.
+    pub(crate) promised: u64,
+    /// All members have promised this, so tombstones up to it may be gone.
+    pub(crate) settled: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Question {
+    /// `known` is the digest of a record that the caller has.
+    Read {
+        key: Bytes,
+        known: Option<u128>,
+    },
+    Write {
+        key: Bytes,
+        record: Encoded,
+    },
+    /// A write that leaves no hint if it fails, because the caller keeps the record until it is taken.
+    Hand {
+        key: Bytes,
+        record: Encoded,
+    },
+    /// An edit that an owner has to coordinate.
+    Edit {
+        key: Bytes,
+        edit: Edit,
+        level: Level,
+    },
+    /// With `only`, just the records whose positions have these key hashes, which are sorted.
+    Scan {
+        span: Range<Position>,
+        limit: usize,
+        only: Option<Vec<u64>>,
+    },
+    /// The sum of all partitions that this member and the receiver own.
+    Total {
+        with: StoreId,
+    },
+    Partitions(Vec<Partition>),
+    Slots,
+    /// A page of the walk through the Merkle trees of a span.
+    Walk {
+        span: Range<Position>,
+        page: Bytes,
+    },
+    /// The caller has forgotten which writes the receiver has missed.
+    Compare,
+    Report,
+    Count,
+    /// The four rounds that remove tombstones; `upkeep/collect.rs` explains them.
+    Check {
+        pass: u64,
+        dead: Vec<(Bytes, u128)>,
+    },
+    Promise {
+        pass: u64,
+        time: u64,
+    },
+    Settle {
+        pass: u64,
+        time: u64,
+    },
+    Remove {
+        pass: u64,
+        dead: Vec<(Bytes, u128)>,
+    },
+}
+
+pub(crate) type Outcome = Result<Answer, Refusal>;
+
+#[derive(Debug)]
+pub(crate) enum Answer {
+    Done,
+    /// `record` is `None` also if it is the known one.
+    Record {
+        record: Option<Encoded>,
+        is_known: bool,
+        trust: Trust,
+        wall_ms: u64,
+    },
+    /// The write is durable. `newest` is the latest timestamp that the owner had before.
+    Held {
+        newest: Stamp,
+    },
+    Edited(Result<(i64, Copies), Error>),
+    /// All records of the span before `end`.
+    Page {
+        records: Vec<(Bytes, Encoded)>,
+        end: Position,
+        trust: Trust,
+        wall_ms: u64,
+    },
+    Sums {
+        sums: Vec<u128>,
+        trust: Trust,
+    },
+    Partitions(Vec<PartitionSum>),
+    /// `None` if the span has too many records for a walk.
+    Walked(Option<Bytes>),
+    Report(Report),
+    Counts(Vec<u64>),
+    /// Whether the member has each of the records, and takes it to be dead.
+    Checked {
+        promised: u64,
+        agreed: Vec<bool>,
+    },
+}
+
+/// Whether an owner has all writes that it has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    Whole,
+    /// Probably, but it has just started, and its disk may have been rolled back.
+    Warming,
+    Lacking,
+}
+
+#[derive(Debug)]
+pub(crate) struct PartitionSum {
+    pub(crate) sum: u128,
+    pub(crate) fence: Fence,
+    pub(crate) trust: Trust,
+}
+
+/// The name of the node that has sent a packet.
+pub fn sender_of(packet: &[u8]) -> Option<&str> {
+    open(packet).ok().map(|(sender, _)| sender)
+}
+
+pub(crate) fn begin(sender: &str) -> Vec<u8> {
+    let mut packet = Vec::with_capacity(1024);
+    packet.push(VERSION);
+    tidings_proto::wire::codec::put_bytes(&mut packet, sender.as_bytes());
+    packet
+}
+
+/// The sender of a packet, and its messages.
+pub(crate) fn open(packet: &[u8]) -> Decoded<(&str, Reader<'_>)> {
+    let mut from = Reader::new(packet);
+    if from.u8("a packet")? != VERSION {
+        return Err(DecodeError::Invalid("the version of a packet"));
+    }
+    Ok((from.text(NAME_BYTES_MAX, "a sender")?, from))
+}
+
+const VERSION: u8 = 1;
+const NAME_BYTES_MAX: usize = 1024;
+
+record!(Call { id, to, epoch, scope, question });
+record!(Fence { promised, settled });
+record!(PartitionSum { sum, fence, trust });
+variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result }, 3 Ring(ring) });
+variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });
+variants!(Question {
+    1 Read { key, known },
+    2 Write { key, record },
+    3 Edit { key, edit, level },
+    4 Scan { span, limit, only },
+    5 Total { with },
+    6 Partitions(all),
+    7 Slots,
+    8 Walk { span, page },
+    9 Compare,
+    10 Report,
+    11 Count,
+    12 Check { pass, dead },
+    13 Promise { pass, time },
+    14 Settle { pass, time },
+    15 Remove { pass, dead },
+    16 Hand { key, record },
+});
+variants!(Answer {
+    1 Done,
+    2 Record { record, is_known, trust, wall_ms },
+    3 Held { newest },
+    4 Edited(result),
+    5 Page { records, end, trust, wall_ms },
+    6 Sums { sums, trust },
+    7 Partitions(sums),
+    8 Walked(page),
+    9 Report(report),
+    10 Counts(counts),
+    11 Checked { promised, agreed },
+});

@@ -1,0 +1,228 @@
+//! Calls between nodes: their timeouts, the epochs and fences that they carry, and the wait for the
+//! disk before an answer. A call to this node takes the same way, without a packet.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tidings_consensus::codec::{Bytes, Decoded, Wire};
+use tidings_proto::Time;
+
+use super::Node;
+use super::tasks::Address;
+use crate::config::Fault;
+use crate::io::Refusal;
+use crate::limits::WAITING_ANSWERS_MAX;
+use crate::message::{self, Call, Fence, Message, Outcome, Question};
+use crate::ring::{Member, StoreId};
+use crate::slot::Partition;
+
+pub(crate) struct Ask<'a> {
+    pub(crate) to: &'a Member,
+    /// The epoch of the ring from which `to` was chosen.
+    pub(crate) epoch: u64,
+    pub(crate) scope: Option<Scope>,
+    pub(crate) question: Question,
+}
+
+/// A partition, and what this node had promised for it when a procedure began.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope {
+    pub(crate) partition: Partition,
+    pub(crate) promised: u64,
+}
+
+/// Who waits for the answer to a call.
+pub(crate) struct Caller {
+    /// `None` for this node.
+    peer: Option<Arc<str>>,
+    id: u64,
+    partition: Option<Partition>,
+}
+
+/// The calls from the oldest open one on. All have the same timeout, so they expire in order.
+pub(super) struct Calls {
+    first_id: u64,
+    open: VecDeque<Option<Open>>,
+}
+
+struct Open {
+    address: Address,
+    peer: Arc<str>,
+    deadline: Time,
+    scope: Option<Scope>,
+    /// What to remember if the call fails.
+    hint: Option<(StoreId, Bytes)>,
+}
+
+/// Answers, each with the number of the commit for which it waits.
+pub(super) type Waiting = Vec<(u64, Caller, Outcome)>;
+
+impl Calls {
+    /// Ids begin at random, so that the answers to an earlier process match no call.
+    pub(super) fn new(first_id: u64) -> Calls {
+        Calls { first_id, open: VecDeque::new() }
+    }
+
+    pub(super) fn next_deadline(&self) -> Time {
+        self.open.front().and_then(Option::as_ref).map_or(Time::NEVER, |open| open.deadline)
+    }
+
+    fn close(&mut self, id: u64, peer: &str) -> Option<Open> {
+        let place = usize::try_from(id.checked_sub(self.first_id)?).ok()?;
+        let open = self.open.get_mut(place)?.take_if(|open| &*open.peer == peer)?;
+        while self.open.pop_front_if(|open| open.is_none()).is_some() {
+            self.first_id += 1;
+        }
+        Some(open)
+    }
+}
+
+impl Node {
+    pub(super) fn call(&mut self, address: Address, Ask { to, epoch, scope, question }: Ask<'_>) {
+        let hint = match (&question, scope) {
+            (Question::Write { key, .. }, Some(Scope { partition, .. })) => {
+                let is_wanted = self.config.hints && self.owns(to.id, partition);
+                is_wanted.then(|| (to.id, key.clone()))
+            }
+            _ => None,
+        };
+        let (id, deadline) = (self.calls.first_id + self.calls.open.len() as u64, self.now.mono);
+        let (peer, deadline) = (Arc::clone(&to.name), deadline + self.config.timeout);
+        self.calls.open.push_back(Some(Open { address, peer, deadline, scope, hint }));
+        let scope = scope.map(|Scope { partition, promised }| {
+            (partition, Fence { promised, ..self.fence(partition) })
+        });
+        let call = Call { id, to: to.id, epoch, scope, question };
+        if to.name == *self.peers.name() {
+            self.serve(None, call);
+        } else {
+            self.peers.send(&to.name, &Message::Call(call));
+        }
+    }
+
+    fn owns(&self, id: StoreId, partition: Partition) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.owns(id, partition))
+    }
+
+    pub(crate) fn receive(&mut self, packet: &[u8]) -> Decoded<()> {
+        let (sender, mut messages) = message::open(packet)?;
+        let sender: Arc<str> = sender.into();
+        self.peers.note_heard(&sender);
+        while !messages.is_empty() {
+            match Message::read(&mut messages)? {
+                Message::Call(call) => self.serve(Some(Arc::clone(&sender)), call),
+                Message::Ring(ring) => self.adopt(ring),
+                Message::Reply { id, epoch, fence, result } => {
+                    if !matches!(result, Err(Refusal::Stranger)) {
+                        self.inform(&sender, epoch);
+                    }
+                    self.close(id, &sender, fence, result);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn run_timers(&mut self) {
+        while let Some(Some(open)) = self.calls.open.front()
+            && open.deadline <= self.now.mono
+        {
+            let peer = Arc::clone(&open.peer);
+            self.peers.note_silent(&peer, self.now.mono);
+            self.close(self.calls.first_id, &peer, None, Err(Refusal::Silent));
+        }
+        self.tasks.run_timers(self.now.mono);
+    }
+
+    pub(crate) fn lose_calls_to(&mut self, peer: &str) {
+        self.peers.note_silent(peer, self.now.mono);
+        let ids = self.calls.first_id..self.calls.first_id + self.calls.open.len() as u64;
+        ids.for_each(|id| self.close(id, peer, None, Err(Refusal::Silent)));
+    }
+
+    fn close(&mut self, id: u64, peer: &str, fence: Option<Fence>, mut outcome: Outcome) {
+        let Some(open) = self.calls.close(id, peer) else { return };
+        if let Some((scope, theirs)) = open.scope.zip(fence) {
+            self.observe(scope.partition, theirs);
+            let promised = scope.promised.min(theirs.promised);
+            if outcome.is_ok() && self.is_fenced(Scope { promised, ..scope }) {
+                outcome = Err(Refusal::Fenced);
+            }
+        }
+        if let (Some((owner, key)), Err(refusal)) = (open.hint, &outcome)
+            && !matches!(refusal, Refusal::Stranger | Refusal::Invalid)
+        {
+            self.hints.note(owner, key);
+        }
+        self.tasks.deliver(open.address, outcome);
+    }
+
+    /// Sends the ring to a node that has named an earlier epoch.
+    fn inform(&mut self, peer: &Arc<str>, epoch: u64) {
+        if let Some(ring) = self.ring.as_ref().filter(|ring| ring.epoch > epoch)
+            && self.peers.needs_ring(peer, ring.epoch, self.now.mono)
+        {
+            self.peers.send(peer, &Message::Ring(Arc::clone(ring)));
+        }
+    }
+
+    fn serve(&mut self, peer: Option<Arc<str>>, Call { id, to, epoch, scope, question }: Call) {
+        let mut caller = Caller { peer, id, partition: None };
+        if to != self.id {
+            return self.reply(caller, Err(Refusal::Stranger));
+        }
+        caller.peer.iter().for_each(|peer| self.inform(peer, epoch));
+        let is_excused = matches!(question, Question::Report)
+            || epoch < self.epoch() && self.config.has(Fault::ServesOldEpochs);
+        if epoch != self.epoch() && !is_excused {
+            return self.reply(caller, Err(Refusal::Epoch));
+        }
+        let scope = scope.map(|(partition, fence)| {
+            self.observe(partition, fence);
+            Scope { partition, promised: fence.promised }
+        });
+        caller.partition = scope.map(|scope| scope.partition);
+        if let Question::Edit { key, edit, level } = question {
+            return match scope.ok_or(Refusal::Invalid).and_then(|it| self.admit_write(it)) {
+                // Its outcome must reach the caller, whatever the fence is by then.
+                Ok(()) => {
+                    self.forwarded.push((Caller { partition: None, ..caller }, key, edit, level))
+                }
+                Err(refusal) => self.reply(caller, Err(refusal)),
+            };
+        }
+        match self.answer(scope, question) {
+            Err(refusal) => self.reply(caller, Err(refusal)),
+            Ok((answer, commit)) => self.reply_after(commit, caller, Ok(answer)),
+        }
+    }
+
+    fn reply_after(&mut self, commit: u64, caller: Caller, outcome: Outcome) {
+        if self.shelf.journal.is_done(commit) || self.config.has(Fault::AnswersEarly) {
+            self.reply(caller, outcome);
+        } else if self.has_disk_failed() {
+            self.reply(caller, Err(Refusal::Disk));
+        } else if self.waiting.len() >= WAITING_ANSWERS_MAX {
+            self.reply(caller, Err(Refusal::Busy));
+        } else {
+            self.waiting.push((commit, caller, outcome));
+        }
+    }
+
+    pub(super) fn send_waiting(&mut self) {
+        for (commit, caller, outcome) in std::mem::take(&mut self.waiting) {
+            self.reply_after(commit, caller, outcome);
+        }
+    }
+
+    pub(crate) fn reply(&mut self, Caller { peer, id, partition }: Caller, result: Outcome) {
+        let fence = partition.map(|partition| self.fence(partition));
+        match peer {
+            Some(peer) => {
+                let epoch = self.epoch();
+                self.peers.send(&peer, &Message::Reply { id, epoch, fence, result });
+            }
+            None => self.close(id, &Arc::clone(self.peers.name()), fence, result),
+        }
+    }
+}

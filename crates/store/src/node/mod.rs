@@ -1,0 +1,226 @@
+//! The state of this node, which its tasks share.
+
+mod answering;
+mod calls;
+mod collecting;
+mod hints;
+mod peers;
+mod standing;
+mod tasks;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_consensus::codec::Bytes;
+use tidings_proto::base::rng::Rng;
+use tidings_proto::{Now, Time};
+
+pub(crate) use self::calls::{Ask, Caller, Scope};
+use self::calls::{Calls, Waiting};
+use self::hints::Hints;
+use self::peers::Peers;
+pub(crate) use self::standing::Standing;
+use self::tasks::Tasks;
+pub(crate) use self::tasks::{Shared, Task, TaskId};
+use crate::config::Config;
+use crate::io::{Disk, Level, Output, Refusal, Stats, Trouble};
+use crate::record::{Edit, Stamp};
+use crate::ring::{Ring, Step, StoreId};
+use crate::shelf::{Note, Shelf};
+use crate::slot::Partition;
+
+pub(crate) struct Node {
+    pub(crate) config: Config,
+    pub(crate) id: StoreId,
+    pub(crate) now: Now,
+    pub(crate) rng: Rng,
+    pub(crate) ring: Option<Arc<Ring>>,
+    pub(crate) shelf: Shelf,
+    pub(crate) peers: Peers,
+    pub(crate) hints: Hints,
+    pub(crate) tasks: Tasks,
+    pub(crate) stats: Stats,
+    pub(crate) outputs: Vec<Output>,
+    /// The partitions that this node has to copy in the present epoch.
+    pub(crate) to_copy: BTreeSet<Partition>,
+    /// Whether it has compared sums with the other owners since its start.
+    pub(crate) is_warm: bool,
+    /// Whether another node has asked for a comparison.
+    pub(crate) should_compare: bool,
+    /// Edits that other nodes have sent, and that have no task yet.
+    pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
+    standings: Vec<Standing>,
+    calls: Calls,
+    waiting: Waiting,
+    /// After a failed commit: when to try again.
+    retry_commit: Option<Time>,
+    last_stamp: u64,
+    is_announced: bool,
+    /// When the disk was last reported for a failed read.
+    read_trouble: Option<Time>,
+}
+
+/// The version of what the store keeps on its disk.
+const FORMAT: u64 = 1;
+const COMMIT_RETRY: Duration = Duration::from_secs(1);
+const TROUBLE_PAUSE: Duration = Duration::from_secs(10);
+
+impl Node {
+    pub(crate) fn open(
+        config: Config,
+        name: &str,
+        mut rng: Rng,
+        disk: Option<Box<dyn Disk>>,
+        now: Now,
+    ) -> io::Result<Node> {
+        let mut shelf = Shelf::new(disk);
+        let id = identity(&mut shelf, &mut rng)?;
+        let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
+        let mut node = Node {
+            config,
+            id,
+            now,
+            ring: None,
+            shelf,
+            peers: Peers::new(name),
+            hints: Hints::default(),
+            tasks: Tasks::default(),
+            stats: Stats::default(),
+            outputs: Vec::new(),
+            to_copy: BTreeSet::new(),
+            is_warm: false,
+            should_compare: false,
+            forwarded: Vec::new(),
+            standings,
+            calls: Calls::new(rng.u64() >> 16),
+            waiting: Waiting::default(),
+            retry_commit: None,
+            last_stamp: 0,
+            is_announced: false,
+            read_trouble: None,
+            rng,
+        };
+        ring.into_iter().for_each(|ring| node.follow(ring));
+        Ok(node)
+    }
+
+    /// Follows a later ring. No answer under it leaves before it is on the disk.
+    pub(crate) fn adopt(&mut self, ring: Arc<Ring>) {
+        match &self.ring {
+            Some(own) if own.id != ring.id => self.report(Trouble::ForeignRing { id: ring.id }),
+            Some(own) if own.epoch >= ring.epoch => {}
+            _ => {
+                self.shelf.set_note(Note::Ring, &ring);
+                self.follow(ring);
+            }
+        }
+    }
+
+    fn follow(&mut self, ring: Arc<Ring>) {
+        // Owners that stay copy too, so that a change of the number of copies needs no other rule.
+        let copies = |&partition: &Partition| {
+            ring.step() == Some(Step::Copying)
+                && ring.layout.owns(self.id, partition)
+                && ring.moves(partition)
+        };
+        self.to_copy = Partition::all().filter(copies).collect();
+        for (partition, standing) in Partition::all().zip(&mut self.standings) {
+            standing.is_owned = ring.owns(self.id, partition);
+        }
+        self.hints.keep(|id| ring.members().any(|member| member.id == id));
+        self.outputs.push(Output::Adopted(Arc::clone(&ring)));
+        self.ring = Some(ring);
+        self.tasks.rouse();
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.ring.as_ref().map_or(0, |ring| ring.epoch)
+    }
+
+    pub(crate) fn is_member(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.members().any(|member| member.id == self.id))
+    }
+
+    /// A timestamp above `time`. It does not move this node's clock, so a wrong clock elsewhere
+    /// affects only the keys that were written there.
+    pub(crate) fn stamp_above(&mut self, time: u64) -> Stamp {
+        let wall = tidings_proto::base::clocks::Hlc::new(self.now.wall_ms, 0).0;
+        let was_set_back = self.last_stamp.saturating_sub(wall) >> 16 > 1000;
+        self.last_stamp = if was_set_back { wall } else { wall.max(self.last_stamp + 1) };
+        Stamp { time: self.last_stamp.max(time.saturating_add(1)), tie: self.rng.u64() }
+    }
+
+    pub(crate) fn report(&mut self, trouble: Trouble) {
+        self.outputs.push(Output::Trouble(trouble));
+    }
+
+    /// Uses the shelf, and reports it if the disk cannot be read.
+    pub(crate) fn with_shelf<T>(
+        &mut self,
+        action: impl FnOnce(&mut Shelf) -> io::Result<T>,
+    ) -> Result<T, Refusal> {
+        action(&mut self.shelf).map_err(|error| {
+            let is_new = self.read_trouble.is_none_or(|at| self.now.mono >= at + TROUBLE_PAUSE);
+            if is_new && !self.has_disk_failed() {
+                self.read_trouble = Some(self.now.mono);
+                self.report(Trouble::Disk { reason: error.to_string() });
+            }
+            Refusal::Disk
+        })
+    }
+
+    pub(crate) fn has_disk_failed(&self) -> bool {
+        self.retry_commit.is_some()
+    }
+
+    pub(crate) fn end_commit(&mut self, result: Result<(), String>) {
+        self.shelf.journal.end_commit(result.is_ok());
+        let retry = result.is_err().then_some(self.now.mono + COMMIT_RETRY);
+        match (std::mem::replace(&mut self.retry_commit, retry), result) {
+            (None, Err(reason)) => self.report(Trouble::Disk { reason }),
+            (Some(_), Ok(())) => self.report(Trouble::DiskRecovered),
+            _ => {}
+        }
+        self.send_waiting();
+    }
+
+    /// Moves the packets and the commit of this turn to `outputs`.
+    pub(crate) fn end_turn(&mut self) {
+        self.peers.drain(&mut self.outputs);
+        if self.retry_commit.is_none_or(|at| at <= self.now.mono) {
+            self.retry_commit = self.retry_commit.map(|_| Time::NEVER);
+            self.outputs.extend(self.shelf.journal.begin_commit().map(Output::Persist));
+        }
+        let is_durable =
+            || self.shelf.journal.has_disk() && self.shelf.commit_of_note(Note::Id) == 0;
+        if !self.is_announced && is_durable() {
+            self.is_announced = true;
+            self.outputs.push(Output::Opened(self.id));
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Time {
+        let commit = self.retry_commit.unwrap_or(Time::NEVER);
+        self.tasks.next_deadline().min(self.calls.next_deadline()).min(commit)
+    }
+}
+
+/// The id on the disk; a new one if the disk is empty.
+fn identity(shelf: &mut Shelf, rng: &mut Rng) -> io::Result<StoreId> {
+    let refused = |text| Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    match (shelf.note::<u64>(Note::Format)?, shelf.note(Note::Id)?) {
+        (Some(FORMAT), Some(id)) => Ok(id),
+        (None, None) => {
+            let id = StoreId(rng.u64());
+            shelf.set_note(Note::Format, &FORMAT);
+            shelf.set_note(Note::Id, &id);
+            Ok(id)
+        }
+        (Some(FORMAT) | None, _) => refused("the store has lost its format or its id".to_owned()),
+        (Some(format), _) => {
+            refused(format!("the store has format {format}: expected {FORMAT}, or a later release"))
+        }
+    }
+}

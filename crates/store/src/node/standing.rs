@@ -1,0 +1,166 @@
+//! What this node knows about its copy of each partition, and the rules for writing to it.
+
+use std::io;
+
+use tidings_consensus::record;
+use tidings_proto::base::rng::Rng;
+
+use super::{Node, Scope};
+use crate::config::Fault;
+use crate::io::Refusal;
+use crate::limits::{RECORD_BYTES_MAX, UNWRITTEN_BYTES_MAX};
+use crate::message::{Fence, Trust};
+use crate::record::Encoded;
+use crate::shelf::{Note, Shelf};
+use crate::slot::Partition;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Standing {
+    pub(crate) stored: Stored,
+    pub(crate) is_owned: bool,
+    /// Changes whenever this node loses records of the partition. See `Writer`.
+    pub(crate) secret: u64,
+    /// The removal of tombstones in which this process takes part.
+    pub(super) pass: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub(crate) fence: Fence,
+    /// The node has lost acknowledged writes, so it has to copy them before it counts for reads.
+    pub(crate) is_lacking: bool,
+    /// It has records whose tombstones may be gone elsewhere. Nothing is read or written until
+    /// those are discarded.
+    pub(crate) is_outdated: bool,
+}
+
+record!(Stored { fence, is_lacking, is_outdated });
+
+impl Standing {
+    pub(super) fn load(shelf: &mut Shelf, rng: &mut Rng) -> io::Result<Vec<Standing>> {
+        let first = Standing { secret: rng.u64(), ..Standing::default() };
+        let mut all: Vec<_> = Partition::all().map(|_| first).collect();
+        for (partition, stored) in shelf.standings()? {
+            all[partition.index()].stored = stored;
+        }
+        Ok(all)
+    }
+}
+
+impl Node {
+    pub(crate) fn standing(&self, partition: Partition) -> &Standing {
+        &self.standings[partition.index()]
+    }
+
+    pub(crate) fn fence(&self, partition: Partition) -> Fence {
+        self.standing(partition).stored.fence
+    }
+
+    /// Take it before reading or stamping what a call will carry.
+    pub(crate) fn scope(&self, partition: Partition) -> Scope {
+        Scope { partition, promised: self.fence(partition).promised }
+    }
+
+    /// Whether tombstones may have been removed since the scope was taken.
+    pub(crate) fn is_fenced(&self, scope: Scope) -> bool {
+        scope.promised < self.fence(scope.partition).settled && !self.config.has(Fault::NoFence)
+    }
+
+    pub(crate) fn trust(&self, partition: Partition) -> Trust {
+        let standing = self.standing(partition);
+        match standing.is_owned {
+            true if standing.stored.is_lacking => Trust::Lacking,
+            true if !self.is_warm => Trust::Warming,
+            _ => Trust::Whole,
+        }
+    }
+
+    pub(crate) fn change(&mut self, partition: Partition, change: impl FnOnce(&mut Stored)) {
+        let stored = &mut self.standings[partition.index()].stored;
+        let before = *stored;
+        change(stored);
+        if *stored != before {
+            self.shelf.set_note(Note::Standing(partition), stored);
+        }
+    }
+
+    /// Learns from the fence of another node.
+    pub(crate) fn observe(&mut self, partition: Partition, theirs: Fence) {
+        let own = self.fence(partition);
+        if theirs.promised <= own.promised && theirs.settled <= own.settled {
+            return;
+        }
+        // Every member has promised what is settled, unless it came later or its disk went back.
+        let has_missed = theirs.settled > own.promised && !self.config.has(Fault::KeepsOutdated);
+        let is_empty = self.with_shelf(|shelf| shelf.is_empty(partition)) == Ok(true);
+        // A new owner gets its records from nodes that have made the promise, and makes it too.
+        let promised = if is_empty && self.is_member() { theirs.promised } else { 0 };
+        self.change(partition, |stored| {
+            stored.fence.promised = own.promised.max(promised).max(theirs.settled);
+            stored.fence.settled = own.settled.max(theirs.settled);
+            stored.is_lacking |= has_missed;
+            stored.is_outdated |= has_missed && !is_empty;
+        });
+        if has_missed {
+            self.note_loss(partition);
+            self.tasks.rouse();
+        }
+    }
+
+    /// Fails if this node may not use its records of the partition for this scope.
+    pub(crate) fn admit(&self, scope: Scope) -> Result<(), Refusal> {
+        if self.is_fenced(scope) {
+            Err(Refusal::Fenced)
+        } else if self.standing(scope.partition).stored.is_outdated {
+            Err(Refusal::Unready)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn admit_write(&self, scope: Scope) -> Result<(), Refusal> {
+        self.admit(scope)?;
+        if self.has_disk_failed() || !self.shelf.journal.has_disk() {
+            Err(Refusal::Disk)
+        } else if self.shelf.journal.unwritten_bytes() > UNWRITTEN_BYTES_MAX {
+            Err(Refusal::Busy)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Merges a record into this node's copy. Returns the copy as it was, and whether it has changed.
+    pub(crate) fn hold(
+        &mut self,
+        scope: Scope,
+        key: &[u8],
+        record: &Encoded,
+    ) -> Result<(Option<Encoded>, bool), Refusal> {
+        self.admit_write(scope)?;
+        let old = self.with_shelf(|shelf| shelf.get(key))?;
+        let new = old.as_ref().map_or_else(|| record.clone(), |old| old.joined(record));
+        if new.bytes().len() > RECORD_BYTES_MAX || Partition::of(key) != scope.partition {
+            return Err(Refusal::Invalid);
+        }
+        let has_changed = old.as_ref() != Some(&new);
+        if has_changed {
+            self.with_shelf(|shelf| shelf.set(key, Some(new)))?;
+        }
+        let standing = &mut self.standings[scope.partition.index()];
+        if !standing.is_owned {
+            standing.pass = None; // the record may be older than a tombstone of that pass
+        }
+        Ok((old, has_changed))
+    }
+
+    /// Replaces a record by less than it has.
+    pub(crate) fn reduce(&mut self, key: &[u8], rest: Option<Encoded>) -> Result<(), Refusal> {
+        self.note_loss(Partition::of(key));
+        self.with_shelf(|shelf| shelf.set(key, rest))
+    }
+
+    fn note_loss(&mut self, partition: Partition) {
+        let standing = &mut self.standings[partition.index()];
+        (standing.secret, standing.pass) = (self.rng.u64(), None);
+    }
+}

@@ -1,0 +1,139 @@
+//! What is stored for a key, and how two copies of it merge.
+//!
+//! `SET`, `DEL` and expiry start a *generation*, and the latest generation wins. Counters, sets and
+//! hashes merge. Each of their writers has a time of birth, and a generation removes what writers
+//! that were born before it have written. A change of the deadline has a timestamp of its own.
+//!
+//! So a tombstone has no effect on anything that is stamped after it, and owners can remove it at
+//! different moments.
+
+mod codec;
+mod merging;
+mod value;
+
+use tidings_consensus::codec::Bytes;
+
+pub use self::codec::Encoded;
+use self::merging::Merging;
+pub(crate) use self::merging::Writer;
+pub use self::value::{Edit, EditError, Value, integer};
+
+/// The time of a write, and a random number that orders writes of the same time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stamp {
+    /// 48 bits of milliseconds since 1970, and 16 bits of counter.
+    pub time: u64,
+    pub tie: u64,
+}
+
+/// The default is the record of a key that was never written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Record {
+    generation: Stamp,
+    /// `None` after a delete, and if the key has only values that merge.
+    plain: Option<Plain>,
+    lease: Option<Lease>,
+    merging: Option<Box<Merging>>,
+}
+
+/// What `SET` has written.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Plain {
+    bytes: Bytes,
+    deadline_ms: Option<u64>,
+}
+
+/// The last change of the deadline. It never stamps the value, so it revives no older one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Lease {
+    stamp: Stamp,
+    deadline_ms: Option<u64>,
+}
+
+impl Record {
+    pub(crate) fn tombstone(generation: Stamp) -> Record {
+        Record { generation, ..Record::default() }
+    }
+
+    /// A new generation with this value.
+    pub(crate) fn holding(generation: Stamp, value: &Value, deadline_ms: Option<u64>) -> Record {
+        let mut record = Record::tombstone(generation);
+        let birth = Stamp { time: generation.time.saturating_add(1), ..generation };
+        match value {
+            Value::Bytes(bytes) => record.plain = Some(Plain { bytes: bytes.clone(), deadline_ms }),
+            collection => {
+                record.merging = Some(Box::new(Merging::holding(birth, collection)));
+                record.lease = deadline_ms.map(|_| Lease { stamp: birth, deadline_ms });
+            }
+        }
+        record
+    }
+
+    /// Merges another copy. The order of merges does not matter, and neither do repetitions.
+    pub fn join(&mut self, other: &Record) {
+        if other.generation > self.generation {
+            (self.generation, self.plain) = (other.generation, other.plain.clone());
+        } else if other.generation == self.generation && other.plain < self.plain {
+            self.plain = other.plain.clone(); // it has expired there
+        }
+        self.lease = self.lease.max(other.lease);
+        if let Some(theirs) = &other.merging {
+            self.merging.get_or_insert_default().join(theirs);
+        }
+        self.forget_upto(self.generation);
+    }
+
+    /// The latest of its timestamps. A generation above it replaces the whole record.
+    pub fn newest(&self) -> Stamp {
+        let birth = self.merging.as_ref().and_then(|merging| merging.last_birth());
+        self.generation.max(self.lease.map(|lease| lease.stamp).max(birth).unwrap_or_default())
+    }
+
+    pub fn deadline_ms(&self) -> Option<u64> {
+        match self.lease {
+            Some(lease) => lease.deadline_ms,
+            None => self.plain.as_ref()?.deadline_ms,
+        }
+    }
+
+    pub(crate) fn set_deadline(&mut self, stamp: Stamp, deadline_ms: Option<u64>) {
+        self.lease = Some(Lease { stamp, deadline_ms });
+    }
+
+    pub fn has_expired(&self, wall_ms: u64) -> bool {
+        self.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= wall_ms)
+    }
+
+    /// Whether it has a value, which may have expired.
+    pub fn has_value(&self) -> bool {
+        self.plain.is_some() || self.merging.as_ref().is_some_and(|merging| !merging.is_empty())
+    }
+
+    /// Whether it only records that something is gone.
+    pub fn is_tombstone(&self) -> bool {
+        !self.has_value() && self.deadline_ms().is_none()
+    }
+
+    /// The tombstone that ends an expired record. It is the same on every node.
+    pub(crate) fn buried(&self) -> Record {
+        Record::tombstone(self.newest())
+    }
+
+    /// Only the parts that are stamped after `time`; `None` if there are none.
+    pub(crate) fn after(&self, time: u64) -> Option<Record> {
+        let mut rest = self.clone();
+        if rest.generation.time <= time {
+            (rest.generation, rest.plain) = (Stamp::default(), None);
+        }
+        rest.forget_upto(Stamp { time, tie: u64::MAX });
+        (rest != Record::default()).then_some(rest)
+    }
+
+    fn forget_upto(&mut self, stamp: Stamp) {
+        self.lease = self.lease.filter(|lease| lease.stamp > stamp);
+        self.merging = self.merging.take().and_then(|merging| merging.born_after(stamp));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! The requests of clients. Any node coordinates them; only edits need an owner.
+
+mod edit;
+mod plain;
+mod quorum;
+mod rounds;
+mod scan;
+
+use std::sync::Arc;
+
+use tidings_consensus::codec::Bytes;
+use tidings_proto::Time;
+
+pub(crate) use self::edit::serve_edit;
+pub(crate) use self::scan::scan;
+use crate::io::{Done, Error, Level, Lifetime, Operation, Silent};
+use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, VALUE_BYTES_MAX};
+use crate::node::{Scope, Task};
+use crate::record::Value;
+use crate::ring::Ring;
+use crate::slot::Partition;
+
+struct Request<'a> {
+    task: &'a Task,
+    scope: Scope,
+    level: Level,
+    deadline: Time,
+    /// Whether an owner may have the write.
+    has_written: bool,
+}
+
+/// Why an attempt has ended.
+enum Stop {
+    /// Tombstones were removed meanwhile, so what the attempt has read or stamped is void.
+    Fenced,
+    Silent(Vec<Silent>),
+    Failed(Error),
+}
+
+pub(crate) async fn run(
+    task: &Task,
+    key: Bytes,
+    operation: Operation,
+    level: Level,
+) -> Result<Done, Error> {
+    check(&key, &operation, task.node().now.wall_ms)?;
+    let mut request = Request::new(task, Partition::of(&key), level)?;
+    if let Operation::Edit(edit) = &operation {
+        return request.edit(&key, edit, true).await;
+    }
+    // What the first attempt has found: a later one may read what that has written.
+    let mut found = None;
+    loop {
+        let attempt = match &operation {
+            Operation::Set { value, lifetime } => request.set(&key, value, *lifetime).await,
+            Operation::Delete => {
+                request.expire(&key, Lifetime::Until { wall_ms: 0 }, &mut found).await
+            }
+            Operation::Expire(lifetime) => request.expire(&key, *lifetime, &mut found).await,
+            _ => request.get(&key).await,
+        };
+        if let Some(done) = request.conclude(attempt)? {
+            return Ok(done);
+        }
+    }
+}
+
+impl<'a> Request<'a> {
+    fn new(task: &'a Task, partition: Partition, level: Level) -> Result<Request<'a>, Error> {
+        let node = task.node();
+        let copies = node.ring.as_ref().ok_or(Error::NoRing)?.read_layout().copies();
+        for (name, asked) in [("r", level.read), ("w", level.write)] {
+            if let Some(asked) = asked.filter(|asked| !(1..=copies).contains(asked)) {
+                let expected = format!("expected 1 to {copies}, the number of copies");
+                return Err(Error::Invalid(format!("{name} = {asked}: {expected}")));
+            }
+        }
+        let deadline = node.now.mono + node.config.timeout;
+        Ok(Request { task, scope: node.scope(partition), level, deadline, has_written: false })
+    }
+
+    fn ring(&self) -> Arc<Ring> {
+        self.task.node().ring.clone().expect("a request begins only with a ring")
+    }
+
+    /// `None` if the request needs another attempt.
+    fn conclude<T>(&mut self, attempt: Result<T, Stop>) -> Result<Option<T>, Error> {
+        match attempt {
+            Ok(done) => Ok(Some(done)),
+            Err(Stop::Fenced) => {
+                self.scope = self.task.node().scope(self.scope.partition);
+                Ok(None)
+            }
+            Err(Stop::Silent(silent)) if self.has_written => Err(Error::Unknown(silent)),
+            Err(Stop::Silent(silent)) => Err(Error::NoQuorum(silent)),
+            Err(Stop::Failed(error)) => Err(error),
+        }
+    }
+}
+
+fn check(key: &[u8], operation: &Operation, wall_ms: u64) -> Result<(), Error> {
+    let (bytes, lifetime) = match operation {
+        Operation::Get | Operation::Delete => (0, Lifetime::Unlimited),
+        Operation::Set { value, lifetime } => (value.bytes(), *lifetime),
+        Operation::Expire(lifetime) => (0, *lifetime),
+        Operation::Edit(edit) => (edit.bytes(), Lifetime::Unlimited),
+    };
+    let ms = match lifetime {
+        Lifetime::For { ms } => ms,
+        Lifetime::Until { wall_ms: deadline_ms } => deadline_ms.saturating_sub(wall_ms),
+        Lifetime::Unlimited | Lifetime::Unchanged => 0,
+    };
+    let is_empty = |value: &Value| value.bytes() == 0 && !matches!(value, Value::Bytes(_));
+    let text = if key.len() > KEY_BYTES_MAX {
+        format!("a key of {} bytes: expected at most {KEY_BYTES_MAX}", key.len())
+    } else if bytes > VALUE_BYTES_MAX {
+        format!("a value of {bytes} bytes: expected at most {VALUE_BYTES_MAX}")
+    } else if ms > LIFETIME_MS_MAX {
+        format!("a lifetime of {ms} ms: expected at most 1,000 years")
+    } else if matches!(operation, Operation::Set { value, .. } if is_empty(value)) {
+        "an empty set or hash: expected at least one element".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Error::Invalid(text))
+}

@@ -1,0 +1,118 @@
+//! Reading a key, replacing its value, deleting it and changing its deadline.
+
+use tidings_consensus::codec::Bytes;
+
+use super::{Request, Stop};
+use crate::config::Fault;
+use crate::io::{Copies, Done, Lifetime};
+use crate::record::{Encoded, Record, Stamp, Value};
+
+impl Request<'_> {
+    pub(super) async fn get(&self, key: &Bytes) -> Result<Done, Stop> {
+        let reading = self.read(key).await?;
+        let repairs = !reading.is_unanimous() && self.task.node().config.read_repair;
+        if let Some(record) = reading.record.as_ref().filter(|_| repairs) {
+            self.task.node().stats.read_repairs += 1;
+            // The answer is right without it; only a later read could then show an earlier write.
+            let deadline = self.deadline.min(self.task.now() + self.patience());
+            let repair = Request { deadline, ..*self };
+            let _ = repair.write(key, record).await;
+        }
+        Ok(Done { entry: reading.entry(), number: 0, copies: reading.copies })
+    }
+
+    pub(super) async fn set(
+        &mut self,
+        key: &Bytes,
+        value: &Value,
+        lifetime: Lifetime,
+    ) -> Result<Done, Stop> {
+        let (entry, above) = if lifetime == Lifetime::Unchanged {
+            let reading = self.read(key).await?;
+            (reading.entry(), reading.newest_time())
+        } else {
+            (None, self.own_time(key))
+        };
+        let kept = entry.as_ref().and_then(|entry| entry.deadline_ms);
+        let deadline_ms = deadline_of(lifetime, self.task.node().now.wall_ms).or(kept);
+        let copies =
+            self.replace(key, above, |stamp| Record::holding(stamp, value, deadline_ms)).await?;
+        Ok(Done { entry, number: 0, copies })
+    }
+
+    /// Changes the deadline, or deletes the key if that has passed. `found` keeps the result of an
+    /// attempt that may have written.
+    pub(super) async fn expire(
+        &mut self,
+        key: &Bytes,
+        lifetime: Lifetime,
+        found: &mut Option<Done>,
+    ) -> Result<Done, Stop> {
+        let reading = self.read(key).await?;
+        let (entry, deadline_ms) = (reading.entry(), deadline_of(lifetime, reading.wall_ms));
+        let changes = lifetime != Lifetime::Unchanged
+            && entry.as_ref().is_some_and(|entry| entry.deadline_ms.or(deadline_ms).is_some());
+        let done =
+            found.get_or_insert(Done { entry, number: changes.into(), copies: reading.copies });
+        let deletes = deadline_ms.is_some_and(|deadline_ms| deadline_ms <= reading.wall_ms);
+        // Only a strict majority proves that there is nothing to delete.
+        let may_exist = reading.record.is_some() || self.level != Default::default();
+        if deletes && may_exist {
+            done.copies = self.replace(key, reading.newest_time(), Record::tombstone).await?;
+        } else if let Some(record) = &reading.record {
+            let mut record = Record::clone(record);
+            if changes {
+                record.set_deadline(self.stamp_above(reading.newest_time()), deadline_ms);
+            }
+            // Also without a change: what the answer rests on may be on too few disks.
+            self.has_written = true;
+            done.copies = self.write(key, &Encoded::new(record)).await?.0;
+        }
+        Ok(done.clone())
+    }
+
+    /// Writes a new generation.
+    ///
+    /// If an owner has a later timestamp, it may be of a write that was acknowledged before this one
+    /// began, and a second round goes above it. What is later still is concurrent, and may win.
+    async fn replace(
+        &mut self,
+        key: &Bytes,
+        above: u64,
+        record: impl Fn(Stamp) -> Record,
+    ) -> Result<Copies, Stop> {
+        self.has_written = true;
+        let stamp = self.stamp_above(above);
+        let (copies, newest) = self.write(key, &Encoded::new(record(stamp))).await?;
+        if newest <= stamp || self.task.node().config.has(Fault::NoSecondRound) {
+            return Ok(copies);
+        }
+        self.task.node().stats.second_rounds += 1;
+        let stamp = self.stamp_above(newest.time);
+        Ok(self.write(key, &Encoded::new(record(stamp))).await?.0)
+    }
+
+    pub(super) fn stamp_above(&self, time: u64) -> Stamp {
+        self.task.node().stamp_above(time.max(self.scope.promised))
+    }
+
+    /// The time of this node's copy. It only saves a second round, so a failed read does no harm.
+    fn own_time(&self, key: &[u8]) -> u64 {
+        let mut node = self.task.node();
+        let is_owned = node.standing(self.scope.partition).is_owned;
+        let record = is_owned.then(|| node.with_shelf(|shelf| shelf.get(key)));
+        record.and_then(Result::ok).flatten().map_or(0, |record| record.newest().time)
+    }
+
+    fn patience(&self) -> std::time::Duration {
+        self.task.node().config.patience
+    }
+}
+
+fn deadline_of(lifetime: Lifetime, wall_ms: u64) -> Option<u64> {
+    match lifetime {
+        Lifetime::Unlimited | Lifetime::Unchanged => None,
+        Lifetime::For { ms } => Some(wall_ms.saturating_add(ms)),
+        Lifetime::Until { wall_ms } => Some(wall_ms),
+    }
+}

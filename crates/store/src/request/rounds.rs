@@ -1,0 +1,117 @@
+//! The two rounds of which requests for one key consist: reading it, and writing its record.
+
+use tidings_consensus::codec::Bytes;
+
+use super::quorum::Round;
+use super::{Request, Stop};
+use crate::io::{Copies, Entry};
+use crate::message::{Answer, Question, Trust};
+use crate::record::{Encoded, Record, Stamp};
+use crate::ring::Member;
+
+/// What the owners have.
+pub(super) struct Reading {
+    key: Bytes,
+    /// The first record that has arrived. Owners that have the same do not send it.
+    first: Option<Encoded>,
+    /// All records, merged.
+    pub(super) record: Option<Encoded>,
+    has_gap: bool,
+    has_difference: bool,
+    /// The slowest of their clocks, so that one fast clock ends no lifetime.
+    pub(super) wall_ms: u64,
+    /// In the order of their answers.
+    pub(super) answered: Vec<Member>,
+    pub(super) copies: Copies,
+}
+
+struct Writing<'a> {
+    key: &'a Bytes,
+    record: &'a Encoded,
+    newest: Stamp,
+}
+
+impl Request<'_> {
+    pub(super) async fn read(&self, key: &Bytes) -> Result<Reading, Stop> {
+        let mut reading = Reading {
+            key: key.clone(),
+            first: None,
+            record: None,
+            has_gap: false,
+            has_difference: false,
+            wall_ms: u64::MAX,
+            answered: Vec::new(),
+            copies: Copies::default(),
+        };
+        reading.copies = self.gather(&mut reading).await?;
+        Ok(reading)
+    }
+
+    /// Also returns the latest timestamp that these owners had before.
+    pub(super) async fn write(
+        &self,
+        key: &Bytes,
+        record: &Encoded,
+    ) -> Result<(Copies, Stamp), Stop> {
+        let mut writing = Writing { key, record, newest: Stamp::default() };
+        Ok((self.gather(&mut writing).await?, writing.newest))
+    }
+}
+
+impl Reading {
+    pub(super) fn entry(&self) -> Option<Entry> {
+        entry_of(self.record.as_ref()?, self.wall_ms)
+    }
+
+    pub(super) fn is_unanimous(&self) -> bool {
+        !(self.has_difference || self.has_gap && self.record.is_some())
+    }
+
+    pub(super) fn newest_time(&self) -> u64 {
+        self.record.as_ref().map_or(0, |record| record.newest().time)
+    }
+}
+
+pub(super) fn entry_of(record: &Record, wall_ms: u64) -> Option<Entry> {
+    let (value, deadline_ms) = (record.value()?, record.deadline_ms());
+    let left_ms = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(wall_ms));
+    (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms })
+}
+
+impl Round for Reading {
+    const WRITES: bool = false;
+
+    fn question(&self) -> Question {
+        Question::Read {
+            key: self.key.clone(),
+            known: self.first.as_ref().map(|it| it.digest(&self.key)),
+        }
+    }
+
+    fn take(&mut self, from: &Member, answer: Answer) -> Option<Trust> {
+        let Answer::Record { record, is_known, trust, wall_ms } = answer else { return None };
+        self.wall_ms = self.wall_ms.min(wall_ms);
+        self.answered.push(from.clone());
+        self.has_gap |= record.is_none() && !is_known;
+        if let Some(record) = record {
+            self.has_difference |= *self.first.get_or_insert_with(|| record.clone()) != record;
+            self.record =
+                Some(self.record.as_ref().map_or_else(|| record.clone(), |it| it.joined(&record)));
+        }
+        Some(trust)
+    }
+}
+
+impl Round for Writing<'_> {
+    const WRITES: bool = true;
+
+    fn question(&self) -> Question {
+        Question::Write { key: self.key.clone(), record: self.record.clone() }
+    }
+
+    fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
+        let Answer::Held { newest } = answer else { return None };
+        self.newest = self.newest.max(newest);
+        Some(Trust::Whole)
+    }
+}

@@ -1,0 +1,127 @@
+//! The ring: the layout in force, and how far the change to it has come.
+
+mod layout;
+
+use std::sync::Arc;
+
+use tidings_consensus::{record, variants};
+
+pub use self::layout::{Layout, Member, StoreId};
+use crate::slot::Partition;
+
+/// One state of the ring. The Raft log decides each, so an epoch has only one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ring {
+    /// Distinguishes the rings of different clusters.
+    pub id: u64,
+    /// Rises with each change and each of its steps, from 1.
+    pub epoch: u64,
+    /// The newest layout.
+    pub layout: Arc<Layout>,
+    pub change: Option<Change>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub previous: Arc<Layout>,
+    pub step: Step,
+    /// Members of `previous` that an operator has given up. No step waits for them, and writes that
+    /// only they have are lost.
+    pub abandoned: Vec<StoreId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Writes go to both layouts, and reads to the previous one. The new owners copy.
+    Copying,
+    /// Writes go to both layouts, and reads to the new one.
+    Switching,
+    /// Only the new layout is used. The members that leave hand over their records.
+    Releasing,
+}
+
+impl Ring {
+    pub fn first(id: u64, layout: Layout) -> Ring {
+        Ring { id, epoch: 1, layout: Arc::new(layout), change: None }
+    }
+
+    pub fn step(&self) -> Option<Step> {
+        self.change.as_ref().map(|change| change.step)
+    }
+
+    /// Begins the change to another layout, or supersedes the one that is copying. `None` while the
+    /// ring is switching: then some nodes read from each layout, and writes must reach both.
+    pub fn changed_to(&self, layout: Layout, abandoned: Vec<StoreId>) -> Option<Ring> {
+        let previous = Arc::clone(self.read_layout());
+        let change = Some(Change { previous, step: Step::Copying, abandoned });
+        let ring = Ring { id: self.id, epoch: self.epoch + 1, layout: Arc::new(layout), change };
+        (self.step() != Some(Step::Switching)).then_some(ring)
+    }
+
+    /// The same step, but without waiting for these members.
+    pub fn abandoning(&self, members: Vec<StoreId>) -> Ring {
+        let change = self.change.clone().map(|change| Change { abandoned: members, ..change });
+        Ring { epoch: self.epoch + 1, change, ..self.clone() }
+    }
+
+    /// The next step of the change.
+    pub fn advanced(&self) -> Ring {
+        let change = self.change.clone().and_then(|change| match change.step {
+            Step::Copying => Some(Change { step: Step::Switching, ..change }),
+            Step::Switching => Some(Change { step: Step::Releasing, ..change }),
+            Step::Releasing => None,
+        });
+        Ring { epoch: self.epoch.saturating_add(1), change, ..self.clone() }
+    }
+
+    /// The layout whose owners have every acknowledged write.
+    pub fn read_layout(&self) -> &Arc<Layout> {
+        match &self.change {
+            Some(Change { previous, step: Step::Copying, .. }) => previous,
+            _ => &self.layout,
+        }
+    }
+
+    /// A write needs its quorum in each of these.
+    pub fn write_layouts(&self) -> impl Iterator<Item = &Layout> + Clone {
+        let change = self.change.as_ref().filter(|change| change.step != Step::Releasing);
+        std::iter::once(&*self.layout).chain(change.map(|change| &*change.previous))
+    }
+
+    /// All members to which writes of this partition go, each once.
+    pub fn owners(&self, partition: Partition) -> impl Iterator<Item = &Member> {
+        let previous = self.write_layouts().skip(1).flat_map(move |it| it.owners(partition));
+        let leaving = previous.filter(move |owner| !self.layout.owns(owner.id, partition));
+        self.layout.owners(partition).chain(leaving)
+    }
+
+    pub fn owns(&self, id: StoreId, partition: Partition) -> bool {
+        self.write_layouts().any(|layout| layout.owns(id, partition))
+    }
+
+    /// The members of the newest layout, and then those that leave.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        self.layout.members().iter().chain(self.leaving())
+    }
+
+    pub fn leaving(&self) -> impl Iterator<Item = &Member> {
+        let previous = self.change.iter().flat_map(|change| change.previous.members());
+        previous.filter(|member| !self.layout.has(member.id))
+    }
+
+    /// Whether the change gives this partition other owners.
+    pub fn moves(&self, partition: Partition) -> bool {
+        self.change.as_ref().is_some_and(|Change { previous, .. }| {
+            previous.copies() != self.layout.copies()
+                || previous.owners(partition).any(|owner| !self.layout.owns(owner.id, partition))
+        })
+    }
+
+    pub fn has_abandoned(&self, id: StoreId) -> bool {
+        self.change.as_ref().is_some_and(|change| change.abandoned.contains(&id))
+    }
+}
+
+record!(Ring { id, epoch, layout, change });
+record!(Change { previous, step, abandoned });
+variants!(Step { 1 Copying, 2 Switching, 3 Releasing });

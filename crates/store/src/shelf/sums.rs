@@ -1,0 +1,151 @@
+//! A summary of each slot, which every write keeps current.
+//!
+//! They are not stored. A sweep through the disk computes them after the start, and then again and
+//! again to find damage.
+
+use crate::record::Encoded;
+use crate::slot::{PARTITION_SLOTS, PARTITIONS, Partition, Position};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Summary {
+    /// Of the digests of all records.
+    pub(crate) sum: u128,
+    pub(crate) keys: u64,
+    /// Records without a value.
+    pub(crate) tombstones: u64,
+    pub(crate) bytes: u64,
+    /// No record expires earlier.
+    first_deadline_ms: Option<u64>,
+}
+
+pub(crate) struct Sums {
+    partitions: Vec<Option<Box<[Summary; PARTITION_SLOTS]>>>,
+    is_loaded: bool,
+    /// The sweep has seen everything before this position.
+    swept: Position,
+    /// What it has seen of the slot in which it is.
+    partial: Summary,
+}
+
+impl Summary {
+    pub(crate) fn records(&self) -> u64 {
+        self.keys + self.tombstones
+    }
+
+    pub(crate) fn may_have_dead(&self, wall_ms: u64) -> bool {
+        self.tombstones > 0 || self.first_deadline_ms.is_some_and(|first| first <= wall_ms)
+    }
+
+    fn of(key: &[u8], record: &Encoded) -> Summary {
+        Summary {
+            sum: record.digest(key),
+            keys: record.has_value().into(),
+            tombstones: (!record.has_value()).into(),
+            bytes: (key.len() + record.bytes().len()) as u64,
+            first_deadline_ms: record.deadline_ms(),
+        }
+    }
+
+    fn add(&mut self, other: &Summary) {
+        self.sum = self.sum.wrapping_add(other.sum);
+        self.keys += other.keys;
+        self.tombstones += other.tombstones;
+        self.bytes += other.bytes;
+        let deadlines = self.first_deadline_ms.into_iter().chain(other.first_deadline_ms);
+        self.first_deadline_ms = deadlines.min();
+    }
+
+    /// The counts saturate, because a damaged disk can return a record that was never added.
+    fn subtract(&mut self, other: &Summary) {
+        self.sum = self.sum.wrapping_sub(other.sum);
+        self.keys = self.keys.saturating_sub(other.keys);
+        self.tombstones = self.tombstones.saturating_sub(other.tombstones);
+        self.bytes = self.bytes.saturating_sub(other.bytes);
+        self.first_deadline_ms = self.first_deadline_ms.filter(|_| self.records() > 0);
+    }
+}
+
+impl Sums {
+    pub(crate) fn new() -> Sums {
+        let (swept, partial) = Default::default();
+        Sums { partitions: vec![None; PARTITIONS], is_loaded: false, swept, partial }
+    }
+
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded
+    }
+
+    pub(crate) fn slots(&self, partition: Partition) -> [Summary; PARTITION_SLOTS] {
+        self.partitions[partition.index()].as_deref().copied().unwrap_or_default()
+    }
+
+    pub(crate) fn has_records(&self, partition: Partition) -> bool {
+        self.partitions[partition.index()]
+            .iter()
+            .flat_map(|it| it.iter())
+            .any(|it| it.records() > 0)
+    }
+
+    pub(crate) fn partition(&self, partition: Partition) -> Summary {
+        let mut total = Summary::default();
+        if let Some(slots) = &self.partitions[partition.index()] {
+            slots.iter().for_each(|slot| total.add(slot));
+        }
+        total
+    }
+
+    pub(super) fn replace(&mut self, at: Position, key: &[u8], [old, new]: [Option<&Encoded>; 2]) {
+        let [old, new] = [old, new].map(|record| record.map(|it| Summary::of(key, it)));
+        let update = |summary: &mut Summary| {
+            old.iter().for_each(|old| summary.subtract(old));
+            new.iter().for_each(|new| summary.add(new));
+        };
+        if at.slot() == self.swept.slot() && at < self.swept {
+            update(&mut self.partial);
+        }
+        if self.is_loaded || at.slot() < self.swept.slot() {
+            update(self.slot_mut(at.slot()));
+        }
+    }
+
+    pub(crate) fn swept(&self) -> Position {
+        self.swept
+    }
+
+    /// Takes the next records of the sweep, which are all before `end`. Returns the slots whose sums
+    /// were wrong.
+    pub(super) fn sweep(&mut self, records: &[super::Found], end: Position) -> Vec<u16> {
+        let mut damaged = Vec::new();
+        for found in records {
+            self.sweep_to(found.position, &mut damaged);
+            self.partial.add(&Summary::of(&found.key, &found.record));
+        }
+        self.sweep_to(end, &mut damaged);
+        if end == Position::END {
+            (self.swept, self.is_loaded) = (Position::default(), true);
+        }
+        damaged
+    }
+
+    fn sweep_to(&mut self, position: Position, damaged: &mut Vec<u16>) {
+        let mut slot = self.swept.slot();
+        while slot < position.slot() {
+            let partition = Partition::of_slot(slot);
+            if self.partial.records() == 0 && self.partitions[partition.index()].is_none() {
+                slot = partition.slots().end;
+                continue;
+            }
+            let found = std::mem::take(&mut self.partial);
+            if std::mem::replace(self.slot_mut(slot), found).sum != found.sum && self.is_loaded {
+                damaged.push(slot);
+            }
+            slot += 1;
+        }
+        self.swept = position;
+    }
+
+    fn slot_mut(&mut self, slot: u16) -> &mut Summary {
+        let slots = self.partitions[Partition::of_slot(slot).index()].get_or_insert_default();
+        &mut slots[usize::from(slot) % PARTITION_SLOTS]
+    }
+}

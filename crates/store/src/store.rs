@@ -1,0 +1,178 @@
+//! The store of one node: it takes inputs, and resumes the tasks that wait for them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+
+use tidings_proto::base::rng::Rng;
+use tidings_proto::{Now, Time};
+
+use crate::config::Config;
+use crate::io::{Command, Disk, Error, Input, Output, Refusal, Reply, Report, Stats};
+use crate::limits::REQUESTS_MAX;
+use crate::message::Answer;
+use crate::node::{Node, Shared, Task, TaskId};
+use crate::record::Encoded;
+use crate::request;
+use crate::ring::{Ring, StoreId};
+use crate::upkeep::{collect, compare, conduct, copy, hints, strays, survey, sweep};
+
+pub struct Store {
+    shared: Shared,
+    suspended: BTreeMap<TaskId, Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
+
+impl Store {
+    /// `name` is that of the node, and `seed` has to be new at every start. Without a disk, the store
+    /// only coordinates requests.
+    pub fn open(
+        config: Config,
+        name: &str,
+        seed: [u8; 32],
+        disk: Option<Box<dyn Disk>>,
+        now: Now,
+    ) -> io::Result<Store> {
+        let has_disk = disk.is_some();
+        let shared = Shared::new(Node::open(config, name, Rng::from_seed(seed), disk, now)?);
+        let mut store = Store { shared, suspended: BTreeMap::new() };
+        store.spawn(hints::run);
+        if has_disk {
+            store.spawn(sweep::run);
+            store.spawn(compare::run);
+            store.spawn(copy::run);
+            store.spawn(strays::run);
+            store.spawn(collect::run);
+            store.spawn(conduct::run);
+        }
+        store.resume();
+        Ok(store)
+    }
+
+    pub fn handle(&mut self, now: Now, input: Input<'_>) {
+        let mut node = self.shared.node();
+        node.now = now;
+        match input {
+            Input::Tick => node.run_timers(),
+            Input::Packet(packet) => {
+                let is_malformed = node.receive(packet).is_err();
+                node.stats.malformed_packets += u64::from(is_malformed);
+            }
+            Input::Broken { peer } => node.lose_calls_to(peer),
+            Input::Peer { name, is_alive, rtt } => {
+                if node.peers.learn(name, is_alive, rtt) {
+                    node.tasks.rouse();
+                }
+            }
+            Input::Ring(ring) => node.adopt(ring),
+            Input::Persisted(result) => node.end_commit(result),
+            Input::Command { id, command } => {
+                let is_busy = node.tasks.len() >= REQUESTS_MAX;
+                drop(node);
+                self.spawn(|task| reply(task, id, command, is_busy));
+                return self.resume();
+            }
+        }
+        drop(node);
+        self.resume();
+    }
+
+    /// Appends what the inputs since the last call have caused.
+    pub fn outputs(&mut self, outputs: &mut Vec<Output>) {
+        let mut node = self.shared.node();
+        node.end_turn();
+        outputs.append(&mut node.outputs);
+    }
+
+    /// Call it after [`Store::outputs`].
+    pub fn next_deadline(&self) -> Time {
+        self.shared.node().next_deadline()
+    }
+
+    pub fn id(&self) -> StoreId {
+        self.shared.node().id
+    }
+
+    pub fn ring(&self) -> Option<Arc<Ring>> {
+        self.shared.node().ring.clone()
+    }
+
+    pub fn stats(&self) -> Stats {
+        self.shared.node().stats
+    }
+
+    pub fn report(&self) -> Report {
+        self.shared.node().own_report()
+    }
+
+    /// This node's copy of a key, whether or not it is durable yet.
+    pub fn record(&self, key: &[u8]) -> io::Result<Option<Encoded>> {
+        self.shared.node().shelf.get(key)
+    }
+
+    /// Runs a procedure until it waits.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        procedure: impl FnOnce(Task) -> F,
+    ) {
+        let task = self.shared.task();
+        self.poll(task.id(), Box::pin(procedure(task)));
+    }
+
+    fn resume(&mut self) {
+        loop {
+            let mut node = self.shared.node();
+            let (ready, is_busy) = (node.tasks.next_ready(), node.tasks.len() >= REQUESTS_MAX);
+            if let Some(id) = ready {
+                drop(node);
+                let future = self.suspended.remove(&id).expect("only suspended tasks are woken");
+                self.poll(id, future);
+            } else if let Some((caller, key, edit, level)) = node.forwarded.pop() {
+                drop(node);
+                self.spawn(|task| async move {
+                    let outcome = match is_busy {
+                        true => Err(Refusal::Busy),
+                        false => {
+                            Ok(Answer::Edited(request::serve_edit(&task, key, edit, level).await))
+                        }
+                    };
+                    task.node().reply(caller, outcome);
+                });
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn poll(&mut self, id: TaskId, mut future: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        if future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            self.suspended.insert(id, future);
+        } else {
+            self.shared.node().tasks.end(id);
+        }
+    }
+}
+
+async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
+    // A survey is for people, who would rather see a member as silent than wait for it.
+    let soon = task.now() + 2 * { task.node().config.patience };
+    let result = match command {
+        _ if is_busy => Err(Error::Busy),
+        Command::Key { key, operation, level } => {
+            request::run(&task, key, operation, level).await.map(Reply::Done)
+        }
+        Command::Scan { from, limit, level } => request::scan(&task, from, limit, level).await,
+        Command::Count => survey::count(&task, soon).await.map(Reply::Count),
+        Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
+    };
+    let mut node = task.node();
+    node.stats.requests += 1;
+    match result {
+        Err(Error::NoQuorum(_)) => node.stats.no_quorum += 1,
+        Err(Error::Unknown(_)) => node.stats.outcome_unknown += 1,
+        Err(Error::Busy) => node.stats.busy += 1,
+        _ => {}
+    }
+    node.outputs.push(Output::Reply { id, result });
+}

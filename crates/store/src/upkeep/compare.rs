@@ -1,0 +1,60 @@
+//! Compares sums with every other owner: after the start, and then again and again.
+
+use super::pull::Source;
+use super::{INTERVAL, is_down, ready, upkeep_pause};
+use crate::io::Refusal;
+use crate::message::{Answer, Question};
+use crate::node::Task;
+use crate::ring::Ring;
+
+/// After so many attempts, a node that has started stops waiting for an owner that is not ready.
+const WARMING_ATTEMPTS: usize = 60;
+
+pub(crate) async fn run(task: Task) {
+    for attempt in 0..WARMING_ATTEMPTS {
+        let ring = ready(&task).await;
+        if !task.node().config.merkle_repair || compare_with_all(&task, &ring).await {
+            break;
+        }
+        // Nodes that start together are soon ready.
+        task.pause(INTERVAL.min(INTERVAL / 20 * (1 + attempt as u32))).await;
+    }
+    task.node().is_warm = true;
+    while task.node().config.merkle_repair {
+        let pause = upkeep_pause(&mut task.node());
+        let due = task.now() + pause;
+        while task.now() < due && !std::mem::take(&mut task.node().should_compare) {
+            task.rest(due.since(task.now())).await;
+        }
+        compare_with_all(&task, &*ready(&task).await).await;
+    }
+}
+
+/// Returns false if an owner has answered, but the comparison has not ended.
+async fn compare_with_all(task: &Task, ring: &Ring) -> bool {
+    let mut is_complete = true;
+    for member in ring.members() {
+        let is_other = member.id != task.node().id;
+        if is_other && !is_down(&task.node(), member) {
+            let compared = compare(Source { task, member, epoch: ring.epoch }).await;
+            is_complete &= matches!(compared, Ok(()) | Err(Refusal::Silent | Refusal::Stranger));
+        }
+    }
+    is_complete
+}
+
+async fn compare(source: Source<'_>) -> Result<(), Refusal> {
+    let (task, other) = (source.task, source.member.id);
+    let (shared, with) = {
+        let node = task.node();
+        // What this node has to copy, `copy` fetches.
+        (node.shared_with(other).filter(|&it| !node.must_copy(it)).collect::<Vec<_>>(), node.id)
+    };
+    if shared.is_empty() {
+        return Ok(());
+    }
+    match source.ask(None, Question::Total { with }).await? {
+        Answer::Sums { sums, .. } if sums == [task.node().total(other)] => Ok(()),
+        _ => source.pull(&shared).await?.into_iter().try_for_each(|outcome| outcome.map(drop)),
+    }
+}

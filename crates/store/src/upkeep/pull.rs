@@ -1,0 +1,152 @@
+//! Fetches what another owner has and this node lacks.
+//!
+//! The sums of partitions, and then of slots, show where the two differ. A walk through Merkle
+//! trees, which both build for the occasion, finds the keys.
+
+use std::ops::Range;
+
+use tidings_consensus::codec::Reader;
+use tidings_proto::anti_entropy::merkle::{self, HashRange, TreeWalk};
+
+use super::BREATH;
+use crate::io::Refusal;
+use crate::message::{Answer, Outcome, Question, Trust};
+use crate::node::{Ask, Scope, Task};
+use crate::ring::Member;
+use crate::shelf::{Page, Size};
+use crate::slot::{Partition, Position};
+
+/// The records of this node that one walk compares.
+const SPAN: Size = Size { records: 1024, bytes: 2 << 20 };
+const WALK_REQUEST_BYTES: usize = 16 << 10;
+/// A pull waits while more than this waits for the disk, so that it leaves room for clients.
+const UNWRITTEN_BYTES: usize = 4 << 20;
+
+/// Another owner, under one epoch of the ring.
+pub(super) struct Source<'a> {
+    pub(super) task: &'a Task,
+    pub(super) member: &'a Member,
+    pub(super) epoch: u64,
+}
+
+impl Source<'_> {
+    /// For each partition, how far the source could be trusted once this node has all of its records.
+    pub(super) async fn pull(
+        &self,
+        partitions: &[Partition],
+    ) -> Result<Vec<Result<Trust, Refusal>>, Refusal> {
+        let sums = match self.ask(None, Question::Partitions(partitions.to_vec())).await? {
+            Answer::Partitions(sums) if sums.len() == partitions.len() => sums,
+            _ => return Err(Refusal::Invalid),
+        };
+        let mut outcomes = Vec::with_capacity(sums.len());
+        for (&partition, theirs) in partitions.iter().zip(sums) {
+            let is_equal = {
+                let mut node = self.task.node();
+                node.observe(partition, theirs.fence);
+                let is_current =
+                    node.admit(Scope { partition, promised: theirs.fence.promised }).is_ok();
+                is_current && node.shelf.sums.partition(partition).sum == theirs.sum
+            };
+            let outcome =
+                if is_equal { Ok(theirs.trust) } else { self.pull_slots(partition).await };
+            if let Err(why @ (Refusal::Silent | Refusal::Epoch | Refusal::Disk)) = outcome {
+                return Err(why);
+            }
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
+    }
+
+    pub(super) async fn ask(&self, scope: Option<Scope>, question: Question) -> Outcome {
+        self.task.ask(Ask { to: self.member, epoch: self.epoch, scope, question }).await
+    }
+
+    async fn pull_slots(&self, partition: Partition) -> Result<Trust, Refusal> {
+        let scope = self.task.node().scope(partition);
+        let Answer::Sums { sums, trust } = self.ask(Some(scope), Question::Slots).await? else {
+            return Err(Refusal::Invalid);
+        };
+        let own = self.task.node().shelf.sums.slots(partition);
+        let mut spans: Vec<Range<Position>> = Vec::new();
+        for ((slot, own), theirs) in partition.slots().zip(own).zip(sums) {
+            let span = Position::first_of(slot)..Position::first_of(slot + 1);
+            match spans.last_mut() {
+                _ if theirs == own.sum || theirs == 0 => {}
+                Some(last) if last.end == span.start => last.end = span.end,
+                _ => spans.push(span),
+            }
+        }
+        for mut span in spans {
+            while !span.is_empty() {
+                let own = self
+                    .task
+                    .node()
+                    .with_shelf(|shelf| shelf.page(span.clone(), SPAN, |_| true))?;
+                let part = span.start..own.end;
+                span.start = own.end;
+                let only = self.differences(scope, part.clone(), own).await?;
+                self.fetch(scope, part, only).await?;
+            }
+        }
+        Ok(trust)
+    }
+
+    /// The hashes of the keys of which the source has another record; `None` for all keys.
+    async fn differences(
+        &self,
+        scope: Scope,
+        span: Range<Position>,
+        own: Page,
+    ) -> Result<Option<Vec<u64>>, Refusal> {
+        if own.records.is_empty() {
+            return Ok(None);
+        }
+        let mut tree = own.tree();
+        let mut walk = TreeWalk::new(&tree, HashRange::ALL);
+        while !walk.is_done() {
+            let mut page = Vec::new();
+            walk.request(&mut tree, WALK_REQUEST_BYTES).put(&mut page);
+            let question = Question::Walk { span: span.clone(), page: page.into() };
+            let Answer::Walked(Some(page)) = self.ask(Some(scope), question).await? else {
+                return Ok(None);
+            };
+            let page = merkle::Page::read(&mut Reader::new(&page)).map_err(|_| Refusal::Invalid)?;
+            if walk.answered(&mut tree, &page).is_err() {
+                return Ok(None);
+            }
+        }
+        let mut hashes: Vec<_> = walk.theirs().iter().map(|head| head >> 32).collect();
+        hashes.sort_unstable();
+        Ok(Some(hashes))
+    }
+
+    async fn fetch(
+        &self,
+        scope: Scope,
+        mut span: Range<Position>,
+        only: Option<Vec<u64>>,
+    ) -> Result<(), Refusal> {
+        while !span.is_empty() && only.as_ref().is_none_or(|only| !only.is_empty()) {
+            let question =
+                Question::Scan { span: span.clone(), limit: SPAN.records, only: only.clone() };
+            let records = match self.ask(Some(scope), question).await? {
+                Answer::Page { records, end, .. } if end > span.start => {
+                    span.start = end;
+                    records
+                }
+                _ => return Err(Refusal::Invalid),
+            };
+            for (key, record) in &records {
+                let mut node = self.task.node();
+                let (_, has_changed) = node.hold(scope, key, record)?;
+                node.stats.records_pulled += u64::from(has_changed);
+            }
+            while self.task.node().shelf.journal.unwritten_bytes() > UNWRITTEN_BYTES {
+                self.task.node().admit_write(scope)?;
+                self.task.pause(10 * BREATH).await;
+            }
+        }
+        Ok(())
+    }
+}
