@@ -13,6 +13,7 @@ NOTICE = re.compile(
     r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|c|h)$)", re.IGNORECASE
 )
 GLIBC = [Path("/usr/share/doc/libc6/copyright"), Path("/usr/share/common-licenses/LGPL-2.1")]
+DASHBOARD_LIBRARIES = Path("crates/agent/src/http/ui/site/vendor")
 OWN = [Path("LICENSE-MIT"), Path("LICENSE-APACHE")]
 
 
@@ -25,6 +26,8 @@ def components(target: str) -> Iterator[tuple[str, list[Path]]]:
     yield "Tidings (MIT OR Apache-2.0)", OWN
     yield "The Rust standard library, by The Rust Project Developers (Apache-2.0)", OWN[1:]
     yield "The GNU C Library (LGPL-2.1-or-later)", GLIBC
+    for file in sorted(DASHBOARD_LIBRARIES.glob("LICENSE-*")):
+        yield f"{file.name.removeprefix('LICENSE-')}, in the dashboard", [file]
     edges = "--edges normal,no-proc-macro --prefix none"
     tree = output(f"cargo tree --locked -p tidings-agent --target {target} {edges}")
     linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}

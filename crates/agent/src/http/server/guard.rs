@@ -25,10 +25,11 @@ use super::{ApiError, App};
 use crate::config::{Loaded, existing_path};
 use crate::failure::Failure;
 
-/// Orchestrators probe two of these without a token. The start page contains no data.
-const OPEN: [&str; 3] = ["/", "/healthz", "/readyz"];
-/// Dashboards of other sites may read these, and may link to the start page.
-const READ_BY_ANY_SITE: [&str; 4] = ["/", "/healthz", "/readyz", "/metrics"];
+/// Orchestrators probe two of these without a token. The dashboard's files contain no data.
+const OPEN: [&str; 4] = ["/", "/ui", "/healthz", "/readyz"];
+const OPEN_FOLDER: &str = "/ui/";
+/// Pages of other sites may read these, and may link to the dashboard.
+const READ_BY_ANY_SITE: [&str; 6] = ["/", "/ui", OPEN_FOLDER, "/healthz", "/readyz", "/metrics"];
 pub(crate) const TRANSACTIONS: &str = "/v1/txn";
 /// The body of a refused request is read if it is this short and arrives in time.
 const REFUSED_BYTES_MAX: u64 = 64 * 1024;
@@ -80,7 +81,7 @@ impl Guard {
         if !READ_BY_ANY_SITE.contains(&path) {
             check_site(headers, host)?;
         }
-        if OPEN.contains(&path) {
+        if OPEN.contains(&path) || path.starts_with(OPEN_FOLDER) {
             return Ok(());
         }
         let refused = match (&self.tokens, granted) {

@@ -1,0 +1,88 @@
+// Requests to the agent, and the hook that keeps their answers current.
+
+import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { hex } from "./text.js";
+
+export const POLL_MS = 2000;
+const PATIENCE_MS = 5000;
+
+let token = sessionStorage.getItem("token");
+export const hasToken = () => token !== null;
+
+export function setToken(entered) {
+  token = entered;
+  if (token === null) sessionStorage.removeItem("token");
+  else sessionStorage.setItem("token", token);
+}
+
+// Text or bytes as one part of a URL.
+export function encoded(part) {
+  if (!(part instanceof Uint8Array)) return encodeURIComponent(part);
+  const plain = (byte) => /[\w.-]/.test(String.fromCharCode(byte));
+  return [...part].map((it) => (plain(it) ? String.fromCharCode(it) : `%${hex(it)}`)).join("");
+}
+
+// Browsers remove these parts from a path, even if they are encoded.
+export const isDots = (part) => part === "." || part === "..";
+
+// Paths are relative, so the page also works below a prefix of a proxy.
+export function path(route, parameters = {}) {
+  const given = Object.entries(parameters).filter(([, value]) => value != null);
+  const query = given.map(([name, value]) => `${name}=${encoded(value)}`).join("&");
+  return `v1/${route}${query && "?"}${query}`;
+}
+
+// An error has a `status` only if the agent has answered. `also` is a status that is no error.
+export async function request(url, { method, body, also, patience = PATIENCE_MS } = {}) {
+  const headers = hasToken() ? { Authorization: `Bearer ${token}` } : {};
+  const signal = AbortSignal.timeout(patience);
+  let answer, text;
+  try {
+    answer = await fetch(url, { method, body, headers, signal, cache: "no-store" });
+    text = await answer.text();
+  } catch (cause) {
+    throw new Error("The agent does not answer.", { cause });
+  }
+  if (!answer.ok && answer.status !== also) {
+    const message = text.trim().slice(0, 500) || `HTTP status ${answer.status}`;
+    throw Object.assign(new Error(message), { status: answer.status });
+  }
+  const total = Number(answer.headers.get("x-tidings-total"));
+  return { data: text ? JSON.parse(text, keepDigits) : null, total };
+}
+
+// JavaScript would round integers of 64 bits. `JSON.stringify` writes these as they came.
+function keepDigits(_, value, context) {
+  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+  return isRounded && context?.source ? JSON.rawJSON(context.source) : value;
+}
+
+// Asks for `url` at once, and then again and again while the page is visible; `once` asks only
+// when `url` or `version` changes. After an error, the last `data` stays, with its time `at`.
+export function usePoll(url, { once, version, ...options } = {}) {
+  const [state, setState] = useState({});
+  const again = useRef(null);
+  useEffect(() => {
+    let timer;
+    let turn = 0;
+    async function ask() {
+      clearTimeout(timer);
+      const mine = ++turn;
+      const answer = await request(url, options).catch((error) => ({ error }));
+      if (mine !== turn) return;
+      const fresh = answer.error ? answer : { ...answer, url, at: Date.now(), error: null };
+      setState((old) => ({ ...(old.url === url && old), ...fresh }));
+      if (!once) timer = setTimeout(askIfSeen, POLL_MS);
+    }
+    const askIfSeen = () => document.hidden || ask();
+    again.current = ask;
+    if (!once) document.addEventListener("visibilitychange", askIfSeen);
+    ask();
+    return () => {
+      turn++;
+      clearTimeout(timer);
+      document.removeEventListener("visibilitychange", askIfSeen);
+    };
+  }, [url, version]);
+  return { ...state, again: () => again.current() };
+}

@@ -1,0 +1,143 @@
+// The frame of every view: navigation, the verdict, the token, and whether the agent still answers.
+
+import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { render } from "./vendor/preact.js";
+import { POLL_MS, hasToken, isDots, path, setToken, usePoll } from "./agent.js";
+import { Command, command } from "./command.js";
+import { Card, Empty, Notice, Tabs, Text, html } from "./parts.js";
+import { link, useRoute } from "./route.js";
+import { clock, visible } from "./text.js";
+import { verdict } from "./verdict.js";
+import { Conflicts } from "./views/conflicts.js";
+import { Flags } from "./views/flags.js";
+import { Key } from "./views/key.js";
+import { Keys } from "./views/keys.js";
+import { Locks } from "./views/locks.js";
+import { Node } from "./views/node.js";
+import { Nodes } from "./views/nodes.js";
+import { Overview } from "./views/overview.js";
+import { Service } from "./views/service.js";
+import { Services } from "./views/services.js";
+
+const TABS = [["Overview", ""], ["Services", "services"], ["Nodes", "nodes"], ["Keys", "keys"],
+  ["Flags", "flags"], ["Locks", "locks"]];
+// By the first part of the URL: the view, the view of one item, and the tab if it is another one.
+const VIEWS = new Map(Object.entries({
+  "": { all: Overview },
+  services: { all: Services, one: Service },
+  nodes: { all: Nodes, one: Node },
+  keys: { all: Keys },
+  key: { all: Key, tab: "keys" },
+  conflicts: { all: Conflicts, tab: "keys" },
+  flags: { all: Flags },
+  locks: { all: Locks },
+}));
+const Unknown = () => html`<${Empty}>There is no such view. <a href="#/">Go to the overview.</a><//>`;
+const Unnameable = ({ name, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
+  <${Empty}>Browsers cannot ask for this name. The command shows it.<//>
+  <${Command} line=${name ? command("why", [name]) : command("kv list", [], { keyspace })} />
+<//>`;
+
+function Page() {
+  const route = useRoute();
+  const [tokens, setTokens] = useState(0);
+  const [changesToken, setChangesToken] = useState(false);
+  const poll = usePoll(path("tidings/overview"), { version: tokens });
+  const cluster = poll.data;
+  const isLocked = poll.error?.status === 403;
+  const isOld = useIsOld(poll.at) || Boolean(poll.error);
+  const headline = headlineOf(poll, isOld);
+  const tab = VIEWS.get(route.view)?.tab ?? route.view;
+  useEffect(() => {
+    const place = route.name ?? route.parameters.key ?? TABS.find(([, it]) => it && it === tab)?.[0];
+    document.title = [place, headline, "Tidings"].filter(Boolean).map(visible).join(" · ");
+  });
+  function enter(token) {
+    setToken(token);
+    setTokens(tokens + 1);
+    setChangesToken(false);
+  }
+  return html`
+    <header class="top">
+      <span><strong>Tidings</strong>${cluster && html` on <${Text} of=${cluster.name} />`}</span>
+      <${Tabs} label="Views" of=${TABS.map(([name, view]) => [name, link(view), view === tab])} />
+      <span id="live">
+        ${cluster && !isLocked && (isOld ? "not live" : `live · version ${cluster.version}`)}
+        ${hasToken() && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
+          onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
+      </span>
+    </header>
+    <h1 id="headline" role="status" class=${route.view && !isOld ? "small" : null}>${headline}</h1>
+    ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error?.message} enter=${enter} />`}
+    ${isOld && !isLocked && html`<${Notice}>
+      ${poll.error?.status && html`<${Text} of=${poll.error.message} />${" "}`}
+      ${cluster && `What you see is from ${clock(poll.at)} and may be wrong by now. `}
+      The page keeps trying.
+    <//>`}
+    ${cluster && html`<${View} key="view" route=${route} cluster=${cluster} isOld=${isOld} hidden=${isLocked} />`}`;
+}
+
+function headlineOf({ data, error }, isOld) {
+  if (error?.status === 403) return "This agent needs a token.";
+  if (error) return "This page has lost its agent.";
+  return !data ? "Loading…" : isOld ? "Waiting for the agent…" : verdict(data);
+}
+
+// An answer also grows old without an error: while a request hangs, or the page is hidden.
+function useIsOld(at) {
+  const [expired, setExpired] = useState(null);
+  useEffect(() => {
+    const timer = setTimeout(() => setExpired(at), 2.5 * POLL_MS);
+    return () => clearTimeout(timer);
+  }, [at]);
+  return at !== undefined && expired === at;
+}
+
+function View({ route: { view, name, parameters }, cluster, isOld, hidden }) {
+  const { keyspace, prefix, key, key64 } = parameters;
+  const Known = VIEWS.get(view)?.[name === null ? "all" : "one"] ?? Unknown;
+  const Shown = isDots(name) || isDots(keyspace) ? Unnameable : Known;
+  const place = JSON.stringify([view, name, keyspace, prefix, key, key64]);
+  const [main, before] = [useRef(), useRef(place)];
+  useEffect(() => {
+    if (before.current === place) return;
+    before.current = place;
+    scrollTo(0, 0);
+    // The link that led here may be gone, and the keyboard would start again at the top.
+    if (document.activeElement === document.body) main.current.focus({ preventScroll: true });
+  }, [place]);
+  return html`<main ref=${main} tabindex="-1" class=${isOld ? "old" : null} hidden=${hidden}>
+    <${Shown} key=${place} cluster=${cluster} name=${name} parameters=${parameters}
+      search=${parameters.search ?? ""} />
+  </main>`;
+}
+
+function TokenForm({ refusal, enter }) {
+  const field = useRef();
+  const [mistake, setMistake] = useState(null);
+  useEffect(() => field.current.focus(), []);
+  function submit(event) {
+    event.preventDefault();
+    const token = field.current.value.trim();
+    const canSend = !/[^!-~]/.test(token); // the browser cannot send other characters in a header
+    setMistake(canSend ? null : "A token has only English letters, digits and symbols, without spaces.");
+    if (canSend) enter(token);
+  }
+  const isExpected = !hasToken() && refusal?.startsWith("expected");
+  return html`<form id="access" onSubmit=${submit}>
+    <label for="token">A token that may read, or one that may write if you want to change keys:</label>
+    <input id="token" ref=${field} type="password" autocomplete="current-password" required />
+    <div class="buttons">
+      <button>Continue</button>
+      ${hasToken() && html`<button type="button" class="quiet" onClick=${() => enter(null)}>Forget token</button>`}
+    </div>
+    <p id="refusal" role="alert">${mistake ?? (isExpected ? "" : refusal)}</p>
+  </form>`;
+}
+
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.matches("input, textarea")) return;
+  event.preventDefault();
+  document.getElementById("search")?.focus();
+});
+render(html`<${Page} />`, document.getElementById("page"));

@@ -1,0 +1,107 @@
+// What all views are made of. Preact makes every string a text node, so markup in it has no effect.
+
+import { useEffect, useRef } from "./vendor/hooks.js";
+import htm from "./vendor/htm.js";
+import { h } from "./vendor/preact.js";
+import { changed, link } from "./route.js";
+import { clock, count, visible, visibleLines } from "./text.js";
+
+export const html = htm.bind(h);
+export const PAGE = 50;
+
+const TONES = new Map(Object.entries({
+  alive: "good", passing: "good", warning: "warn", suspect: "warn", leaving: "warn", left: "calm",
+}));
+export const toneOf = (status) => TONES.get(status) ?? "bad";
+
+export const Text = ({ of }) => html`<bdi>${visible(of)}</bdi>`;
+export const Output = ({ of }) => html`<pre tabindex="0">${visibleLines(of)}</pre>`;
+export const State = ({ of, tone }) => html`<span class="state ${tone ?? toneOf(of)}">${of}</span>`;
+export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
+export const Notice = ({ children }) => html`<p class="notice" role="alert">${children}</p>`;
+export const NodeLink = ({ name }) => html`<a href=${link("nodes", name)}><${Text} of=${name} /></a>`;
+
+export const joined = (parts, between = " · ") =>
+  parts.filter(Boolean).flatMap((part, place) => (place ? [between, part] : [part]));
+
+export const tagsOf = (member) =>
+  Object.entries(member.tags).filter(([tag]) => !tag.startsWith(".")).map((it) => it.join("="));
+
+export function Card({ title, total, wide, action, children }) {
+  return html`<section class=${wide ? "wide" : null}>
+    <header><h2>${title} <span>${total ? count(total) : ""}</span></h2>${action}</header>
+    ${children}
+  </section>`;
+}
+
+// One line of a list: a name, its state, and details below them.
+export function Row({ name, href, state, more, children }) {
+  const shown = html`<${Text} of=${name} />`;
+  return html`<li class="row">
+    ${href ? html`<a class="name" href=${href}>${shown}</a>` : html`<span class="name">${shown}</span>`}
+    ${state ?? html`<span />`}
+    ${more && html`<span class="more">${more}</span>`}
+    ${children}
+  </li>`;
+}
+
+export function Facts({ of }) {
+  const known = Object.entries(of).filter(([, value]) => value != null && value.length !== 0);
+  return html`<dl>${known.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>`;
+}
+
+// Shows the answer of `usePoll` through the function `show`, or why there is none.
+export function Answer({ of, show }) {
+  if (of.error?.status) return html`<${Notice}><${Text} of=${of.error.message} /><//>`;
+  if (!of.at) return of.error ? html`<${Notice}>${of.error.message}<//>` : html`<${Empty}>Loading…<//>`;
+  return html`
+    ${of.error && html`<p class="notice lag">No answer from the agent. This is from ${clock(of.at)}.</p>`}
+    <div key="answer" class=${of.error ? "old" : null}>${show(of.data)}</div>`;
+}
+
+export function List({ of, row, none, search }) {
+  if (of.length) return html`<ul>${of.map(row)}</ul>`;
+  return html`<${Empty}>${search ? html`Nothing matches “<${Text} of=${search} />”.` : none}<//>`;
+}
+
+export const offsetOf = (parameters) => Math.max(0, Number.parseInt(parameters.offset) || 0);
+
+export function Pages({ offset, total, step = PAGE }) {
+  if (!offset && !(total > step)) return null;
+  const to = (first) => changed({ offset: first > 0 ? first : null });
+  const last = Math.min(offset + step, total);
+  return html`<nav class="pages" aria-label="Pages">
+    <span>${last > offset && `${count(offset + 1)} to ${count(last)} of ${count(total)}`}</span>
+    ${offset > 0 && html`<a key="previous" href=${to(Math.min(offset, total) - step)}>Previous</a>`}
+    ${last < total && html`<a key="next" href=${to(last)}>Next</a>`}
+  </nav>`;
+}
+
+// What is typed goes into the URL without a new entry in the history.
+export function Search({ label, value }) {
+  const [field, timer] = [useRef(), useRef()];
+  useEffect(() => {
+    if (!timer.current) field.current.value = value;
+  }, [value]);
+  useEffect(() => () => clearTimeout(timer.current), []);
+  function apply() {
+    clearTimeout(timer.current);
+    timer.current = null;
+    location.replace(changed({ search: field.current.value || null, offset: null, after: null }));
+  }
+  function typed() {
+    clearTimeout(timer.current);
+    timer.current = setTimeout(apply, 150);
+  }
+  return html`<input id="search" type="search" ref=${field} aria-label=${label} placeholder=${label}
+    aria-keyshortcuts="/" autocomplete="off" onInput=${typed} onChange=${() => timer.current && apply()} />`;
+}
+
+// Links of which one is the present choice, as [label, URL, whether it is chosen].
+export function Tabs({ label, of }) {
+  return html`<nav class="tabs" aria-label=${label}>${of.map(([text, href, chosen]) =>
+    html`<a href=${href} aria-current=${chosen ? "page" : null}><${Text} of=${text} /></a>`)}</nav>`;
+}
+
+export const Toolbar = ({ children }) => html`<div class="toolbar wide">${children}</div>`;
+export const Title = ({ children }) => html`<h2 class="title">${children}</h2>`;

@@ -1,0 +1,98 @@
+// Edits and deletes the value of a key. What the user has typed stays until it is saved or discarded.
+
+import { useEffect, useRef, useState } from "../vendor/hooks.js";
+import { Notice, Output, Text, html } from "../parts.js";
+import { asText, fromBase64, hex, utf8 } from "../text.js";
+
+export const versionOf = (entry) => entry && JSON.stringify(entry.Dot ? [entry.Dot.writer, entry.Dot.seq] : entry.ModifyIndex);
+
+// Runs a change, and reports it as {isBusy}, and then as {done} or {error}.
+export async function attempt(report, change) {
+  report({ isBusy: true });
+  try {
+    report({ done: await change() });
+  } catch (error) {
+    const isUnknown = error.cause || error.status >= 500;
+    const advice = error.status === 403 ? " Enter another one with “Change token”." : "";
+    const verdict = isUnknown ? "The change may or may not have been made" : "Nothing was changed";
+    report({ error: `${verdict}: ${error.message.replace(/\.?$/, ".")}${advice}` });
+  }
+}
+
+export function Editor({ entry, change }) {
+  const [draft, setDraft] = useState(null); // {text, version}: the version that the edit began with
+  const [doomed, setDoomed] = useState(null); // the entry that the user is asked about
+  const [outcome, setOutcome] = useState({});
+  const bytes = fromBase64(entry?.Value ?? "");
+  const { text, lineEnd, obstacle } = editable(entry, bytes);
+  const isOutdated = draft !== null && draft.version !== versionOf(entry) && !outcome.isBusy;
+  const run = (action) => outcome.isBusy || attempt(setOutcome, action);
+  function edit({ target }) {
+    setDraft({ text: target.value, version: draft ? draft.version : versionOf(entry) });
+    setOutcome({});
+  }
+  function save(event) {
+    event.preventDefault();
+    run(async () => {
+      await change("PUT", entry, utf8((draft?.text ?? text).replaceAll("\n", lineEnd)));
+      setDraft((now) => (now === draft ? null : now));
+      return "Saved.";
+    });
+  }
+  function remove() {
+    setDoomed(null);
+    run(async () => {
+      await change("DELETE", doomed);
+      setDraft(null);
+      return "Deleted.";
+    });
+  }
+  const canEdit = !obstacle || draft !== null;
+  const quiet = (label, action) => html`<button key=${label} type="button" class="quiet" onClick=${action}>${label}</button>`;
+  return html`
+    <form onSubmit=${save}>
+      ${canEdit
+        ? html`<textarea id="value" aria-label="Value" spellcheck=${false} onInput=${edit} value=${draft?.text ?? text}
+            rows=${Math.min(20, 2 + (draft?.text ?? text).split("\n").length)} />`
+        : html`<${Output} of=${shown(bytes)} /><p class="hint">${obstacle}</p>`}
+      ${isOutdated && html`<p class="warn" role="alert">Somebody has changed this key since you began to edit it.</p>`}
+      <div class="buttons">
+        ${canEdit && html`<button key="save" aria-disabled=${outcome.isBusy}>${isOutdated ? "Overwrite" : "Save"}</button>`}
+        ${draft && quiet("Discard", () => setDraft(null))}
+        ${entry && quiet("Delete", () => setDoomed(entry))}
+        <span role="status">${outcome.done}</span>
+      </div>
+    </form>
+    ${doomed && html`<${Confirmation} isLocked=${doomed.Session} confirm=${remove} cancel=${() => setDoomed(null)} />`}
+    ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}`;
+}
+
+// A text area has only line feeds. A value is edited only if that changes none of its other bytes.
+function editable(entry, bytes) {
+  const whole = asText(bytes);
+  const lineEnd = whole?.includes("\r\n") ? "\r\n" : "\n";
+  const text = whole?.replaceAll(lineEnd, "\n") ?? "";
+  const isText = whole === text.replaceAll("\n", lineEnd) && !/[\0\r]/.test(text);
+  const obstacle = entry?.Kind ? "This value merges. Change it with “tidings kv update”."
+    : !isText ? "This value is not plain text. Change it with “tidings kv put KEY -”."
+    : typeof entry?.Flags === "number" && !Number.isSafeInteger(entry.Flags) ? "This browser cannot keep the flags of the key."
+    : null;
+  return { text, lineEnd, obstacle };
+}
+
+export const shown = (bytes) =>
+  asText(bytes) ?? [...bytes.slice(0, 512)].map(hex).join(" ") + (bytes.length > 512 ? " …" : "");
+
+function Confirmation({ isLocked, confirm, cancel }) {
+  const dialog = useRef();
+  useEffect(() => dialog.current.showModal(), []);
+  const close = () => dialog.current.close();
+  return html`<dialog ref=${dialog} aria-labelledby="question"
+      onClose=${() => (dialog.current.returnValue ? confirm() : cancel())}>
+    <p id="question">Delete this key on all nodes?${isLocked && " Its holder loses the lock."}</p>
+    <div class="buttons">
+      <button class="quiet" onClick=${close}>Keep it</button>
+      <button class="danger" onClick=${() => dialog.current.close("yes")}>Delete it</button>
+    </div>
+  </dialog>`;
+}

@@ -1,0 +1,110 @@
+// One key: its value, how its last write spread, and the writes that it has lost to conflicts.
+
+import { useEffect, useRef, useState } from "../vendor/hooks.js";
+import { encoded, isDots, path, request, usePoll } from "../agent.js";
+import { Command, command } from "../command.js";
+import { Answer, Card, Empty, Facts, NodeLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
+import { link } from "../route.js";
+import { ago, clock, duration, fromBase64, size, utf8 } from "../text.js";
+import { ConflictList } from "./conflicts.js";
+import { Editor, attempt, versionOf } from "./editor.js";
+import { Folders, keyLink, keyspaceFlag } from "./keys.js";
+import { Spread } from "./spread.js";
+
+// A strong write may wait for an election.
+const WRITE_PATIENCE_MS = 15000;
+
+export function Key({ cluster, parameters: { keyspace = "kv", key, key64, prefix = "" }, search }) {
+  if (!key) return html`<${NewKey} cluster=${cluster} keyspace=${keyspace} prefix=${prefix} />`;
+  return html`<${StoredKey} cluster=${cluster} place=${placeOf(cluster, keyspace, key, key64)} search=${search} />`;
+}
+
+// Where a key is stored, and how it is read and changed there.
+function placeOf(cluster, keyspace, key, key64) {
+  const bytes = /^([\w+/]{4})*([\w+/]{2}==|[\w+/]{3}=)?$/.test(key64 || "?") ? fromBase64(key64) : utf8(key);
+  const isStrong = keyspace === "kv" && cluster.strong_prefixes.some((it) => it === "/" || key.startsWith(it));
+  const url = (route, parameters) => isDots(key)
+    ? path(`${route}/`, { ...parameters, key })
+    : path(`${route}/${encoded(bytes)}`, parameters);
+  const route = isStrong ? "kv" : `tidings/kv/${encoded(keyspace)}`;
+  const read = async () => (await request(url(route), { also: 404 })).data?.[0];
+  // Changes the key only if it is still `seen`. Without consensus, that holds only for this agent.
+  async function change(method, seen, body) {
+    const outdated = new Error(seen ? "Somebody has changed this key in the meantime." : "This key exists already.");
+    if (!isStrong && versionOf(await read()) !== versionOf(seen)) throw outdated;
+    const kept = method === "PUT" && seen;
+    const parameters = {
+      cas: isStrong ? (seen?.ModifyIndex ?? 0) : null,
+      flags: kept?.Flags ? JSON.stringify(kept.Flags) : null,
+      ttl: kept?.LifetimeMs ? `${kept.LifetimeMs}ms` : null,
+    };
+    const { data } = await request(url(route, parameters), { method, body, patience: WRITE_PATIENCE_MS });
+    if (data === false) throw outdated;
+  }
+  return { keyspace, key, bytes, isStrong, url, route, change };
+}
+
+function StoredKey({ cluster, place, search }) {
+  const { keyspace, key, bytes, isStrong } = place;
+  const found = usePoll(place.url(place.route), { also: 404 });
+  const entry = found.data?.[0];
+  const change = (method, seen, body) => place.change(method, seen, body).finally(found.again);
+  return html`
+    <${Toolbar}>
+      <${Folders} keyspace=${keyspace} name=${key} />
+      <${Search} label="Search members and conflicts" value=${search} />
+    <//>
+    <${Card} title="Value" wide>
+      <${Answer} of=${found} show=${() => facts(entry, isStrong, cluster.now_ms)} />
+      ${found.at && html`<${Editor} key="editor" entry=${entry} change=${change} />`}
+      <${Command} line=${command("kv get", [bytes], keyspaceFlag(keyspace))} />
+    <//>
+    ${found.at && !isStrong && html`
+      <${Spread} place=${place} version=${versionOf(entry)} members=${cluster.members} search=${search} />
+      <${ConflictList} keyspace=${keyspace} name=${bytes} search=${search} now=${cluster.now_ms} />`}`;
+}
+
+function facts(entry, isStrong, now) {
+  if (!entry) return html`<${Empty}>This key does not exist.<//>`;
+  const { Value, StampMs, Dot, Kind, Flags, LifetimeMs, Session, ModifyIndex } = entry;
+  const writer = Dot?.name && html` by <${NodeLink} name=${Dot.name} />`;
+  return html`<${Facts} of=${{
+    size: size(atob(Value ?? "").length),
+    written: StampMs && html`${clock(StampMs)}, ${ago(StampMs, now)}${writer}`,
+    stored: isStrong ? `in the Raft log, at index ${ModifyIndex}; a majority of the voters has it` : null,
+    "locked by": Session && html`<a href=${link("locks", null, { search: Session })}>${Session}</a>`,
+    kind: Kind,
+    flags: Flags ? JSON.stringify(Flags) : null,
+    lifetime: LifetimeMs && `${duration(LifetimeMs)}, which saving starts again`,
+  }} />`;
+}
+
+function NewKey({ cluster, keyspace, prefix }) {
+  const [name, value] = [useRef(), useRef()];
+  const [outcome, setOutcome] = useState({});
+  useEffect(() => {
+    name.current.value = prefix;
+    name.current.focus();
+  }, []);
+  function create(event) {
+    event.preventDefault();
+    const key = name.current.value;
+    attempt(setOutcome, async () => {
+      await placeOf(cluster, keyspace, key).change("PUT", undefined, utf8(value.current.value));
+      location.replace(keyLink(keyspace, key));
+    });
+  }
+  return html`
+    <${Toolbar}><${Folders} keyspace=${keyspace} name=${prefix} /><//>
+    <${Card} title="New key" wide>
+      <form onSubmit=${create}>
+        <label for="name">Key</label>
+        <input id="name" ref=${name} required autocomplete="off" autocapitalize="off" />
+        <label for="value">Value</label>
+        <textarea id="value" ref=${value} rows="6" spellcheck=${false} />
+        <div class="buttons"><button aria-disabled=${outcome.isBusy}>Create</button></div>
+      </form>
+      ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}
+      <${Command} line=${command("kv put", [`${prefix}KEY`, "VALUE"], keyspaceFlag(keyspace))} />
+    <//>`;
+}

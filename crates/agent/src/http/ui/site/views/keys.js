@@ -1,0 +1,68 @@
+// The keys and folders of a keyspace.
+
+import { encoded, path, usePoll } from "../agent.js";
+import { Command, command } from "../command.js";
+import {
+  Answer, Card, List, Notice, PAGE, Row, Search, Tabs, Text, Title, Toolbar, html, joined,
+} from "../parts.js";
+import { changed, link } from "../route.js";
+import { size } from "../text.js";
+
+export const keyLink = (keyspace, key, key64) => link("key", null, { keyspace, key, key64 });
+export const folderLink = (keyspace, prefix) => link("keys", null, { keyspace, prefix: prefix || null });
+export const keyspaceFlag = (keyspace) => ({ keyspace: keyspace === "kv" ? null : keyspace });
+
+export function Keys({ cluster, parameters: { keyspace = "kv", prefix = "", after }, search }) {
+  const keyspaces = [...new Set(["kv", keyspace, ...cluster.keyspaces])].sort();
+  const action = html`<span>
+    <a href=${link("conflicts")}>Conflicts</a>${" · "}
+    <a href=${link("key", null, { keyspace, prefix: prefix || null })}>New key</a>
+  </span>`;
+  return html`
+    ${keyspaces.length > 1 && html`<${Toolbar}>
+      <${Tabs} label="Keyspaces" of=${keyspaces.map((it) => [it, folderLink(it), it === keyspace])} />
+    <//>`}
+    <${Toolbar}>
+      <${Folders} keyspace=${keyspace} name=${prefix} />
+      <${Search} label="Search the keys below this folder" value=${search} />
+    <//>
+    <${KeyList} keyspace=${keyspace} prefix=${prefix} search=${search} after=${after ?? ""}
+      limit=${PAGE} action=${action} wide />`;
+}
+
+// A key or a prefix as the title, with a link to each folder.
+export function Folders({ keyspace, name }) {
+  const parts = name.match(/[^/]*\/|[^/]+/g) ?? [];
+  const part = (text, place) => text.endsWith("/")
+    ? html`<a href=${folderLink(keyspace, parts.slice(0, place + 1).join(""))}><${Text} of=${text} /></a>`
+    : html`<${Text} of=${text} />`;
+  return html`<${Title}>
+    <a href=${folderLink(keyspace)}><${Text} of=${keyspace} /></a>${name && ": "}${parts.map(part)}
+  <//>`;
+}
+
+// Without `after`, it shows only the first page.
+export function KeyList({ keyspace, prefix, search, after, limit, ...card }) {
+  const filter = { search: search || null };
+  const found = usePoll(path(`tidings/browse/${encoded(keyspace)}`, { ...filter, prefix, after: after || null, limit }));
+  const row = ({ key, key_b64, folder, strong, bytes, preview, kind }) => {
+    const about = !folder && joined([strong && "strong", kind, bytes != null && size(bytes)]);
+    return html`<${Row} key=${[folder, key, key_b64].join()} name=${key.slice(prefix.length) || key}
+      href=${folder ? folderLink(keyspace, key) : keyLink(keyspace, key, key_b64)}
+      state=${html`<span class="when">${about || "folder"}</span>`}>
+      ${preview && html`<span class="more clipped"><${Text} of=${preview.replace(/\s+/g, " ")} /></span>`}
+    <//>`;
+  };
+  const show = ({ items, next, warning }) => html`
+    ${warning && html`<${Notice}><${Text} of=${warning} /><//>`}
+    <${List} of=${items} row=${row} search=${search} none="There are no keys here." />
+    ${after != null && (after || next) && html`<nav class="pages" aria-label="Pages">
+      <span />
+      ${after && html`<a key="first" href=${changed({ after: null })}>First</a>`}
+      ${next && html`<a key="next" href=${changed({ after: next })}>Next</a>`}
+    </nav>`}`;
+  return html`<${Card} title="Keys" ...${card}>
+    <${Answer} of=${found} show=${show} />
+    <${Command} line=${command("kv list", prefix ? [prefix] : [], { ...filter, ...keyspaceFlag(keyspace) })} />
+  <//>`;
+}

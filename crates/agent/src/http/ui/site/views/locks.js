@@ -1,0 +1,80 @@
+// The voters of the Raft log, the locks with their holders, and the sessions.
+
+import { path, usePoll } from "../agent.js";
+import { Command, command } from "../command.js";
+import {
+  Answer, Card, Empty, List, NodeLink, Notice, PAGE, Row, Search, State, Text, Toolbar, html, joined,
+} from "../parts.js";
+import { link } from "../route.js";
+import { contains, count, duration, many } from "../text.js";
+import { keyLink } from "./keys.js";
+
+export function Locks({ cluster, search }) {
+  return html`
+    <${Toolbar}><${Search} label="Search keys, sessions and nodes" value=${search} /><//>
+    ${cluster.consensus?.log ? html`<${Log} search=${search} />` : html`<${Card} title="Locks" wide>
+      <${Empty}>
+        Locks need a Raft log, and this agent knows none. Start three agents with${" "}
+        <code>--voter --data-dir DIR</code>, and name them in this command:
+      <//>
+      <${Command} line=${command("consensus init", ["NODE1", "NODE2", "NODE3"])} />
+    <//>`}`;
+}
+
+function Log({ search }) {
+  const filter = { search: search || null };
+  const log = usePoll(path("tidings/consensus", { brief: "" }));
+  const held = usePoll(path("tidings/consensus/locks", { ...filter, limit: PAGE }));
+  const list = (name, row, none) => html`<${Answer} of=${held} show=${(found) => html`
+    ${found.stale && html`<${Notice}>There is no quorum. This is one voter's copy, which may be out of date.<//>`}
+    <${List} of=${found[name]} row=${row} search=${search} none=${none} />
+    ${found[`${name}_total`] > PAGE &&
+      html`<${Empty}>${count(found[`${name}_total`] - PAGE)} more; the search finds them.<//>`}`} />`;
+  const line = command("consensus locks", [], filter);
+  return html`
+    <${Card} title="Voters" wide>
+      <${Answer} of=${log} show=${(status) => voters(status, search)} />
+      <${Command} line=${command("consensus status")} />
+    <//>
+    <${Card} title="Locks" total=${held.data?.locks_total}>
+      ${list("locks", lock, "Nobody holds a lock.")}<${Command} line=${line} />
+    <//>
+    <${Card} title="Sessions" total=${held.data?.sessions_total}>
+      ${list("sessions", session, "There are no sessions.")}<${Command} line=${line} />
+    <//>`;
+}
+
+function voters({ leader, term, voters: all, prefixes, withholds_locks }, search) {
+  const row = ({ name, id, role, applied, trouble }) => html`
+    <${Row} key=${id} name=${name} href=${link("nodes", name)}
+      state=${html`<${State} of=${trouble ? `${role} in trouble` : role} tone=${trouble ? "bad" : "good"} />`}
+      more=${trouble ? html`<${Text} of=${trouble} />` : role !== "spare" && `has applied ${count(applied)}`} />`;
+  const strong = joined(prefixes.map((it) => html`<code><${Text} of=${it.prefix} /></code>`), ", ");
+  return html`
+    <p class="summary">
+      ${leader === null
+        ? html`<span class="bad">There is no leader, so no lock can be taken or released.</span>`
+        : html`The leader is <${NodeLink} name=${leader} />, in term ${term}.`}
+      ${withholds_locks && " After a recovery, it gives out no locks for a while."}
+      ${strong.length > 0 && html` Strong keys are under ${strong}.`}
+    </p>
+    <${List} of=${all.filter((it) => contains(search, it.name, it.role))} row=${row} search=${search} />`;
+}
+
+function lock({ key, session: id, session_name, node, token }) {
+  const more = html`session <${Text} of=${session_name || id} /> · fencing token ${token}`;
+  return html`<${Row} key=${key} name=${key} href=${keyLink("kv", key)} more=${more}
+    state=${html`<span>held by <${NodeLink} name=${node} /></span>`} />`;
+}
+
+function session({ id, name, node, ttl_ms, lock_delay_ms, behavior, checks, keys }) {
+  const more = joined([
+    name && id,
+    many(keys, "lock"),
+    ttl_ms != null && `TTL ${duration(ttl_ms)}`,
+    `lock delay ${duration(lock_delay_ms)}`,
+    behavior === "delete" && "deletes its keys when it ends",
+    checks.length > 0 && html`checks <${Text} of=${checks.join(", ")} />`,
+  ]);
+  return html`<${Row} key=${id} name=${name || id} more=${more} state=${html`<span>on <${NodeLink} name=${node} /></span>`} />`;
+}

@@ -1,0 +1,36 @@
+// Commands for what a user may want to do next, given the state of the cluster.
+
+import { hasToken, path, usePoll } from "../agent.js";
+import { command, quoted } from "../command.js";
+import { Card, Text, html } from "../parts.js";
+
+export function Next({ cluster }) {
+  const { members, services } = cluster;
+  const options = { once: true, version: JSON.stringify([members, services]) };
+  const failed = usePoll(path("tidings/members", { status: "failed", limit: 1 }), options).data?.[0];
+  const service = usePoll(path("tidings/services", { limit: 1 }), options).data?.[0];
+  const row = ([text, line]) => html`<li key=${text}><${Text} of=${text} /><code class="command">${line}</code></li>`;
+  return html`<${Card} title="Try next" wide>
+    <ul id="steps">${steps(cluster, failed, service).filter(Boolean).slice(0, 3).map(row)}</ul>
+  <//>`;
+}
+
+// `service` is one in trouble, if there is any.
+function steps({ members, services, addr }, failed, service) {
+  const curl = `curl${hasToken() ? ` -H "Authorization: Bearer $TIDINGS_TOKEN"` : ""}`;
+  const url = (route) => quoted(new URL(path(route), location.href).href);
+  const web = `{"Name": "web", "Port": 8080, "Check": {"TCP": "localhost:8080", "Interval": "10s"}}`;
+  const isAlone = members.alive + members.suspect + members.failed === 1;
+  return [
+    failed && [`See why ${failed.name} is considered failed:`, command("why", [failed.name])],
+    service?.warning + service?.critical &&
+      [`See why ${service.name} is not healthy:`, command("why", [service.name])],
+    isAlone && /^(127\.|\[::1\])/.test(addr) && ["Start a second node on this host:",
+      `tidings agent --name n2 --bind 127.0.0.1:0 --http 127.0.0.1:0 --join ${quoted(addr)}`],
+    !services.total && ["Register a service:", `${curl} -X PUT ${url("agent/service/register")} -d '${web}'`],
+    service?.passing && [`Find the healthy instances of ${service.name} from any node:`,
+      `${curl} ${url(`health/service/${encodeURIComponent(service.name)}?passing`)}`],
+    ["Share a value with all nodes:", command("kv put", ["greeting", "hello"])],
+    ["Watch every change as it arrives:", command("monitor")],
+  ];
+}

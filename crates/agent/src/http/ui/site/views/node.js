@@ -1,0 +1,113 @@
+// One member: its round trips, and each suspicion with its accusers and its end.
+
+import { encoded, path, usePoll } from "../agent.js";
+import { Chart } from "../chart.js";
+import { Command, command } from "../command.js";
+import { Lanes } from "../lanes.js";
+import {
+  Answer, Card, Empty, Facts, List, NodeLink, Row, Search, State, Text, Title, Toolbar, html, joined, tagsOf,
+} from "../parts.js";
+import { link } from "../route.js";
+import { ago, clock, contains, duration } from "../text.js";
+
+// By the outcome of a suspicion: its tone, and what has happened.
+const OUTCOMES = new Map(Object.entries({
+  open: ["warn", "It is still suspected"],
+  refuted: ["good", "It refuted the suspicion"],
+  answered: ["good", "It answered this agent"],
+  "vouched for": ["good", "Other members still reached it"],
+  "not confirmed": ["good", "Nobody confirmed the accusation"],
+  verdict: ["bad", "This agent declared it failed"],
+  reported: ["bad", "Another member declared it failed"],
+  unconfirmed: ["bad", "This agent declared it failed, with too few accusers to be sure"],
+}));
+const outcomeOf = ({ outcome }) => OUTCOMES.get(outcome) ?? ["warn", outcome];
+
+export function Node({ cluster, name, search }) {
+  const found = usePoll(path(`tidings/why/${encoded(name)}`));
+  const card = (show) => html`<${Answer} of=${found} show=${show} />`;
+  const now = cluster.now_ms;
+  return html`
+    <${Toolbar}>
+      <${Title}><a href=${link("nodes")}>Nodes</a> / <${Text} of=${name} /><//>
+      <${Search} label="Search accusers, outcomes, services" value=${search} />
+    <//>
+    <${Card} title="Node">${card(facts)}<${Command} line=${command("why", [name])} /><//>
+    ${found.at && !found.error?.status && html`
+      <${Card} title="Round trips from this agent">${card((node) => roundTrips(node, cluster))}<//>
+      <${Card} title="Time line" wide>${card((node) => timeLine(node, search, now))}<//>
+      <${Card} title="Services" total=${found.data.services.length} wide>
+        ${card((node) => services(node, search))}
+      <//>`}`;
+}
+
+function facts(node) {
+  return html`<${Facts} of=${{
+    state: html`<${State} of=${node.status} />${node.suppressed && ", flapping"}`,
+    address: node.addr,
+    tags: joined(tagsOf(node).map((it) => html`<${Text} of=${it} />`)),
+    "round trip": joined([
+      node.rtt_ms != null && `${duration(node.rtt_ms)} measured`,
+      node.estimate_ms != null && `${duration(node.estimate_ms)} estimated`,
+    ]),
+    incarnation: node.incarnation,
+    id: node.id,
+  }} />`;
+}
+
+function roundTrips({ name, round_trips: all }, cluster) {
+  if (name === cluster.name) return html`<${Empty}>This node is the agent that serves the page.<//>`;
+  if (!all.length) return html`<${Empty}>This agent has not measured one yet.<//>`;
+  return html`<${Chart} label="Round trips" times=${all.map((it) => it.at_ms)}
+    series=${{ "round trip": all.map((it) => it.ms) }} unit=${duration} />`;
+}
+
+function timeLine({ suspicions, changes }, search, now) {
+  const matching = [
+    ...suspicions.filter((it) => contains(search, "suspected", it.outcome, ...it.accusers.map((by) => by.name))),
+    ...changes.filter((it) => contains(search, it.change)),
+  ];
+  const when = (it) => html`<span class="when">${clock(it.at_ms)} · ${ago(it.at_ms, now)}</span>`;
+  const row = (it) => it.change
+    ? html`<${Row} key=${it.change + it.at_ms} name=${it.change} state=${when(it)} />`
+    : html`<${Row} key=${it.at_ms} name="suspected" state=${when(it)}>${steps(it)}<//>`;
+  return html`
+    ${suspicions.length + changes.length > 0 && drawing(suspicions, changes, now)}
+    ${!suspicions.length && !search && html`<${Empty}>This agent knows of no suspicion of this node.<//>`}
+    ${(matching.length > 0 || search) &&
+      html`<${List} of=${matching.sort((a, b) => b.at_ms - a.at_ms)} row=${row} search=${search} />`}`;
+}
+
+function drawing(suspicions, changes, now) {
+  const tone = (change) => (change === "failed" ? "bad" : change === "left" ? "calm" : "good");
+  const states = changes.map(({ at_ms, change }, place) => (
+    { from: at_ms, to: changes[place + 1]?.at_ms ?? now, tone: tone(change), title: `${change} at ${clock(at_ms)}` }));
+  const cases = suspicions.map((it) => (
+    { from: it.at_ms, to: it.ended_ms ?? now, tone: "warn", title: `${clock(it.at_ms)}: ${it.outcome}` }));
+  const start = Math.min(now - 60e3, ...[...states, ...cases].map((it) => it.from));
+  return html`<${Lanes} label="When the node was alive, failed or suspected; the list below has the same"
+    lanes=${[{ label: "state", marks: states }, { label: "suspected", marks: cases }]}
+    start=${start} end=${now} tick=${clock} />`;
+}
+
+function steps(suspicion) {
+  const { at_ms, accusers, ended_ms, incarnation, refuted_incarnation } = suspicion;
+  const after = (ms) => html`<span class="when">${ms != null && `+${duration(Math.max(0, ms - at_ms))}`}</span>`;
+  const [tone, end] = outcomeOf(suspicion);
+  return html`<ol class="steps">
+    ${accusers.map((by) => html`<li>
+      ${after(by.at_ms)}<span><${NodeLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${by.how}.</span>
+    </li>`)}
+    <li>${after(ended_ms)}<span class=${tone}>
+      ${end}${refuted_incarnation != null && ` with incarnation ${refuted_incarnation}`}.
+    </span></li>
+  </ol>`;
+}
+
+function services(node, search) {
+  const row = ({ name, id, status }) => html`<${Row} key=${id} name=${name}
+    href=${link("services", name, { search: node.name })} state=${html`<${State} of=${status} />`}
+    more=${id !== name && html`<${Text} of=${id} />`} />`;
+  return html`<${List} of=${node.services.filter((it) => contains(search, it.name, it.id))} row=${row}
+    search=${search} none="This node offers no service." />`;
+}

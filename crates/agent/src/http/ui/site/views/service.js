@@ -1,0 +1,73 @@
+// One service: its instances, the recent results of their checks, and why an instance is out.
+
+import { encoded, path, usePoll } from "../agent.js";
+import { Command, command } from "../command.js";
+import {
+  Answer, Card, List, Output, Pages, Row, Search, State, Text, Title, Toolbar, html, joined, offsetOf,
+  toneOf,
+} from "../parts.js";
+import { link } from "../route.js";
+import { ago, clock, visible } from "../text.js";
+
+// The agent of each listed instance is asked for its results.
+const SHOWN = 20;
+
+export function Service({ cluster, name, parameters, search }) {
+  const offset = offsetOf(parameters);
+  const asked = { search: search || null, limit: SHOWN, offset, history: "" };
+  const found = usePoll(path(`tidings/services/${encoded(name)}`, asked));
+  const row = (it) => html`<${Instance} key=${`${it.node}/${it.id}`} of=${it} now=${cluster.now_ms} />`;
+  const show = (instances) => html`
+    <${List} of=${instances} row=${row} search=${search} none="There are no more instances." />
+    <${Pages} offset=${offset} total=${found.total} step=${SHOWN} />`;
+  return html`
+    <${Toolbar}>
+      <${Title}><a href=${link("services")}>Services</a> / <${Text} of=${name} /><//>
+      <${Search} label="Search instances" value=${search} />
+    <//>
+    <${Card} title="Instances" total=${found.total} wide>
+      <${Answer} of=${found} show=${show} />
+      <${Command} line=${command("why", [name], { history: true })} />
+    <//>`;
+}
+
+function Instance({ of: instance, now }) {
+  const { node, id, address, tags, status, checks, error, alive } = instance;
+  const more = joined([address, id, ...tags].map((it) => html`<${Text} of=${it} />`));
+  return html`<${Row} name=${node} href=${link("nodes", node)} state=${html`<${State} of=${status} />`} more=${more}>
+    ${status !== "passing" && html`<span class="line"><${Text} of=${reason(instance)} /></span>`}
+    ${error && html`<span class="more">Its results are missing: <${Text} of=${error} /></span>`}
+    ${alive && html`<ul class="inside">${checks.map((it) => html`<${Check} key=${it.id} of=${it} now=${now} />`)}</ul>`}
+  <//>`;
+}
+
+function reason({ alive, status, checks }) {
+  if (!alive) return "It is out because its node has failed.";
+  const names = checks.filter((it) => it.status === status).map((it) => `“${it.name}”`);
+  const which = names.length === 1 ? `the check ${names[0]}` : `the checks ${names.join(", ")}`;
+  return status === "warning"
+    ? `It has a warning from ${which}, so clients that ask for passing instances skip it.`
+    : `It is out because of ${which}.`;
+}
+
+function Check({ of: { name, status, output, history = [] }, now }) {
+  const changes = history.filter((it, place) => place > 0 && it.status !== history[place - 1].status);
+  const square = (it) => html`<span class=${toneOf(it.status)}
+    title=${visible(joined([clock(it.at_ms), it.status, it.output]).join(""))} />`;
+  const passed = history.filter((it) => it.status === "passing").length;
+  const change = (it) => html`<li key=${it.at_ms}>
+    ${clock(it.at_ms)} <${State} of=${it.status} /> <${Text} of=${it.output ?? ""} />
+  </li>`;
+  return html`<${Row} name=${name} state=${html`<${State} of=${status} />`}>
+    ${history.length > 0 && html`<span class="more">
+      <span class="squares" aria-hidden="true">${history.map(square)}</span>
+      ${passed} of the last ${history.length} passed · latest ${ago(history.at(-1).at_ms, now)}
+    </span>`}
+    ${output && (status === "passing"
+      ? html`<span class="more clipped"><${Text} of=${output.trim()} /></span>`
+      : html`<${Output} of=${output} />`)}
+    ${changes.length > 0 && html`<details class="more">
+      <summary>Changes of the status</summary><ul>${changes.toReversed().map(change)}</ul>
+    </details>`}
+  <//>`;
+}

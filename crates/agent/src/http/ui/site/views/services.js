@@ -1,0 +1,36 @@
+// All services, with their instances counted by health.
+
+import { path, usePoll } from "../agent.js";
+import { Command, command } from "../command.js";
+import {
+  Answer, Card, List, PAGE, Pages, Row, Search, State, Text, Toolbar, html, offsetOf,
+} from "../parts.js";
+import { link } from "../route.js";
+import { count } from "../text.js";
+
+export function Services({ parameters, search }) {
+  return html`
+    <${Toolbar}><${Search} label="Search names and tags" value=${search} /><//>
+    <${ServiceList} search=${search} limit=${PAGE} offset=${offsetOf(parameters)} wide />`;
+}
+
+// Without `offset`, it shows only the first page.
+export function ServiceList({ search, limit, offset, ...card }) {
+  const filter = { search: search || null };
+  const found = usePoll(path("tidings/services", { ...filter, limit, offset }));
+  const show = (services) => html`
+    <${List} of=${services} row=${row} search=${search} none="No service is registered." />
+    ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
+  return html`<${Card} title="Services" total=${found.total} ...${card}>
+    <${Answer} of=${found} show=${show} />
+    <${Command} line=${command("services", [], filter)} />
+  <//>`;
+}
+
+function row({ name, tags, passing, warning, critical }) {
+  const all = passing + warning + critical;
+  const text = passing < all ? `${count(passing)} of ${count(all)} passing` : `${count(all)} passing`;
+  const state = html`<${State} of=${text} tone=${critical ? "bad" : warning ? "warn" : "good"} />`;
+  return html`<${Row} key=${name} name=${name} href=${link("services", name)} state=${state}
+    more=${tags.length > 0 && html`<${Text} of=${tags.slice(0, 20).join(" · ")} />`} />`;
+}
