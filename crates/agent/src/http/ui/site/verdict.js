@@ -9,7 +9,7 @@ export function verdict({ members, services, consensus, not_ready, owning }) {
   const troubles = [
     not_ready && `This agent is not ready: ${not_ready}.`,
     failed && `${count(failed)} of ${many(nodes, "node")} ${failed === 1 ? "has" : "have"} failed.`,
-    failed && owning === "no" && "This agent may be the one that is cut off.",
+    failed && (owning === "no" || 2 * failed > nodes) && "This agent may be the one that is cut off.",
     ill && `${count(ill)} of ${many(services.total, "service")} ${ill === 1 ? "is" : "are"} not healthy.`,
     consensus?.log && lacksQuorum(consensus) && "Locks have no quorum.",
   ].filter(Boolean);

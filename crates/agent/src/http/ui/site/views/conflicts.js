@@ -6,7 +6,7 @@ import {
   Answer, Card, List, NodeLink, Output, PAGE, Pages, Row, Search, Title, Toolbar, html, offsetOf,
 } from "../parts.js";
 import { link } from "../route.js";
-import { ago, fromBase64, size } from "../text.js";
+import { ago, asText, fromBase64, size } from "../text.js";
 import { shown } from "./editor.js";
 import { keyLink } from "./keys.js";
 
@@ -28,7 +28,7 @@ export function ConflictList({ keyspace, name, search, offset, now }) {
     ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
   return html`<${Card} title="Conflicts" total=${found.total} wide>
     <${Answer} of=${found} show=${show} />
-    <${Command} line=${command("kv conflicts")} />
+    <${Command} line=${command("kv conflicts", [], { search: search || (name && asText(name)) || null })} />
   <//>`;
 }
 

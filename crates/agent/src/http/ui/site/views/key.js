@@ -24,7 +24,7 @@ function placeOf(cluster, keyspace, key, key64) {
   const bytes = /^([\w+/]{4})*([\w+/]{2}==|[\w+/]{3}=)?$/.test(key64 || "?") ? fromBase64(key64) : utf8(key);
   const isStrong = keyspace === "kv" && cluster.strong_prefixes.some((it) => it === "/" || key.startsWith(it));
   const url = (route, parameters) => isDots(key)
-    ? path(`${route}/`, { ...parameters, key })
+    ? path(route === "kv" ? "kv/" : route, { ...parameters, key })
     : path(`${route}/${encoded(bytes)}`, parameters);
   const route = isStrong ? "kv" : `tidings/kv/${encoded(keyspace)}`;
   const read = async () => (await request(url(route), { also: 404 })).data?.[0];
