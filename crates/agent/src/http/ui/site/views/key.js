@@ -66,8 +66,8 @@ function StoredKey({ cluster, place, search }) {
 
 function facts(entry, isStrong, now) {
   if (!entry) return html`<${Empty}>This key does not exist.<//>`;
-  const { Value, StampMs, Dot, Kind, Flags, LifetimeMs, Session, ModifyIndex } = entry;
-  const writer = Dot?.name && html` by <${NodeLink} name=${Dot.name} />`;
+  const { Value, StampMs, Member, Kind, Flags, LifetimeMs, Session, ModifyIndex } = entry;
+  const writer = Member && html` by <${NodeLink} name=${Member} />`;
   return html`<${Facts} of=${{
     size: size(atob(Value ?? "").length),
     written: StampMs && html`${clock(StampMs)}, ${ago(StampMs, now)}${writer}`,
