@@ -24,6 +24,8 @@ pub(crate) struct Conflict {
 pub(crate) struct Write {
     #[serde(flatten)]
     pub(crate) dot: Dot,
+    /// Of the member, if this agent knows it.
+    pub(crate) name: Option<String>,
     pub(crate) stamp: u64,
     #[serde(default)]
     pub(crate) at_ms: u64,
@@ -31,8 +33,9 @@ pub(crate) struct Write {
 
 impl Conflict {
     pub(crate) fn of(lost: &tidings::kv::Conflict, writers: &mut Writers) -> Conflict {
-        let mut write = |(dot, stamp): (_, tidings::kv::Hlc)| Write {
+        let mut write = |(dot, stamp): (tidings::kv::Dot, tidings::kv::Hlc)| Write {
             dot: writers.dot(dot),
+            name: writers.name(dot.origin),
             stamp: stamp.0,
             at_ms: stamp.wall_ms(),
         };

@@ -27,6 +27,9 @@ pub(crate) struct Entry {
     pub(crate) modify_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dot: Option<Dot>,
+    /// The name of the member that wrote it. It is no part of `dot`, which clients compare.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) member: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stamp_ms: Option<u64>,
     /// The whole lifetime of a key that expires.

@@ -21,9 +21,6 @@ pub(crate) struct Dot {
     #[serde(flatten)]
     pub(crate) by: Author,
     pub(crate) seq: u64,
-    /// The name of the member, if the answer has names and this agent knows the member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
 }
 
 /// Finds the members of writers. It searches once per writer, as a long list has few of them.
@@ -31,17 +28,16 @@ pub(crate) struct Writers {
     members: Members,
     /// The id and the name of each writer's member.
     found: HashMap<NodeId, Option<(NodeId, String)>>,
-    has_names: bool,
 }
 
 impl Writers {
     pub(crate) fn new(members: Members) -> Writers {
-        Writers { members, found: HashMap::new(), has_names: false }
+        Writers { members, found: HashMap::new() }
     }
 
-    /// Makes dots carry the names of their members.
-    pub(crate) fn with_names(self) -> Writers {
-        Writers { has_names: true, ..self }
+    /// `None` if this agent no longer knows the member.
+    pub(crate) fn name(&mut self, writer: NodeId) -> Option<String> {
+        self.find(writer).map(|(_, name)| name.clone())
     }
 
     pub(crate) fn member(&mut self, writer: NodeId) -> NodeId {
@@ -53,9 +49,7 @@ impl Writers {
     }
 
     pub(crate) fn dot(&mut self, dot: tidings::kv::Dot) -> Dot {
-        let named = self.has_names.then(|| self.find(dot.origin)).flatten();
-        let name = named.map(|(_, name)| name.clone());
-        Dot { by: self.author(dot.origin), seq: dot.seq, name }
+        Dot { by: self.author(dot.origin), seq: dot.seq }
     }
 
     fn find(&mut self, writer: NodeId) -> Option<&(NodeId, String)> {

@@ -112,7 +112,7 @@ fn a_browser_can_name_every_key() {
         let path = format!("/v1/tidings/kv/kv/{named}");
         assert_eq!(a.put(&format!("{path}&ttl=1h"), b"v").status, 200, "{key}");
         let entry = a.get(&path).json()[0].take();
-        assert_eq!([&entry["Key"], &entry["Value"], &entry["Dot"]["name"]], [key, "dg==", "a"]);
+        assert_eq!([&entry["Key"], &entry["Value"], &entry["Member"]], [key, "dg==", "a"]);
         assert_eq!(entry["LifetimeMs"], 3_600_000);
         assert_eq!(a.get(&format!("/v1/kv/{named}&raw")).text(), "v");
         assert_eq!(a.get(&format!("/v1/tidings/trace/{named}")).json()["have"][0]["name"], "a");
@@ -122,7 +122,7 @@ fn a_browser_can_name_every_key() {
     write(a, "kv/kv?key=k", b"v");
     let listed = a.get("/v1/tidings/kv/kv?recurse&key=other").json()[0].take();
     assert_eq!(listed["Key"], "k");
-    assert_eq!([listed["Dot"].get("name"), listed.get("LifetimeMs")], [None, None]);
+    assert_eq!(listed.get("LifetimeMs"), None);
     assert_eq!(a.get("/v1/tidings/trace?key=k").status, 200);
     assert_eq!(a.get("/v1/tidings/trace").status, 400);
 }

@@ -61,9 +61,8 @@ pub(super) fn conflicts(agent: &Client, search: &Search, json: bool) -> Result<(
     let conflicts: Vec<Conflict> = read_json(&body)?;
     let row = |lost: Conflict| {
         let value = lost.value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default());
-        let member = |write: Option<&Write>| {
-            plain(write.and_then(|it| it.dot.name.as_deref()).unwrap_or("-"))
-        };
+        let member =
+            |write: Option<&Write>| plain(write.and_then(|it| it.name.as_deref()).unwrap_or("-"));
         let (loser, winner) = (member(Some(&lost.discarded)), member(lost.kept.as_ref()));
         vec![
             plain(&lost.keyspace),

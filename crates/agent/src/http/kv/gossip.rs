@@ -11,7 +11,6 @@ use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_M
 use tidings_settings::duration;
 
 use super::render::render;
-use crate::api::writers::Writers;
 use crate::http::server::blocking::{self, Wait};
 use crate::http::server::keys::Scope;
 use crate::http::server::query::Query;
@@ -47,9 +46,7 @@ pub(super) async fn read(
         app.node.keyspace(scope.keyspace).count_read(scope.key).await?;
     }
     let headers = blocking::headers(listing.index);
-    let writers = native.then(|| app.writers());
-    let writers = if scope.is_prefix { writers } else { writers.map(Writers::with_names) };
-    render(listing, headers, scope, query, writers)
+    render(listing, headers, scope, query, native.then(|| app.writers()))
 }
 
 /// Until this node is synced, it cannot know that a key does not exist.

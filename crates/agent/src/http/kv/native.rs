@@ -113,7 +113,7 @@ pub(crate) async fn conflicts(
     if page.is_limited() {
         conflicts.reverse();
     }
-    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers().with_names());
+    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers());
     let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
     Ok((headers, json(&records, query.pretty())?).into_response())
 }

@@ -107,7 +107,7 @@ fn raw(value: Option<Arc<[u8]>>, mut headers: HeaderMap) -> Response {
 }
 
 /// Only the native interface has `writers`, and the fields that Consul lacks.
-pub(super) fn entry_record(entry: &EntryView, writers: Option<&mut Writers>) -> Entry {
+pub(super) fn entry_record(entry: &EntryView, mut writers: Option<&mut Writers>) -> Entry {
     let native = writers.is_some();
     let text = std::str::from_utf8(&entry.key);
     let value = readable(entry).filter(|value| !value.is_empty());
@@ -121,7 +121,8 @@ pub(super) fn entry_record(entry: &EntryView, writers: Option<&mut Writers>) -> 
         session: None,
         create_index: entry.created_index,
         modify_index: entry.applied_index,
-        dot: writers.map(|writers| writers.dot(entry.dot)),
+        dot: writers.as_mut().map(|writers| writers.dot(entry.dot)),
+        member: writers.and_then(|writers| writers.name(entry.dot.origin)),
         stamp_ms: native.then(|| entry.timestamp.wall_ms()),
         lifetime_ms: (native && entry.lifetime_ms > 0).then_some(entry.lifetime_ms),
         kind: merged.map(|merged| merged.kind().as_str().to_owned()),

@@ -140,6 +140,7 @@ pub(crate) fn record(entry: &model::Entry) -> Entry {
         create_index: entry.create_index,
         modify_index: entry.modify_index,
         dot: None,
+        member: None,
         stamp_ms: None,
         lifetime_ms: None,
         kind: None,
