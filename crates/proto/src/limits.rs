@@ -98,6 +98,12 @@ pub const ACCUSERS_MAX: usize = 8;
 pub const SUSPICIONS_MAX: usize = 4096;
 /// Verdicts whose evidence `tidings why` can print. A further one replaces the oldest.
 pub const EVIDENCE_MAX: usize = 1024;
+/// Suspicions that `tidings why` can list, of all members. A further one replaces the oldest.
+pub const PAST_SUSPICIONS_MAX: usize = 1024;
+/// Those of one member. A further one replaces its oldest.
+pub const PAST_SUSPICIONS_OF_MEMBER_MAX: usize = 32;
+/// Round trips of single probes that wait for a reader. A further one replaces the oldest.
+pub const ROUND_TRIPS_MAX: usize = 16;
 /// Requests in flight from this node. A further one is not started.
 pub const REQUESTS_MAX: usize = 64;
 /// Writers named as the causes of one write, about 20 bytes each. With more, the write says "many",

@@ -348,11 +348,11 @@ const BUDGET: [(&str, usize); 16] = [
     ("flow/", 700),
     ("io/", 850),
     ("membership/", 1050),
-    ("node/", 2930),
+    ("node/", 2940),
     ("node/gossip/", 1320),
     ("node/lifecycle/", 1020),
     ("node/replica/", 5180),
-    ("node/swim/", 3380),
+    ("node/swim/", 3525),
     ("state/", 3460),
 ];
 

@@ -66,6 +66,7 @@ use swim::Swim;
 
 pub use env::{Identity, Usage};
 pub use gossip::pace::PaceStatus;
+pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
 pub use view::{Contact, EntryView, FlagView, View};
 

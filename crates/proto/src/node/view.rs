@@ -10,6 +10,7 @@ use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
 use super::gossip::relay::uses_tree;
 use super::swim::Replicated;
+use super::swim::past::{Measurement, PastSuspicion};
 use super::swim::report::{Evidence, SuspicionLevel};
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
@@ -172,6 +173,16 @@ impl<'a> View<'a> {
 
     pub fn evidence(&self, id: NodeId) -> Option<Evidence> {
         self.node.swim.evidence(id)
+    }
+
+    /// The latest suspicions of all identities with this name, oldest first.
+    pub fn past_suspicions(&self, name: &str) -> Vec<PastSuspicion> {
+        self.node.swim.past_suspicions(name)
+    }
+
+    /// The round trips of the last few probes, oldest first.
+    pub fn measurements(&self) -> impl Iterator<Item = Measurement> + 'a {
+        self.node.swim.measurements()
     }
 
     /// The ids of the accusers.
@@ -384,6 +395,11 @@ impl<'a> View<'a> {
     pub fn entry_counts(&self) -> (usize, usize) {
         let (live, all) = self.node.replica.store().counts();
         (live, all - live)
+    }
+
+    /// The number of live entries in a keyspace. It reads no entry.
+    pub fn live_entries(&self, keyspace: &str) -> usize {
+        self.node.replica.store().live_entries(keyspace)
     }
 
     /// Bytes of all live keys and values.

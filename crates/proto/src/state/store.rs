@@ -515,6 +515,10 @@ impl Store {
         (self.live, self.held())
     }
 
+    pub fn live_entries(&self, keyspace: &str) -> usize {
+        self.live_in.get(keyspace).map_or(0, |size| size.entries)
+    }
+
     /// The state fingerprint. It covers the live entries and the contiguous prefixes of the version
     /// vector. A delete that the prefixes do not show yet is included like a live entry.
     pub fn fingerprint(&self) -> Fingerprint {

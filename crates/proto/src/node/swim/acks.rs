@@ -56,6 +56,7 @@ impl SwimCx<'_> {
         // 1987).
         if let (Some(slot), false) = (self.swim.table.find(sender), probe.repeated) {
             self.swim.table.measured(slot, now.since(probe.sent));
+            self.swim.past.measured(sender, now, now.since(probe.sent));
             self.swim.note_rtt(now.since(probe.sent));
             // The coordinate follows the smoothed round trip, so a single late ack does not move
             // it.

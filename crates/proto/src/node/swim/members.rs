@@ -201,7 +201,7 @@ impl SwimCx<'_> {
         let slot = self.swim.table.insert(facts, precedence, now.mono, &mut self.swim.rng_probe);
         self.swim.notices.push(MemberNotice::Added(slot));
         if record.standing == Standing::Failed {
-            self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
+            self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
         }
         self.gossip.on_learned(Topic::Member, via, now);
@@ -270,7 +270,7 @@ impl SwimCx<'_> {
                 self.suspect_as_reported(slot, record, fresh);
                 return Handled::Fresh;
             }
-            self.record_failure(record.id, record.incarnation, record.accusers.clone(), "reported");
+            self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
         }
         self.gossip.on_learned(Topic::Member, via, now);
         let broadcast = via != Source::Joining && self.should_broadcast(slot, precedence);
@@ -299,6 +299,7 @@ impl SwimCx<'_> {
         }
         self.gossip.on_learned(Topic::Member, via, now);
         self.swim.table.raise(slot, precedence);
+        self.swim.past.refuted(self.swim.table.id(slot), precedence.incarnation, now.wall_ms);
         if !self.may_broadcast_incarnation(slot) {
             return Some(Handled::Limited);
         }
@@ -330,21 +331,13 @@ impl SwimCx<'_> {
         if let Some(facts) = facts.as_deref().filter(|_| is_live) {
             self.retire_replaced(facts);
         }
-        let suspected = self.swim.suspicions.get(slot).is_some();
         let another =
             facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
         // A refutation must spread at once, so flap damping does not apply to it.
         let damped = !is_live || was.leaving || another;
-        if alive && suspected {
-            self.env.stats.refutations_seen += 1;
-            self.on_alive(slot);
-            self.end_suspicion(slot, "refuted");
-        } else if suspected {
-            self.swim.suspicions.close(slot);
-            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
-        }
+        self.overrule_suspicion(slot, precedence, renewed);
         self.swim.table.update(slot, facts, precedence, now, &mut self.swim.rng_probe);
         let change = change_of(precedence.standing, was, renewed);
         if let Some(change) = change {
@@ -384,6 +377,26 @@ impl SwimCx<'_> {
             Some(trail) => self.gossip().broadcast(Topic::Member, u64::from(slot), trail),
         }
         self.retire_superseded(slot);
+    }
+
+    /// Ends the suspicion of a member, if there is one, because a newer record has won.
+    fn overrule_suspicion(&mut self, slot: Slot, precedence: Precedence, renewed: bool) {
+        let (id, at_ms) = (self.swim.table.id(slot), self.env.now.wall_ms);
+        let alive = precedence.standing == Standing::Alive;
+        let suspected = self.swim.suspicions.get(slot).is_some();
+        if alive && suspected {
+            self.env.stats.refutations_seen += 1;
+            self.on_alive(slot);
+            self.end_suspicion(slot, "refuted");
+        } else if suspected {
+            self.swim.suspicions.close(slot);
+            self.gossip.withdraw(Topic::Accusation, u64::from(slot));
+            self.swim.past.end(id, if precedence.retired { "replaced" } else { "left" }, at_ms);
+        }
+        // Only a refutation raises the incarnation without new facts.
+        if alive && (suspected || !renewed) {
+            self.swim.past.refuted(id, precedence.incarnation, at_ms);
+        }
     }
 
     /// Retires an identity that is gone if another live member has its name, because that one
@@ -431,7 +444,10 @@ impl SwimCx<'_> {
             let alarm = Alarm::IdentityTaken { id: self.env.id };
             return self.env.out.event(Event::Alarm(alarm));
         }
-        self.refute(record.incarnation);
+        match record.standing {
+            Standing::Failed => self.refute_accusers(record.incarnation, &record.accusers),
+            _ => self.refute(record.incarnation),
+        }
     }
 
     /// Gossips this node's record at its current incarnation.

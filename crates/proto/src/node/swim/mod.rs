@@ -16,6 +16,7 @@
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
 //! | `timing` | adapts the timers to a start, a pause and new settings |
 //! | `updates`, `report` | encodes updates for gossip; answers what operators ask |
+//! | `past` | keeps recent suspicions and round trips for operators |
 
 mod acks;
 mod detector;
@@ -24,6 +25,7 @@ pub(crate) mod joiners;
 pub(crate) mod members;
 mod naming;
 mod partitions;
+pub(crate) mod past;
 mod probing;
 pub(crate) mod report;
 mod roster;
@@ -66,6 +68,7 @@ use crate::node::gossip::rates::Limit;
 use crate::node::gossip::{Gossip, GossipCx, Updates};
 use crate::node::swim::detector::HeartbeatState;
 use crate::node::swim::partitions::Partitions;
+use crate::node::swim::past::Past;
 use crate::node::swim::seeds::{Seed, SeedTurn};
 use crate::node::swim::strangers::Occupants;
 use crate::node::swim::sync::DISPUTE_DURATION;
@@ -96,6 +99,7 @@ pub(crate) struct Swim {
     /// dropped at the limit.
     cases: BTreeMap<NodeId, FailureRecord>,
     failure_order: VecDeque<NodeId>,
+    past: Box<Past>,
     flaps: Flaps,
     /// Identities that were removed from the table, with their last incarnation. Their number is
     /// limited.
@@ -188,6 +192,7 @@ impl Swim {
             partitions: Partitions::new(),
             cases: BTreeMap::new(),
             failure_order: VecDeque::new(),
+            past: Box::default(),
             flaps: Flaps::default(),
             removed: RetiredIds::default(),
             seeds: Vec::new(),

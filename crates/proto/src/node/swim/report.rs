@@ -99,6 +99,7 @@ impl Swim {
             Usage::of("probes", self.probes.len(), limits::PROBES_MAX),
             Usage::of("suspicions", self.suspicions.len(), limits::SUSPICIONS_MAX),
             Usage::of("evidence", self.cases.len(), limits::EVIDENCE_MAX),
+            Usage::of("past suspicions", self.past.suspicions_kept(), limits::PAST_SUSPICIONS_MAX),
             Usage::of("seeds", self.seeds.len(), limits::SEEDS_MAX),
             Usage::of("members without answers", self.unanswered.len(), limits::CURSORS_MAX),
         ]

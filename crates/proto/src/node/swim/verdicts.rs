@@ -138,8 +138,13 @@ impl SwimCx<'_> {
         if accusation.subject == self.env.id.short() {
             if accusation.incarnation >= self.swim.incarnation && accusation.is_recall() {
                 self.refute_in_full(accusation.incarnation);
-            } else if accusation.incarnation >= self.swim.incarnation {
-                self.refute(accusation.incarnation);
+            } else {
+                let mut accusers = Accusers::default();
+                for &(accuser, cause) in &accusation.accusers {
+                    let Some(known) = self.swim.table.find_short(accuser) else { continue };
+                    accusers.add(self.swim.table.id(known), cause);
+                }
+                self.refute_accusers(accusation.incarnation, &accusers);
             }
             return Err(Handled::Fresh);
         }
@@ -194,6 +199,7 @@ impl SwimCx<'_> {
             suspicion.refused = Some(self.env.now.mono);
         }
         let accusers = suspicion.accusers.clone();
+        self.swim.past.accuse(self.swim.table.id(slot), &accusers, Some(self.env.now.wall_ms));
         if self.swim.is_suppressed_suspicion(reported) {
             self.env.stats.suspicions_withheld += 1;
         } else {
@@ -254,7 +260,7 @@ impl SwimCx<'_> {
         }
         self.env.stats.suspicions += 1;
         self.swim.table.set_suspect(slot, true);
-        self.record_failure(self.swim.table.id(slot), incarnation, accusers, "open");
+        self.record_failure(slot, incarnation, accusers, "open");
         self.member_event(MemberChange::Suspect, slot);
         true
     }
@@ -432,7 +438,7 @@ impl SwimCx<'_> {
             }
             self.env.stats.verdicts += 1;
             let incarnation = self.swim.table.incarnation(slot);
-            self.record_failure(self.swim.table.id(slot), incarnation, accusers, "verdict");
+            self.record_failure(slot, incarnation, accusers, "verdict");
             self.change_standing(slot, Standing::Failed);
         } else if accusers.contains(self.env.id) {
             self.swim.suspicions.close(slot);
@@ -555,12 +561,21 @@ impl SwimCx<'_> {
 
     pub(crate) fn record_failure(
         &mut self,
-        id: NodeId,
+        slot: Slot,
         incarnation: u64,
         accusers: Accusers,
         outcome: &'static str,
     ) {
-        let now = self.env.now.mono;
+        let (id, now, at_ms) = (self.swim.table.id(slot), self.env.now.mono, self.env.now.wall_ms);
+        let (past, facts) = (&mut self.swim.past, self.swim.table.facts(slot));
+        match outcome {
+            "open" => {
+                past.open(facts, incarnation, at_ms);
+                past.accuse(id, &accusers, None);
+            }
+            "reported" => past.reported(facts, incarnation, &accusers, at_ms),
+            _ => past.end(id, outcome, at_ms),
+        }
         let decided = (outcome != "open").then_some(now);
         let before = self.swim.cases.get(&id).filter(|c| c.incarnation == incarnation);
         let first_accused = before.map_or(now, |c| c.first_accused);
@@ -577,6 +592,7 @@ impl SwimCx<'_> {
     }
 
     fn complete_failure_record(&mut self, slot: Slot, outcome: &'static str) {
+        self.swim.past.end(self.swim.table.id(slot), outcome, self.env.now.wall_ms);
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
             case.decided = Some(self.env.now.mono);
             case.outcome = outcome;
