@@ -1,9 +1,10 @@
-//! Keeps the latest alarms and user events in the order of their arrival.
+//! Keeps the latest alarms, user events and changes of members in the order of their arrival.
 
 mod filter;
+mod members;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use tidings::Event;
@@ -11,6 +12,7 @@ use tidings::watch::{Alarm, Change, UserEvent, What};
 use tokio::sync::watch;
 
 pub(crate) use self::filter::EventFilter;
+use self::members::MemberChanges;
 
 /// User events kept, as many as in Consul.
 const EVENTS_MAX: usize = 256;
@@ -37,7 +39,7 @@ pub(crate) struct Listed {
     pub(crate) arrived: Instant,
 }
 
-/// The latest alarms and user events.
+/// The latest alarms, user events and changes of members.
 pub(crate) struct Journal {
     /// Whether an event with this filter is meant for this node.
     admits: Box<dyn Fn(&EventFilter) -> bool + Send + Sync>,
@@ -46,20 +48,30 @@ pub(crate) struct Journal {
     alarms: Mutex<VecDeque<AlarmRecord>>,
     /// The time and the source of the latest alarm about each kind of misbehaviour.
     latest: Mutex<BTreeMap<&'static str, (u64, String)>>,
+    members: Mutex<MemberChanges>,
 }
 
 impl Journal {
     pub(crate) fn new(admits: impl Fn(&EventFilter) -> bool + Send + Sync + 'static) -> Journal {
-        let (events, arrivals, alarms, latest) = Default::default();
-        Journal { admits: Box::new(admits), events, arrivals, alarms, latest }
+        let (events, arrivals, alarms, latest, members) = Default::default();
+        Journal { admits: Box::new(admits), events, arrivals, alarms, latest, members }
     }
 
     pub(crate) fn note(&self, change: &Change) {
         match &change.what {
             What::Event(Event::Alarm(alarm)) => self.note_alarm(change.at_ms, alarm),
             What::Event(Event::User(event)) => self.list(event),
+            What::Event(Event::Member { change: kind, member }) => {
+                self.members().note(change.at_ms, member, *kind);
+            }
+            What::Snapshot(members) => self.members().catch_up(change.at_ms, members),
             _ => {}
         }
+    }
+
+    /// When the members with this name joined, failed, recovered and left, oldest first.
+    pub(crate) fn changes_of(&self, name: &str) -> Vec<(u64, &'static str)> {
+        self.members().of(name)
     }
 
     pub(crate) fn alarms(&self) -> Vec<AlarmRecord> {
@@ -79,6 +91,10 @@ impl Journal {
     /// The number of user events that have arrived.
     pub(crate) fn arrivals(&self) -> watch::Receiver<u64> {
         self.arrivals.subscribe()
+    }
+
+    fn members(&self) -> MutexGuard<'_, MemberChanges> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn list(&self, event: &UserEvent) {

@@ -35,8 +35,15 @@ impl From<&tidings::Member> for Member {
     }
 }
 
-/// A member with the evidence for its status. All times are differences, because the node's clock
-/// means nothing elsewhere.
+/// A member in a list with a limit.
+#[derive(Serialize)]
+pub(crate) struct ListedMember {
+    #[serde(flatten)]
+    pub(crate) member: Member,
+    pub(crate) rtt_ms: Option<f64>,
+}
+
+/// A member with the evidence for its status, and its past.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Why {
     #[serde(flatten)]
@@ -44,6 +51,61 @@ pub(crate) struct Why {
     pub(crate) rtt_ms: Option<f64>,
     pub(crate) suspicion: Option<Suspicion>,
     pub(crate) evidence: Option<Evidence>,
+    #[serde(flatten)]
+    pub(crate) details: Details,
+}
+
+/// Lists of the past are oldest first, and their times are those of the agent's wall clock.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Details {
+    pub(crate) round_trips: Vec<MeasuredRoundTrip>,
+    /// The round trip according to the coordinates.
+    pub(crate) estimate_ms: Option<f64>,
+    /// Those with trouble come first.
+    pub(crate) services: Vec<Offer>,
+    pub(crate) services_total: usize,
+    pub(crate) suspicions: Vec<PastSuspicion>,
+    pub(crate) changes: Vec<Change>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MeasuredRoundTrip {
+    pub(crate) at_ms: u64,
+    pub(crate) ms: f64,
+}
+
+/// An instance of a service on the member.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) status: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PastSuspicion {
+    pub(crate) at_ms: u64,
+    pub(crate) incarnation: u64,
+    pub(crate) accusers: Vec<PastAccuser>,
+    pub(crate) outcome: String,
+    pub(crate) ended_ms: Option<u64>,
+    pub(crate) refuted_incarnation: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PastAccuser {
+    pub(crate) name: String,
+    pub(crate) how: String,
+    /// When the agent learned of this accusation.
+    pub(crate) at_ms: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Change {
+    pub(crate) at_ms: u64,
+    /// `joined`, `failed`, `recovered` or `left`.
+    pub(crate) change: String,
 }
 
 /// The level of a detector that has one.
@@ -55,6 +117,7 @@ pub(crate) struct Suspicion {
     pub(crate) silent_ms: f64,
 }
 
+/// The last suspicion. Its times are differences on the monotonic clock.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(crate) outcome: String,

@@ -23,6 +23,8 @@ pub(crate) struct Instance {
     pub(crate) id: String,
     /// `HOST:PORT`
     pub(crate) address: String,
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
     pub(crate) status: String,
     pub(crate) checks: Vec<Check>,
     /// Why the output of its checks is missing.
@@ -35,5 +37,17 @@ pub(crate) struct Check {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) status: String,
+    pub(crate) output: String,
+    /// Its last results, oldest first, if they were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<Vec<CheckResult>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct CheckResult {
+    /// By the clock of the agent that runs the check.
+    pub(crate) at_ms: u64,
+    pub(crate) status: String,
+    /// Empty if the result before had the same status.
     pub(crate) output: String,
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::overview::Zone;
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
@@ -29,6 +31,8 @@ pub(crate) struct Status {
     pub(crate) uptime_ms: u64,
     pub(crate) resident_bytes: u64,
     pub(crate) members: MemberCounts,
+    /// As in the overview.
+    pub(crate) zones: Vec<Zone>,
     pub(crate) entries: EntryCounts,
     pub(crate) tombstones: Tombstones,
     pub(crate) keyspaces: Vec<String>,
@@ -231,4 +235,7 @@ pub(crate) struct Alarm {
     pub(crate) at_ms: u64,
     pub(crate) alarm: String,
     pub(crate) text: String,
+    /// What to do about it.
+    #[serde(default)]
+    pub(crate) remedy: String,
 }

@@ -24,6 +24,7 @@ mod views;
 mod clock;
 mod grpc;
 mod http;
+mod recent;
 mod results;
 mod runner;
 mod script;

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use super::registrar::warn;
 use super::state::{Running, State, Subject, Task, service_id};
 use super::{CheckDefinition, Probe, Registrar, cut, runner};
+use crate::os;
 
 /// While services report, the agent saves the time this often. So after a restart, it knows for how
 /// long no service has reported.
@@ -47,6 +48,8 @@ impl Registrar {
             _ => (recorded.or(definition.initial).unwrap_or_default(), String::new(), None),
         };
         self.node.services().set_output(service_id(owner), &id, health, &output);
+        let old = state.checks().get(&id).filter(|old| old.owner == owner);
+        let recent = old.map(|old| old.recent.clone()).unwrap_or_default();
         let reported = Arc::new(Notify::new());
         let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
         let task = runner::run(registrar, clock, definition.clone(), reported.clone());
@@ -56,6 +59,7 @@ impl Registrar {
             from_file,
             health,
             output,
+            recent,
             found,
             successes: 0,
             failures: 0,
@@ -106,6 +110,7 @@ impl Registrar {
     fn count(self: &Arc<Registrar>, state: &mut State, id: &str, result: Health, output: String) {
         let Some(running) = state.check_mut(id) else { return };
         let (before, owner) = (running.health, running.owner.clone());
+        running.recent.add(os::unix_ms(), result, &output);
         (running.health, running.output) = (running.count(result), cut(output));
         let health = running.health;
         if health != Health::Critical {

@@ -12,6 +12,7 @@ use tokio::task::AbortHandle;
 
 use super::definition::{CheckDefinition, Probe};
 use super::files::Readable;
+use super::recent::Recent;
 use super::store::Record;
 
 /// The owner of the checks that concern the whole node. No service has this id.
@@ -52,6 +53,7 @@ pub(super) struct Running {
     pub(super) from_file: bool,
     pub(super) health: Health,
     pub(super) output: String,
+    pub(super) recent: Recent,
     /// The last result that the agent has found itself.
     pub(super) found: Option<Health>,
     /// Results in a row that were good or bad.

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json, table};
 use crate::api::members::Member;
+use crate::api::search::Search;
 use crate::failure::{Failure, print_error};
 use crate::text;
 
@@ -20,6 +21,12 @@ pub(crate) struct Flags {
     /// Only members with this tag. Repeat it to require several.
     #[arg(long, short = 'l', value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
+    /// Only members in this zone. An empty name selects those without a zone.
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
+    /// Only members with this text in their name, their address or a KEY=VALUE, in any case.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    search: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -31,14 +38,21 @@ impl Flags {
             Some((key, value)) => member.tags.get(key).is_some_and(|own| own == value),
             None => member.tags.contains_key(text::trim(wanted)),
         };
+        let zone = member.tags.get("zone").map_or("", String::as_str);
+        let finds = |text: &String| {
+            Search::new(text).finds_member(&member.name, &member.addr, &member.tags)
+        };
         self.status.as_ref().is_none_or(|status| *status == member.status)
+            && self.zone.as_ref().is_none_or(|wanted| wanted == zone)
+            && self.search.as_ref().is_none_or(finds)
             && self.tag.iter().all(has)
     }
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let json = block_on(agent.get("/v1/tidings/members"))?;
-    if flags.json && flags.status.is_none() && flags.tag.is_empty() {
+    let selects = flags.status.is_some() || flags.zone.is_some() || flags.search.is_some();
+    if flags.json && !selects && flags.tag.is_empty() {
         return print_json(&json);
     }
     if flags.json {

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json, table};
 use crate::api::catalog::{Check, HealthEntry, Service};
+use crate::api::search::Search;
 use crate::api::services::ServiceSummary;
 use crate::failure::Failure;
 
@@ -13,6 +17,10 @@ pub(crate) struct Flags {
     /// Name of a service [default: all].
     #[arg(value_name = "SERVICE")]
     name: Option<String>,
+    /// Only services with this text in their name or a tag, in any case. With a SERVICE: only
+    /// instances with it in their node, id, address or a tag.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    search: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -36,20 +44,38 @@ impl HealthEntry {
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
-    let Some(name) = &flags.name else { return list(agent, flags.json) };
+    let search = Search::new(flags.search.as_deref().unwrap_or(""));
+    let Some(name) = &flags.name else { return list(agent, &search, flags.json) };
     let json = block_on(agent.get(&format!("/v1/health/service/{}", segment(name))))?;
     let entries: Vec<HealthEntry> = read_json(&json)?;
     if entries.is_empty() {
         let text = format!("no node offers the service {name:?}: `tidings services` lists all");
         return Err(Failure::Failed(text));
     }
+    let is_found = |it: &HealthEntry| {
+        search.finds_service(&[&it.node.name, &it.service.id, &it.target()], &it.service.tags)
+    };
     if flags.json {
-        return print_json(&json);
+        return print_found(&json, &search, is_found);
     }
     print_line(&table(
         &["NODE", "ID", "ADDRESS", "STATUS", "TAGS"],
-        entries.iter().map(row).collect(),
+        entries.iter().filter(|it| is_found(it)).map(row).collect(),
     ))
+}
+
+/// Prints the JSON of the items that a search finds. They keep the fields of newer agents.
+fn print_found<T: DeserializeOwned>(
+    json: &[u8],
+    search: &Search,
+    is_found: impl Fn(&T) -> bool,
+) -> Result<(), Failure> {
+    if search.is_empty() {
+        return print_json(json);
+    }
+    let mut items: Vec<Value> = read_json(json)?;
+    items.retain(|item| T::deserialize(item).is_ok_and(|item| is_found(&item)));
+    print_json(Value::from(items).to_string().as_bytes())
 }
 
 fn row(entry: &HealthEntry) -> Vec<String> {
@@ -63,10 +89,11 @@ fn row(entry: &HealthEntry) -> Vec<String> {
     vec![plain(&entry.node.name), plain(id), plain(&entry.target()), status, plain(&tags.join(" "))]
 }
 
-fn list(agent: &Client, json: bool) -> Result<(), Failure> {
+fn list(agent: &Client, search: &Search, json: bool) -> Result<(), Failure> {
     let answer = block_on(agent.get("/v1/tidings/services"))?;
+    let is_found = |it: &ServiceSummary| search.finds_service(&[&it.name], &it.tags);
     if json {
-        return print_json(&answer);
+        return print_found(&answer, search, is_found);
     }
     let services: Vec<ServiceSummary> = read_json(&answer)?;
     if services.is_empty() {
@@ -82,5 +109,6 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
         let tags: Vec<String> = tags.into_iter().collect();
         vec![plain(&service.name), format!("{} of {all}", service.passing), tags.join(" ")]
     };
-    print_line(&table(&["SERVICE", "PASSING", "TAGS"], services.into_iter().map(row).collect()))
+    let rows = services.into_iter().filter(is_found).map(row).collect();
+    print_line(&table(&["SERVICE", "PASSING", "TAGS"], rows))
 }

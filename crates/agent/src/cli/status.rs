@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use super::client::Client;
 use super::flags::timeout;
-use super::{block_on, counted, plain, print_json, print_line, read_json, receipt, timestamp};
+use super::{
+    block_on, counted, plain, print_json, print_line, read_json, receipt, table, timestamp,
+};
+use crate::api::overview::{History, States, Zone};
 use crate::api::status::{
     Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Tombstones,
 };
@@ -18,6 +21,9 @@ pub(crate) struct Flags {
     /// How long to wait, such as 5s [default: three times what an update takes to reach all nodes].
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = timeout)]
     pub(super) timeout: Option<Duration>,
+    /// Show the traffic and the spread time of the last 15 minutes.
+    #[arg(long, conflicts_with = "wait")]
+    history: bool,
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
@@ -27,11 +33,39 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.wait {
         return receipt::agreement(agent, flags);
     }
-    let json = block_on(agent.get("/v1/tidings/status"))?;
-    if flags.json {
-        return print_json(&json);
+    let path = if flags.history { "/v1/tidings/history" } else { "/v1/tidings/status" };
+    let json = block_on(agent.get(path))?;
+    match (flags.json, flags.history) {
+        (true, _) => print_json(&json),
+        (false, true) => print_line(&history(&read_json(&json)?)),
+        (false, false) => print_line(&screen(&read_json(&json)?)),
     }
-    print_line(&screen(&read_json(&json)?))
+}
+
+fn history(history: &History) -> String {
+    if history.at_ms.is_empty() {
+        return format!(
+            "no history yet: the first step ends {} ms after the start",
+            history.step_ms
+        );
+    }
+    let row = |(step, at_ms): (usize, &u64)| {
+        let count = |column: &[u64]| column.get(step).map_or("-".to_owned(), u64::to_string);
+        let delay = |column: &[Option<f64>]| match column.get(step) {
+            Some(Some(ms)) => format!("{ms:.1} ms"),
+            _ => "-".to_owned(),
+        };
+        vec![
+            format!("{:.0}", timestamp(*at_ms)),
+            count(&history.sent_bytes_per_s),
+            count(&history.received_bytes_per_s),
+            count(&history.updates),
+            delay(&history.spread_p50_ms),
+            delay(&history.spread_p99_ms),
+        ]
+    };
+    let header = ["TIME", "SENT B/S", "RECEIVED B/S", "UPDATES", "SPREAD P50", "SPREAD P99"];
+    table(&header, history.at_ms.iter().enumerate().map(row).collect())
 }
 
 fn screen(status: &Status) -> String {
@@ -65,14 +99,26 @@ fn screen(status: &Status) -> String {
         ("backlog", counted(status.updates_pending, "update")),
         ("dropped", drops(status)),
     ];
+    if status.zones.iter().any(|zone| !zone.zone.is_empty()) {
+        lines.extend(status.zones.iter().map(|it| ("zone", zone(it))));
+    }
     lines.extend(status.consensus.as_ref().map(|it| ("consensus", consensus(it))));
     lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));
     for alarm in &status.alarms {
         lines.push(("alarm", format!("{:.0} {}", timestamp(alarm.at_ms), alarm.text)));
+        if !alarm.remedy.is_empty() {
+            lines.push(("  what to do", alarm.remedy.clone()));
+        }
     }
     let lines: Vec<String> =
         lines.into_iter().map(|(label, text)| format!("{label:<14}{}", plain(&text))).collect();
     lines.join("\n")
+}
+
+fn zone(Zone { zone, members }: &Zone) -> String {
+    let States { alive, suspect, failed, left } = members;
+    let name = if zone.is_empty() { "(none)" } else { zone };
+    format!("{name}: {alive} alive  {suspect} suspect  {failed} failed  {left} left")
 }
 
 fn process(status: &Status) -> String {

@@ -3,10 +3,10 @@
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 
-use super::client::{Client, segment};
-use super::{block_on, plain, print_json, print_line, read_json};
-use crate::api::members::Why;
-use crate::api::services::Instance;
+use super::client::{Client, refused, segment};
+use super::{block_on, counted, plain, print_json, print_line, read_json, timestamp};
+use crate::api::members::{Details, Offer, PastSuspicion, Why};
+use crate::api::services::{CheckResult, Instance};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -14,49 +14,124 @@ pub(crate) struct Flags {
     /// Name or id of a member, or name of a service.
     #[arg(value_name = "MEMBER|SERVICE")]
     node: String,
+    /// For a service: show all checks, each with its last results.
+    #[arg(long)]
+    history: bool,
+    /// For a service: only instances with this text in their node, id, address or a tag.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    search: Option<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
+/// The latest round trips that are printed one by one.
+const ROUND_TRIPS_SHOWN: usize = 10;
+
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
-    let name = segment(&flags.node);
-    let path = format!("/v1/tidings/why/{name}");
-    let member = block_on(agent.answer(Method::GET, &path, Bytes::new()))?;
-    if member.status == StatusCode::NOT_FOUND {
-        let path = format!("/v1/tidings/services/{name}");
-        let service = block_on(agent.answer(Method::GET, &path, Bytes::new()))?;
-        if service.status.is_success() {
-            return match flags.json {
-                true => print_json(&service.body),
-                false => print_line(&describe_service(&read_json::<Vec<Instance>>(&service.body)?)),
-            };
-        }
-        let text = format!("no member and no service is named {:?}", flags.node);
-        return Err(Failure::Failed(text));
-    }
-    let json = block_on(agent.get(&path))?;
-    if flags.json {
-        return print_json(&json);
-    }
-    print_line(&describe(&read_json(&json)?))
+    // A member and a service can have the same name. The flags for services decide then.
+    let found = match flags.history || flags.search.is_some() {
+        true => service(agent, flags)? || member(agent, flags)?,
+        false => member(agent, flags)? || service(agent, flags)?,
+    };
+    let unknown = || Failure::Failed(format!("no member and no service is named {:?}", flags.node));
+    found.then_some(()).ok_or_else(unknown)
 }
 
-/// The instances, and the output of all checks that do not pass.
-fn describe_service(instances: &[Instance]) -> String {
+/// Returns false if there is no such member.
+fn member(agent: &Client, flags: &Flags) -> Result<bool, Failure> {
+    let path = format!("/v1/tidings/why/{}", segment(&flags.node));
+    let Some(json) = find(agent, &path)? else { return Ok(false) };
+    if flags.json {
+        return print_json(&json).map(|()| true);
+    }
+    let why: Why = read_json(&json)?;
+    let lines = [vec![describe(&why)], describe_details(&why.details)].concat();
+    print_line(&lines.join("\n")).map(|()| true)
+}
+
+/// Returns false if there is no such service.
+fn service(agent: &Client, flags: &Flags) -> Result<bool, Failure> {
+    let search = segment(flags.search.as_deref().unwrap_or(""));
+    let history = if flags.history { "&history" } else { "" };
+    let path = format!("/v1/tidings/services/{}?search={search}{history}", segment(&flags.node));
+    let Some(json) = find(agent, &path)? else { return Ok(false) };
+    if flags.json {
+        return print_json(&json).map(|()| true);
+    }
+    print_line(&describe_service(&read_json::<Vec<Instance>>(&json)?, flags.history)).map(|()| true)
+}
+
+fn find(agent: &Client, path: &str) -> Result<Option<Bytes>, Failure> {
+    let answer = block_on(agent.answer(Method::GET, path, Bytes::new()))?;
+    match answer.status {
+        StatusCode::NOT_FOUND => Ok(None),
+        status if status.is_success() => Ok(Some(answer.body)),
+        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+    }
+}
+
+/// The instances, and the output of the checks that do not pass. With `history`, that of all checks.
+fn describe_service(instances: &[Instance], history: bool) -> String {
     let mut lines = Vec::new();
     for Instance { node, alive, id, status, checks, error, .. } in instances {
         let reason = if *alive { "" } else { ": its node has failed" };
         lines.push(format!("{} on {} is {status}{reason}", plain(id), plain(node)));
-        for check in checks.iter().filter(|check| check.status != "passing") {
+        for check in checks.iter().filter(|check| history || check.status != "passing") {
             let output = plain(check.output.trim());
             let output = if output.is_empty() { "no output".to_owned() } else { output };
             lines.push(format!("  {} is {}: {output}", plain(&check.name), check.status));
+            for CheckResult { at_ms, status, output } in check.history.iter().flatten() {
+                let line = format!("    {:.3}  {status:<8}  {}", timestamp(*at_ms), output.trim());
+                lines.push(plain(line.trim_end()));
+            }
         }
         lines
             .extend(error.iter().map(|error| format!("  the output is missing: {}", plain(error))));
     }
-    lines.join("\n")
+    if lines.is_empty() { "no instance matches the search".to_owned() } else { lines.join("\n") }
+}
+
+/// Round trips, services, and a time line of suspicions and changes.
+fn describe_details(details: &Details) -> Vec<String> {
+    let mut lines = Vec::new();
+    let latest =
+        &details.round_trips[details.round_trips.len().saturating_sub(ROUND_TRIPS_SHOWN)..];
+    if !latest.is_empty() {
+        let each = Vec::from_iter(latest.iter().map(|it| format!("{:.2}", it.ms))).join(" ");
+        lines.push(format!("last round trips: {each} ms"));
+    }
+    lines.extend(details.estimate_ms.map(|ms| format!("estimated from coordinates: {ms:.2} ms")));
+    for Offer { name, id, status } in &details.services {
+        let id = if id == name { String::new() } else { format!(" ({id})") };
+        lines.push(format!("service {name}{id} is {status}"));
+    }
+    let more = details.services_total.saturating_sub(details.services.len());
+    lines.extend((more > 0).then(|| format!("and {}", counted(more, "more service"))));
+    let changes = details.changes.iter().map(|it| (it.at_ms, it.change.clone()));
+    let suspicions = details.suspicions.iter().map(|it| (it.at_ms, describe_suspicion(it)));
+    let mut past: Vec<_> = suspicions.chain(changes).collect();
+    past.sort_by_key(|(at_ms, _)| *at_ms);
+    lines.extend(past.iter().map(|(at_ms, text)| format!("{:.3}  {text}", timestamp(*at_ms))));
+    lines.iter().map(|line| plain(line)).collect()
+}
+
+fn describe_suspicion(past: &PastSuspicion) -> String {
+    let after = |at_ms: u64| at_ms.saturating_sub(past.at_ms);
+    let accusers = past.accusers.iter().map(|it| match it.at_ms.map(after) {
+        None | Some(0) => format!("{} ({})", it.name, it.how),
+        Some(ms) => format!("{} ({}, after {ms} ms)", it.name, it.how),
+    });
+    let accusers = Vec::from_iter(accusers).join(", ");
+    let accusers = if accusers.is_empty() { "others" } else { &accusers };
+    let end = past.ended_ms.map_or(String::new(), |at_ms| format!(" after {} ms", after(at_ms)));
+    let refutation = match (past.refuted_incarnation, past.outcome.as_str()) {
+        (None, _) => String::new(),
+        (Some(incarnation), "refuted") => format!(" with incarnation {incarnation}"),
+        (Some(incarnation), _) => format!(", then refuted with incarnation {incarnation}"),
+    };
+    let (incarnation, outcome) = (past.incarnation, &past.outcome);
+    format!("suspected at incarnation {incarnation} by {accusers}: {outcome}{end}{refutation}")
 }
 
 pub(super) fn describe(why: &Why) -> String {
@@ -81,7 +156,9 @@ pub(super) fn describe(why: &Why) -> String {
         ));
     }
     let Some(evidence) = &why.evidence else {
-        lines.push("this agent knows of no accusation".to_owned());
+        if why.details.suspicions.is_empty() {
+            lines.push("this agent knows of no accusation".to_owned());
+        }
         return lines.join("\n");
     };
     let accusers: Vec<String> =

@@ -31,8 +31,6 @@ use crate::os;
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
 /// How long the answer to a leave over HTTP may take to reach its caller.
 const LAST_ANSWER_WAIT: Duration = Duration::from_millis(50);
-/// Between two samples of the counters, for rates.
-const SAMPLE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs an agent in the foreground until it has left.
 pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
@@ -132,7 +130,6 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         tracing::info!(dns = %dns.addr(), "answering DNS queries");
         dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
     }
-    tokio::spawn(sample(Arc::clone(&app)));
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded, &node);
@@ -375,19 +372,6 @@ fn note_reload(result: &Result<Reloaded, Failure>) {
             tracing::error!("reload refused, {text}");
         }
         Err(Failure::PipeClosed) => {}
-    }
-}
-
-/// Samples the counters now and then, so that rates need no second question.
-async fn sample(app: Arc<App>) {
-    loop {
-        let Ok(sent_received) =
-            app.node.query(|_, stats| (stats.datagrams_sent, stats.datagrams_received)).await
-        else {
-            return;
-        };
-        app.rates.note(sent_received);
-        tokio::time::sleep(SAMPLE_PERIOD).await;
     }
 }
 

@@ -41,6 +41,8 @@ pub(crate) fn start(
         }
         let shared = Arc::clone(&app);
         tokio::spawn(async move { shared.keys.follow().await });
+        let shared = Arc::clone(&app);
+        tokio::spawn(async move { shared.samples.take(&shared.node).await });
         tokio::spawn(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));

@@ -194,6 +194,13 @@ fn as_written(prefix: &[u8]) -> String {
     }
 }
 
+/// The strong prefixes that are in use, as far as this agent knows. It asks no voter.
+pub(super) fn open_prefixes(app: &App) -> Vec<String> {
+    let directory = app.node.consensus().directory();
+    let open = directory.iter().flat_map(|it| &it.prefixes).filter(|prefix| prefix.open);
+    open.map(|prefix| as_written(&prefix.bytes)).collect()
+}
+
 /// For the agent's own status. It asks no voter, so it is quick without a quorum too.
 pub(super) fn summary(app: &App) -> Option<Summary> {
     let log = Some(app.node.consensus()).filter(|log| log.is_used())?;

@@ -13,10 +13,12 @@ mod locks;
 mod members;
 mod metrics;
 mod output;
+mod overview;
 mod query;
 mod ready;
 mod receipt;
 mod reload;
+mod reports;
 mod rtt;
 mod services;
 mod snapshot;
@@ -27,13 +29,13 @@ mod watch;
 use std::sync::Arc;
 
 use axum::routing::{delete, get, put};
-use axum::{Router, middleware};
+use axum::{Extension, Router, middleware};
 
 use super::kv;
 use super::server::{App, gzip};
 
-pub(super) use output::answer;
 pub(crate) use ready::ready;
+pub(super) use reports::answer;
 pub(super) use watch::follow;
 
 pub(super) fn routes() -> Router<Arc<App>> {
@@ -48,6 +50,8 @@ pub(super) fn routes() -> Router<Arc<App>> {
     let routes = routes.merge(consensus::routes());
     routes
         .route("/v1/tidings/status", get(status::status))
+        .route("/v1/tidings/overview", get(overview::overview))
+        .route("/v1/tidings/history", get(overview::history))
         .route("/v1/tidings/members", get(members::members))
         .route("/v1/tidings/why/{node}", get(members::why))
         .route("/v1/tidings/rtt/{a}", get(rtt::from_here))
@@ -93,8 +97,9 @@ pub(super) fn routes() -> Router<Arc<App>> {
 
 /// Services. Their long answers are compressed.
 fn discovery() -> Router<Arc<App>> {
+    let reports = Arc::new(reports::Reports::default());
     Router::new()
         .route("/v1/tidings/services", get(services::summaries))
-        .route("/v1/tidings/services/{name}", get(output::service))
+        .route("/v1/tidings/services/{name}", get(output::service).layer(Extension(reports)))
         .layer(middleware::from_fn(gzip::compress))
 }

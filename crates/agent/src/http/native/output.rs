@@ -1,90 +1,101 @@
 //! Why a service is not healthy: its checks with their output, which the agents of the service keep.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::sync::Arc;
-use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
-use serde::{Deserialize, Serialize};
-use tidings::questions::Question;
-use tidings::services::{Health, Host, Instance};
-use tokio::sync::mpsc;
+use axum::response::{IntoResponse, Response};
+use tidings::services::{Health, Instance};
 use tokio::task::JoinSet;
 
+use super::reports::{self, Outcome, Reports};
 use crate::api::services as api;
-use crate::checks::Registrar;
+use crate::http::server::page::Page;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
-/// How long another agent may take to answer.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Instances whose agents are asked. The others are listed without output.
 const ASKED_MAX: usize = 32;
 
-/// What an agent asks another one.
-#[derive(Serialize, Deserialize)]
-struct OutputsOf {
-    /// The id of a service.
-    service: String,
-}
-
-/// The answer: the output of each check, by its id.
-type Outputs = BTreeMap<String, String>;
-
-/// `/v1/tidings/services/NAME`: all instances. Those that are not healthy have the output of their
-/// checks, or the reason why it is missing.
+/// `/v1/tidings/services/NAME`: the instances. Those that are not healthy have the output of their
+/// checks, or the reason why it is missing. With `history`, all have that and their last results.
 pub(super) async fn service(
     State(app): State<Arc<App>>,
+    Extension(reports): Extension<Arc<Reports>>,
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    let (page, history) = (Page::parse(&query)?, query.has("history"));
     let listing = app.catalog.service_in_any_case(&name);
     if listing.instances.is_empty() {
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let mut described: Vec<_> = listing.instances.iter().map(|i| describe(i)).collect();
-    let ill = listing.instances.iter().enumerate().filter(|(_, i)| i.health() != Health::Passing);
-    let has_agent = |host: &Host| host.alive && host.external.is_none();
-    let mut asked = JoinSet::new();
-    for (at, instance) in ill.filter(|(_, instance)| has_agent(&instance.host)).take(ASKED_MAX) {
-        let (node, host, id) = (app.node.clone(), instance.host.id, instance.service.id.clone());
-        let own = app.registrar.clone();
-        asked.spawn(async move {
-            if host == node.id() {
-                return (at, Ok(outputs(&own, &id)));
-            }
-            let question = encoded(&OutputsOf { service: id });
-            let answer = node.ask(host, question, ANSWER_WAIT).await;
-            let read = |text: Vec<u8>| serde_json::from_slice(&text).map_err(|e| e.to_string());
-            (at, answer.map_err(|error| error.to_string()).and_then(read))
-        });
+    let all = listing.instances.iter().map(|instance| &**instance);
+    let mut found: Vec<&Instance> = all.filter(|instance| is_found(&page, instance)).collect();
+    if page.is_limited() {
+        found.sort_by_cached_key(|it| (Reverse(it.health()), it.host.name.as_str()));
     }
-    while let Some(Ok((at, answer))) = asked.join_next().await {
-        let described = &mut described[at];
-        match answer {
-            Ok(outputs) => add_outputs(described, outputs),
-            Err(error) => described.error = Some(error),
-        }
+    let (listed, headers) = page.cut(found);
+    let mut described: Vec<_> = listed.iter().map(|it| describe(it, history)).collect();
+    let has_agent = |it: &Instance| it.host.alive && it.host.external.is_none();
+    let is_wanted = |it: &Instance| has_agent(it) && (history || it.health() != Health::Passing);
+    let mut wanted: Vec<usize> = (0..listed.len()).filter(|at| is_wanted(listed[*at])).collect();
+    wanted.sort_by_key(|at| listed[*at].health() == Health::Passing);
+    let unasked = wanted.split_off(wanted.len().min(ASKED_MAX));
+    let asked: Vec<&Instance> = wanted.iter().map(|at| listed[*at]).collect();
+    let outcomes =
+        if history { reports.of(&app, &asked).await } else { outputs(&app, &asked).await };
+    for (at, outcome) in wanted.into_iter().zip(outcomes) {
+        add_report(&mut described[at], outcome);
     }
-    json(&described, query.pretty())
+    for at in unasked.into_iter().filter(|_| history) {
+        let text = format!("only {ASKED_MAX} instances are asked at once: narrow the search");
+        described[at].error = Some(text);
+    }
+    Ok((headers, json(&described, query.pretty())?).into_response())
 }
 
-fn describe(instance: &Instance) -> api::Instance {
+fn is_found(page: &Page, instance: &Instance) -> bool {
+    let (search, service) = (page.searcher(), &instance.service);
+    search.finds_service(&[&instance.host.name, &service.id], &service.tags)
+        || search.finds(&target(instance))
+}
+
+/// The present outputs of each instance.
+async fn outputs(app: &Arc<App>, instances: &[&Instance]) -> Vec<Outcome> {
+    let mut asked = JoinSet::new();
+    for (at, instance) in instances.iter().enumerate() {
+        let (app, host, id) = (Arc::clone(app), instance.host.id, instance.service.id.clone());
+        asked.spawn(async move {
+            match host == app.node.id() {
+                true => (at, Ok(Arc::new(reports::own(&app.registrar, &id, false)))),
+                false => (at, reports::ask(&app.node, host, id, false).await),
+            }
+        });
+    }
+    let mut outcomes = asked.join_all().await;
+    outcomes.sort_by_key(|(at, _)| *at);
+    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+}
+
+fn describe(instance: &Instance, history: bool) -> api::Instance {
     let (host, service) = (&instance.host, &instance.service);
     let checks = host.checks.iter().chain(&service.checks).map(|check| api::Check {
         id: check.id.clone(),
         name: check.name.clone(),
         status: check.health.as_str().to_owned(),
         output: if check.output.is_empty() { &check.notes } else { &check.output }.clone(),
+        history: history.then(Vec::new),
     });
     api::Instance {
         node: host.name.clone(),
         alive: host.alive,
         id: service.id.clone(),
         address: target(instance),
+        tags: service.tags.clone(),
         status: instance.health().as_str().to_owned(),
         checks: checks.collect(),
         error: None,
@@ -98,31 +109,17 @@ fn target(instance: &Instance) -> String {
     }
 }
 
-/// The output of each check of a service of this agent and of the node, by the id of the check.
-fn outputs(registrar: &Registrar, service: &str) -> Outputs {
-    let mut checks = registrar.checks();
-    checks.retain(|view| view.service.as_ref().is_none_or(|own| own.id == service));
-    checks.into_iter().map(|view| (view.check.id, view.output)).collect()
-}
-
-fn add_outputs(described: &mut api::Instance, mut outputs: Outputs) {
+fn add_report(described: &mut api::Instance, outcome: Outcome) {
+    let report = match outcome {
+        Ok(report) => report,
+        Err(error) => return described.error = Some(error),
+    };
     for check in &mut described.checks {
-        if let Some(output) = outputs.remove(&check.id) {
-            check.output = output;
+        if let Some(output) = report.outputs.get(&check.id) {
+            check.output.clone_from(output);
         }
-    }
-}
-
-fn encoded(message: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(message).expect("texts are JSON")
-}
-
-/// Answers the questions of other agents.
-pub(crate) async fn answer(registrar: Arc<Registrar>, mut questions: mpsc::Receiver<Question>) {
-    while let Some(question) = questions.recv().await {
-        // An agent of a later version may ask for something else, and gets no answer.
-        if let Ok(OutputsOf { service }) = serde_json::from_slice(&question.text) {
-            question.answer(encoded(&outputs(&registrar, &service)));
+        if let Some(results) = report.history.get(&check.id) {
+            check.history = Some(results.clone());
         }
     }
 }

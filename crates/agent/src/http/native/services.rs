@@ -1,5 +1,6 @@
 //! Lists all services with the number of their instances by health.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use tidings::services::Health;
 
 use crate::api::services::ServiceSummary;
 use crate::http::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::http::server::page::Page;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
@@ -18,6 +20,7 @@ pub(super) async fn summaries(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    let page = Page::parse(&query)?;
     let latest = app.catalog.latest();
     let position = || {
         let index = *latest.borrow();
@@ -26,17 +29,25 @@ pub(super) async fn summaries(
     let wait = Wait::parse(&query)?;
     let index = wait.read(latest.clone(), |&at| at, IndexKind::Counter, position).await?.index;
     let names = app.catalog.names().borrow().clone();
-    let summary = |(name, tags): (&Arc<str>, &BTreeSet<String>)| {
-        let listing = app.catalog.service(name);
-        let count = |health| listing.instances.iter().filter(|i| i.health() == health).count();
-        ServiceSummary {
-            name: name.to_string(),
-            tags: tags.clone(),
-            passing: count(Health::Passing),
-            warning: count(Health::Warning),
-            critical: count(Health::Critical),
-        }
+    let is_found = |(name, tags): &(&Arc<str>, &BTreeSet<String>)| {
+        page.searcher().finds_service(&[name], *tags)
     };
-    let summaries: Vec<_> = names.tags.iter().map(summary).collect();
-    Ok((blocking::headers(index), json(&summaries, query.pretty())?).into_response())
+    let found = names.tags.iter().filter(is_found);
+    let mut found: Vec<_> = found.map(|(name, tags)| (name, tags, counts(&app, name))).collect();
+    if page.is_limited() {
+        found.sort_by_key(|(.., [_, warning, critical])| Reverse((*critical > 0, *warning > 0)));
+    }
+    let (listed, total) = page.cut(found);
+    let summaries = listed.into_iter().map(|(name, tags, [passing, warning, critical])| {
+        ServiceSummary { name: name.to_string(), tags: tags.clone(), passing, warning, critical }
+    });
+    let body = json(&Vec::from_iter(summaries), query.pretty())?;
+    Ok((blocking::headers(index), total, body).into_response())
+}
+
+/// The instances that pass, warn and are critical.
+fn counts(app: &App, service: &str) -> [usize; 3] {
+    let listing = app.catalog.service(service);
+    let count = |health| listing.instances.iter().filter(|it| it.health() == health).count();
+    [Health::Passing, Health::Warning, Health::Critical].map(count)
 }

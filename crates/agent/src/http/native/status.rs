@@ -17,6 +17,7 @@ use tidings_proto::convergence::quiet::Quiet;
 use tidings_proto::membership::facts::PROTOCOL;
 use tidings_proto::node::PaceStatus;
 
+use super::overview;
 use super::ready::why_not_ready;
 use crate::api::status as api;
 use crate::http::server::query::Query;
@@ -34,9 +35,8 @@ pub(super) async fn status(
         (of_node(view, stats), stats.datagrams_sent, stats.datagrams_received)
     };
     let (of_node, sent, received) = app.node.query(read).await?;
-    let (sent, received) = app.rates.per_second(sent, received);
+    let (sent, received) = app.samples.datagrams_per_second(sent, received);
     let key = app.node.keys().await?.into_iter().find(|key| key.in_use);
-    let alarms = app.journal.alarms().into_iter();
     let status = api::Status {
         encryption: key.map(|key| key.key),
         cluster: app.about.cluster.clone(),
@@ -51,9 +51,8 @@ pub(super) async fn status(
         uptime_ms: app.about.started.elapsed().as_millis() as u64,
         datagrams_per_s: api::Rates { sent, received },
         log_lines_dropped: log::lines_dropped(),
-        alarms: alarms
-            .map(|it| api::Alarm { at_ms: it.at_ms, alarm: it.alarm.to_owned(), text: it.text })
-            .collect(),
+        alarms: overview::alarms(&app).collect(),
+        zones: overview::zones(&app.node.members()).0,
         warnings: app.registrar.warnings(),
         resident_bytes: os::usage().resident_bytes,
         ..of_node

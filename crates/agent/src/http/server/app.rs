@@ -1,6 +1,5 @@
 //! The state that all handlers share.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::AtomicU64;
@@ -15,15 +14,13 @@ use tokio::sync::{Notify, mpsc};
 use super::answers::Answers;
 use super::guard::Guard;
 use super::reload::ReloadRequest;
+use super::samples::Samples;
 use super::{feed, keys, listing};
 use crate::api::writers::Writers;
 use crate::checks::Registrar;
 use crate::config::Settings;
 use crate::journal::Journal;
 use crate::os;
-
-/// Samples kept to compute rates: those of one minute.
-const SAMPLES_MAX: usize = 6;
 
 /// State that all handlers share.
 pub(crate) struct App {
@@ -34,7 +31,7 @@ pub(crate) struct App {
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) guard: Mutex<Guard>,
     pub(crate) journal: Journal,
-    pub(crate) rates: Rates,
+    pub(crate) samples: Samples,
     /// Signalled when a leave over HTTP is done.
     pub(crate) leaving: Notify,
     pub(crate) reloads: mpsc::Sender<ReloadRequest>,
@@ -64,12 +61,6 @@ pub(crate) struct AgentInfo {
     pub(crate) started_ms: u64,
 }
 
-/// Counters of the last minute.
-#[derive(Default)]
-pub(crate) struct Rates {
-    samples: Mutex<VecDeque<(Instant, u64, u64)>>,
-}
-
 impl App {
     /// `newest_ms` is the latest timestamp of the entries at the start.
     pub(crate) fn new(
@@ -94,7 +85,7 @@ impl App {
             about,
             guard: Mutex::new(guard),
             journal,
-            rates: Rates::default(),
+            samples: Samples::default(),
             leaving: Notify::new(),
             reloads,
             feed: feed::Feed::default(),
@@ -164,25 +155,5 @@ impl AgentInfo {
 
     pub(crate) fn profile(&self) -> String {
         self.profile.lock().map(|profile| profile.clone()).unwrap_or_default()
-    }
-}
-
-impl Rates {
-    pub(crate) fn note(&self, (sent, received): (u64, u64)) {
-        let Ok(mut samples) = self.samples.lock() else { return };
-        if samples.len() == SAMPLES_MAX {
-            samples.pop_front();
-        }
-        samples.push_back((Instant::now(), sent, received));
-    }
-
-    /// Datagrams sent and received per second over the last minute.
-    pub(crate) fn per_second(&self, sent: u64, received: u64) -> (f64, f64) {
-        let Ok(samples) = self.samples.lock() else { return (0.0, 0.0) };
-        let Some((at, sent_then, received_then)) = samples.front() else { return (0.0, 0.0) };
-        let seconds = at.elapsed().as_secs_f64().max(0.001);
-        let rate =
-            |now: u64, then: u64| (now.saturating_sub(then) as f64 / seconds * 10.0).round() / 10.0;
-        (rate(sent, *sent_then), rate(received, *received_then))
     }
 }

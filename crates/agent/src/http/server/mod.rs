@@ -22,6 +22,7 @@ pub(super) mod publication;
 pub(super) mod query;
 pub(super) mod receipt;
 pub(super) mod reload;
+pub(super) mod samples;
 pub(super) mod serve;
 pub(super) mod session;
 pub(super) mod stages;

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, HeaderName};
 
 use super::ApiError;
 use super::query::Query;
-use crate::text::folded;
+use crate::api::search::Search;
 
 /// The number of matches before `offset` and `limit` were applied.
 const TOTAL: HeaderName = HeaderName::from_static("x-tidings-total");
@@ -17,8 +17,7 @@ const SEARCH_BYTES_MAX: usize = 256;
 /// The default is the whole list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Page {
-    /// In lower case.
-    search: String,
+    search: Search,
     limit: Option<usize>,
     offset: usize,
 }
@@ -35,24 +34,25 @@ impl Page {
         if let Some(limit) = limit.filter(|limit| *limit > LIMIT_MAX) {
             return Err(ApiError::bad(format!("limit {limit}: expected at most {LIMIT_MAX}")));
         }
-        Ok(Page { search: folded(&search), limit, offset: number(query, "offset")?.unwrap_or(0) })
+        Ok(Page {
+            search: Search::new(&search),
+            limit,
+            offset: number(query, "offset")?.unwrap_or(0),
+        })
     }
 
     /// Whether a text contains the search, in any case. Without a search, every text does.
     pub(crate) fn matches(&self, text: &str) -> bool {
-        let search = self.search.as_bytes();
-        if search.is_empty() {
-            true
-        } else if text.is_ascii() {
-            text.as_bytes().windows(search.len()).any(|part| part.eq_ignore_ascii_case(search))
-        } else {
-            folded(text).contains(&self.search)
-        }
+        self.search.finds(text)
+    }
+
+    pub(crate) fn searcher(&self) -> &Search {
+        &self.search
     }
 
     /// In lower case.
     pub(crate) fn search(&self) -> &str {
-        &self.search
+        self.search.as_str()
     }
 
     /// The limit of a list that is never sent whole.
