@@ -47,6 +47,7 @@ mod network;
 mod node_checks;
 mod operations;
 mod overload;
+mod overview;
 mod plan;
 mod queries;
 mod receipts;

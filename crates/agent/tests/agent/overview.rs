@@ -1,0 +1,228 @@
+//! Tests what operators see of a cluster: the overview, searches, and the past of members and checks.
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, eventually, one_line_failure, run};
+
+/// A suspicion lasts longer than a test waits.
+const SLOW_VERDICTS: &str = "suspicion_alpha = 100.0";
+/// The agent accuses nobody while a test waits, so it only learns of suspicions.
+const SLOW_PROBES: &str = "probe_period = '60s'\nprobe_timeout = '50s'\npause_tolerated = '120s'";
+
+fn start_with(name: &str, gossip: &str, flags: &[&str]) -> Agent {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("agent.toml");
+    std::fs::write(&file, format!("[gossip]\n{gossip}\n")).unwrap();
+    Agent::start(name, &[&["--config", file.to_str().unwrap()], flags].concat())
+}
+
+fn get(agent: &Agent, path: &str) -> Value {
+    agent.get(&format!("/v1/tidings/{path}")).json()
+}
+
+/// One field of each item of a list.
+fn column(list: &Value, field: &str) -> Value {
+    list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
+}
+
+fn print(agent: &Agent, args: &[&str]) -> String {
+    let output = run(&[args, &["--http-addr", &agent.http]].concat());
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn register(agent: &Agent, name: &str, id: &str, tag: &str, status: &str) {
+    let check = json!({ "TTL": "1h", "Status": status });
+    let service = json!({ "Name": name, "ID": id, "Port": 80, "Tags": [tag], "Check": check });
+    let answer = agent.put("/v1/agent/service/register", service.to_string().as_bytes());
+    assert_eq!(answer.status, 200, "{}", answer.text());
+}
+
+#[test]
+fn the_overview_and_the_members_show_trouble_first() {
+    let a = Agent::start("a", &[]);
+    let _b = Agent::start("b", &["--join", &a.gossip, "--tag", "zone=east", "--tag", "role=Web"]);
+    let mut c = Agent::start("c", &["--join", &a.gossip, "--tag", "zone=west"]);
+    eventually("all have joined", || (a.sees("b", "alive") && a.sees("c", "alive")).then_some(()));
+    for key in ["kv/one", "kv/two", "kv/gone", "other/one"] {
+        assert_eq!(a.put(&format!("/v1/tidings/kv/{key}"), b"v").status, 200);
+    }
+    assert_eq!(a.request("DELETE", "/v1/kv/gone", b"").status, 200);
+    register(&a, "api", "api", "v1", "passing");
+    register(&a, "web", "web", "v1", "warning");
+    c.kill();
+    let overview = eventually("c has failed", || {
+        let overview = get(&a, "overview");
+        let members = json!({ "alive": 2, "suspect": 0, "failed": 1, "left": 0 });
+        let services = json!({ "total": 2, "unhealthy": 1 });
+        (overview["members"] == members && overview["services"] == services).then_some(overview)
+    });
+    assert_eq!(column(&overview["zones"], "zone"), json!(["west", "", "east"]));
+    assert_eq!(column(&overview["zones"], "failed"), json!([1, 0, 0]));
+    assert_eq!((&overview["keys"], &overview["keyspaces"]), (&json!(3), &json!(["kv", "other"])));
+    assert!(print(&a, &["status"]).contains("west: 0 alive  0 suspect  1 failed  0 left"));
+
+    let first = a.get("/v1/tidings/members?limit=1");
+    assert_eq!(column(&first.json(), "name"), json!(["c"]));
+    assert_eq!(first.header("x-tidings-total"), Some("3"));
+    eventually("b is measured", || get(&a, "members?limit=9&search=role")[0]["rtt_ms"].as_f64());
+    assert_eq!(column(&get(&a, "members?offset=1"), "name"), json!(["b", "c"]));
+    for (filter, value, names) in [
+        ("search", "ROLE=w", json!(["b"])),
+        ("search", c.gossip.as_str(), json!(["c"])),
+        ("search", "nothing", json!([])),
+        ("status", "failed", json!(["c"])),
+        ("zone", "east", json!(["b"])),
+        ("zone", "", json!(["a"])),
+    ] {
+        assert_eq!(column(&get(&a, &format!("members?{filter}={value}")), "name"), names);
+        let printed = print(&a, &["members", "--json", &format!("--{filter}"), value]);
+        assert_eq!(column(&serde_json::from_str(&printed).unwrap(), "name"), names);
+    }
+    for query in ["members?status=dead", "members?limit=x", "services?offset=-1"] {
+        assert_eq!(a.get(&format!("/v1/tidings/{query}")).status, 400, "{query}");
+    }
+}
+
+#[test]
+fn an_alarm_comes_with_its_remedy() {
+    let a = Agent::start("a", &[]);
+    let _stranger = Agent::start("b", &["--join", &a.gossip, "--cluster", "other"]);
+    let alarm = eventually("an alarm", || {
+        let alarms = get(&a, "overview")["alarms"].as_array()?.clone();
+        alarms.into_iter().find(|it| it["alarm"] == "foreign_cluster")
+    });
+    assert_eq!(alarm["remedy"], "check `--join` and `--cluster` there");
+    assert!(print(&a, &["status"]).contains("what to do  check `--join`"));
+}
+
+#[test]
+fn the_history_has_the_traffic_and_the_spread_of_updates() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
+    let (history, step) = eventually("a step with updates", || {
+        b.put("/v1/kv/key", b"v");
+        let history = get(&a, "history");
+        let step = history["updates"].as_array()?.iter().position(|n| n.as_u64() > Some(0))?;
+        Some((history, step))
+    });
+    let at = |name: &str| history[name][step].as_f64().expect(name);
+    assert!(at("sent_bytes_per_s") > 0.0 && at("received_bytes_per_s") > 0.0, "{history}");
+    assert!(at("spread_p50_ms") <= at("spread_p99_ms"), "{history}");
+    let printed = print(&a, &["status", "--history"]);
+    assert!(printed.starts_with("TIME") && printed.contains(" ms"), "{printed}");
+}
+
+#[test]
+fn a_refuted_suspicion_stays_on_the_accuser_a_bystander_and_the_accused() {
+    let a = start_with("a", SLOW_VERDICTS, &[]);
+    let b = start_with("b", SLOW_PROBES, &["--join", &a.gossip]);
+    let c = Agent::start("c", &["--join", &a.gossip]);
+    let all = [&a, &b, &c];
+    eventually("all know all", || all.iter().all(|it| it.statuses().len() == 3).then_some(()));
+    let mut refuted = Vec::new();
+    for _ in 0..2 {
+        eventually("c is alive", || all.iter().all(|it| it.sees("c", "alive")).then_some(()));
+        c.signal("STOP");
+        let incarnation = eventually("a and b suspect c", || {
+            let open = [&a, &b].map(|agent| {
+                let last = get(agent, "why/c")["suspicions"].as_array()?.last()?.clone();
+                (last["outcome"] == "open").then(|| last["incarnation"].as_u64())?
+            });
+            open[0].filter(|_| open[0] == open[1])
+        });
+        c.signal("CONT");
+        refuted.push(incarnation);
+        for agent in all {
+            eventually(&format!("{} lists the refutations of {refuted:?}", agent.http), || {
+                let past = get(agent, "why/c")["suspicions"].as_array()?.clone();
+                let lists = |incarnation: &u64| past.iter().any(|it| is_refuted(it, *incarnation));
+                refuted.iter().all(lists).then_some(())
+            });
+        }
+    }
+    let printed = print(&c, &["why", "c"]);
+    let line = format!("suspected at incarnation {} by a (silence", refuted[0]);
+    assert!(printed.contains(&line) && printed.contains("with incarnation"), "{printed}");
+}
+
+fn is_refuted(suspicion: &Value, incarnation: u64) -> bool {
+    suspicion["incarnation"] == incarnation
+        && suspicion["refuted_incarnation"].as_u64() > Some(incarnation)
+        && suspicion["ended_ms"].is_u64()
+        && suspicion["accusers"][0]["name"] == "a"
+}
+
+#[test]
+fn the_past_of_a_name_outlasts_its_identity() {
+    let a = Agent::start("a", &[]);
+    let mut b = Agent::start("b", &["--join", &a.gossip]);
+    register(&b, "web", "web-1", "v1", "passing");
+    let why = eventually("b is measured and has a service", || {
+        let why = a.get("/v1/tidings/why/b");
+        let why = (why.status == 200).then(|| why.json())?;
+        let services = json!([{ "name": "web", "id": "web-1", "status": "passing" }]);
+        (why["services"] == services && why["round_trips"][0]["ms"].is_f64()).then_some(why)
+    });
+    b.kill();
+    eventually("b has failed", || a.sees("b", "failed").then_some(()));
+    let _b = Agent::start("b", &["--join", &a.gossip]);
+    let later = eventually("b has failed and joined", || {
+        let later = get(&a, "why/b");
+        let changes = column(&later["changes"], "change");
+        changes.as_array()?.ends_with(&[json!("failed"), json!("joined")]).then_some(later)
+    });
+    assert_ne!(later["id"], why["id"]);
+    assert_eq!(later["changes"][0]["change"], "joined");
+    let outcomes = column(&later["suspicions"], "outcome");
+    assert!(outcomes.as_array().unwrap().contains(&json!("verdict")), "{later}");
+    let printed = print(&a, &["why", "b"]);
+    assert!(printed.contains("  failed\n") && printed.contains(": verdict after"), "{printed}");
+}
+
+#[test]
+fn services_are_searched_and_show_the_last_results_of_their_checks() {
+    let a = start_with("a", SLOW_VERDICTS, &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    register(&a, "api", "api", "Blue", "passing");
+    for n in 0..24 {
+        register(&b, "web", &format!("web-{n:02}"), "green", "passing");
+    }
+    for report in ["pass/service:web-07?note=fine", "pass/service:web-07?note=same"]
+        .into_iter()
+        .chain(["fail/service:web-07?note=disk%1Bfull", "pass/service:web-00?note=well"])
+    {
+        assert_eq!(b.put(&format!("/v1/agent/check/{report}"), b"").status, 200);
+    }
+    eventually("a knows the services", || {
+        let services = get(&a, "services?limit=9");
+        (column(&services, "passing") == json!([23, 1])).then_some(())
+    });
+    assert_eq!(column(&get(&a, "services?search=bLUE"), "name"), json!(["api"]));
+    assert_eq!(print(&a, &["services", "--search", "blue"]).lines().count(), 2);
+    assert_eq!(print(&a, &["services", "web", "--search", "WEB-1"]).lines().count(), 11);
+    let found = a.get("/v1/tidings/services/web?search=WEB-1&limit=3&offset=9");
+    assert_eq!(column(&found.json(), "id"), json!(["web-19"]));
+    assert_eq!(found.header("x-tidings-total"), Some("10"));
+
+    for agent in [&a, &b] {
+        let page = eventually("all instances have a report", || {
+            let page = get(agent, "services/web?limit=20&history");
+            page.as_array()?.iter().all(|it| it["error"].is_null()).then_some(page)
+        });
+        assert_eq!((&page[0]["id"], &page[0]["tags"]), (&json!("web-07"), &json!(["green"])));
+        let history = &page[0]["checks"][0]["history"];
+        assert_eq!(column(history, "status"), json!(["passing", "passing", "critical"]));
+        assert_eq!(column(history, "output"), json!(["fine", "", "disk\x1bfull"]));
+        assert_eq!(page[1]["checks"][0]["output"], "well");
+    }
+    let printed = print(&b, &["why", "web", "--history", "--search", "07"]);
+    assert!(printed.ends_with("critical  disk\\u{1b}full\n"), "{printed}");
+    let unknown = run(&["why", "nobody", "--history", "--http-addr", &a.http]);
+    assert!(one_line_failure(&unknown, 1).contains("no member and no service"));
+
+    b.signal("STOP");
+    let silent = get(&a, "services/web?search=web-23&history");
+    assert_eq!(silent[0]["error"], "b has not answered within 500ms");
+}
