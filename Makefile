@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -134,6 +134,9 @@ bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and me
 
 bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to its Node's condition (needs root, nft); QUICK=1 only tries it
 	./bench/kubernetes/run $(if $(QUICK),--quick,--page docs/results/kubernetes.md)
+
+bench-queries: target/python/installed $(if $(TIDINGS_BIN),,build) ## a query to 100 agents, beside Serf (needs root, serf, nft)
+	target/python/bin/python -B bench/queries/run --page docs/results/queries.md
 
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md
