@@ -1,12 +1,14 @@
 //! The ring: the layout in force, and how far the change to it has come.
 
 mod layout;
+mod plan;
 
 use std::sync::Arc;
 
 use tidings_consensus::{record, variants};
 
 pub use self::layout::{Layout, Member, StoreId};
+pub use self::plan::{PlanError, Share, plan};
 use crate::slot::Partition;
 
 /// One state of the ring. The Raft log decides each, so an epoch has only one.
