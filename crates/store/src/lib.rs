@@ -11,6 +11,7 @@
 //! | [`ring`] | who owns each partition, and the steps of a change |
 //! | [`record`] | what is stored for a key, and how two copies merge |
 //! | [`io`] | inputs, outputs, commands and their results |
+//! | `disk` | the files of a node; only with the feature `disk`, and used only by the driver |
 //! | `message` | what nodes send to each other |
 //! | `shelf` | the records of this node: the disk, the writes that wait for it, and their sums |
 //! | `node` | the state of this node, its calls to others, and its answers to theirs |
@@ -19,6 +20,8 @@
 //! | `store` | runs requests and upkeep as tasks |
 
 mod config;
+#[cfg(feature = "disk")]
+pub mod disk;
 pub mod io;
 pub mod limits;
 mod message;

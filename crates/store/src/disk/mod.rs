@@ -1,0 +1,160 @@
+//! Keeps the records in a directory, with the storage engine fjall.
+//!
+//! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block. The
+//! directory stays locked until both are dropped.
+
+mod directory;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
+
+use self::directory::Directory;
+use self::tree::Tree;
+use crate::{Bytes, Disk};
+
+/// Creates the directory if it is missing. Fails with [`io::ErrorKind::ResourceBusy`] if it is open
+/// already, in this process or another. Every error of this module begins with the path.
+pub fn open(path: &Path) -> io::Result<(Reader, Writer)> {
+    let opened = Directory::lock(path).and_then(|directory| {
+        let tree = Some(Arc::new(Tree::open(&directory.records(Tree::create)?)?));
+        let recent = Cache::with_weighter(RECENT_BYTES / 256, RECENT_BYTES as u64, Footprint);
+        Ok(Arc::new(Shared { view: Mutex::new(View { tree, recent }), directory }))
+    });
+    let shared = opened.map_err(|error| named(path, &error))?;
+    Ok((Reader { shared: Arc::clone(&shared) }, Writer { shared, has_failed: false }))
+}
+
+/// It also works while commits fail, except for the moment in which the writer reopens the files.
+pub struct Reader {
+    shared: Arc<Shared>,
+}
+
+pub struct Writer {
+    shared: Arc<Shared>,
+    /// fjall refuses all writes after one has failed, until it is opened again.
+    has_failed: bool,
+}
+
+impl Disk for Reader {
+    fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        // The lock is held throughout, so that an old value cannot replace that of a commit.
+        let mut view = self.shared.view();
+        if let Some(value) = view.recent.get(key) {
+            return Ok(Some(value.clone()));
+        }
+        let value = self.shared.named(view.tree().and_then(|tree| tree.get(key)))?;
+        if let Some(value) = &value {
+            view.recent.insert(key.into(), value.clone());
+        }
+        Ok(value)
+    }
+
+    fn scan(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> io::Result<()> {
+        self.shared.named(self.shared.view().tree().and_then(|tree| tree.scan(start, end, visit)))
+    }
+}
+
+impl Writer {
+    /// Writes all changes or none, with one fsync; `None` deletes. After an error, they may or may
+    /// not be there. A later call succeeds once the disk works and has room.
+    pub fn commit(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
+        let result = tree::check(changes).and_then(|()| {
+            let written = self.write(changes);
+            self.has_failed = written.is_err();
+            written
+        });
+        self.shared.named(result)
+    }
+
+    fn write(&self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
+        if self.has_failed {
+            // Reopening interrupts reads, so it waits until it is likely to help.
+            let sizes =
+                changes.iter().map(|(key, it)| key.len() + it.as_deref().map_or(0, <[u8]>::len));
+            self.shared.directory.try_room(sizes.sum::<usize>() + SPARE_BYTES)?;
+            self.reopen()?;
+        }
+        let tree = Arc::clone(self.shared.view().tree()?);
+        tree.commit(changes)?;
+        let recent = &mut self.shared.view().recent;
+        for (key, value) in changes {
+            match value {
+                Some(value) => recent.insert(key.clone(), value.clone()),
+                None => drop(recent.remove(key)),
+            }
+        }
+        Ok(())
+    }
+
+    fn reopen(&self) -> io::Result<()> {
+        // Closing waits for fjall's thread, so it happens outside of the lock.
+        let old = self.shared.view().tree.take();
+        drop(old);
+        let tree = Tree::open(&self.shared.directory.records(Tree::create)?)?;
+        let mut view = self.shared.view();
+        // The commit that has failed may have reached the disk.
+        view.recent.clear();
+        view.tree = Some(Arc::new(tree));
+        Ok(())
+    }
+}
+
+struct Shared {
+    view: Mutex<View>,
+    /// It comes last, so that the files are closed before it is unlocked.
+    directory: Directory,
+}
+
+struct View {
+    tree: Option<Arc<Tree>>,
+    /// Records that were read or written lately. Keys are scattered, so a cache of blocks would
+    /// spend 4 KiB on each.
+    recent: Cache<Bytes, Bytes, Footprint>,
+}
+
+impl Shared {
+    fn view(&self) -> MutexGuard<'_, View> {
+        self.view.lock().expect("no reader or writer has panicked")
+    }
+
+    fn named<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        result.map_err(|error| named(self.directory.path(), &error))
+    }
+}
+
+impl View {
+    fn tree(&self) -> io::Result<&Arc<Tree>> {
+        self.tree.as_ref().ok_or_else(|| io::Error::other("not yet reopened after a failed write"))
+    }
+}
+
+/// The memory of a record in the cache, with its entry and the headers of its two allocations.
+#[derive(Clone)]
+struct Footprint;
+
+impl Weighter<Bytes, Bytes> for Footprint {
+    fn weight(&self, key: &Bytes, value: &Bytes) -> u64 {
+        (key.len() + value.len() + 128) as u64
+    }
+}
+
+fn named(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+/// Enough for about 125,000 records with values of 100 bytes. Those that are used least make room.
+const RECENT_BYTES: usize = 32 << 20;
+/// The room that the disk must have beyond a commit before the files are reopened.
+const SPARE_BYTES: usize = 1 << 20;

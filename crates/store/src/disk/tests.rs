@@ -1,0 +1,168 @@
+//! Tests with real files. `bench/engine` kills a writer.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use super::*;
+
+type Model = BTreeMap<Bytes, Bytes>;
+
+/// Scattered overwrites and deletes.
+fn batch(number: u64, size: u64, value_bytes: usize) -> Vec<(Bytes, Option<Bytes>)> {
+    let change = |at: u64| {
+        let draw = crate::slot::hash(&[&number.to_le_bytes(), &at.to_le_bytes()]) as u64;
+        let value = draw.to_le_bytes().repeat(value_bytes / 8);
+        ((draw % 3001).to_be_bytes().into(), (!draw.is_multiple_of(5)).then(|| value.into()))
+    };
+    (0..size).map(change).collect()
+}
+
+fn apply(model: &mut Model, changes: Vec<(Bytes, Option<Bytes>)>) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => model.insert(key, value),
+            None => model.remove(&key),
+        };
+    }
+}
+
+fn scanned(reader: &mut Reader, start: &[u8], end: &[u8], most: usize) -> Model {
+    let mut found = Model::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        found.insert(key.into(), value.into());
+        found.len() < most
+    };
+    reader.scan(start, end, &mut visit).unwrap();
+    found
+}
+
+fn assert_holds(reader: &mut Reader, model: &Model) {
+    assert!(scanned(reader, &[], &[0xFF], usize::MAX) == *model);
+    for key in (0..3001_u64).map(u64::to_be_bytes) {
+        assert_eq!(reader.get(&key).unwrap().as_ref(), model.get(&key[..]));
+    }
+}
+
+#[test]
+fn commits_are_read_back_through_compactions_and_restarts() {
+    let (dir, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    for round in 0..3 {
+        let (mut reader, mut writer) = open(dir.path()).unwrap();
+        assert_holds(&mut reader, &model);
+        for number in 0..12 {
+            let changes = batch(round * 100 + number, 300, 104);
+            writer.commit(&changes).unwrap();
+            apply(&mut model, changes);
+        }
+        assert_holds(&mut reader, &model);
+    }
+}
+
+#[test]
+fn commits_far_larger_than_a_memtable_never_stall() {
+    let (dir, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let (mut reader, mut writer) = open(dir.path()).unwrap();
+    for number in 0..50 {
+        let changes = batch(number, 100, 8192);
+        writer.commit(&changes).unwrap();
+        apply(&mut model, changes);
+    }
+    assert_holds(&mut reader, &model);
+}
+
+#[test]
+fn a_scan_keeps_its_bounds_and_stops_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut reader, mut writer) = open(dir.path()).unwrap();
+    writer.commit(&[1, 2, 3, 4].map(|key| ([key].into(), Some([].into())))).unwrap();
+    let mut keys = |start, end, most| -> Vec<u8> {
+        scanned(&mut reader, &[start], &[end], most).keys().map(|key| key[0]).collect()
+    };
+    assert_eq!(keys(2, 4, 9), [2, 3]);
+    assert_eq!(keys(0, 9, 1), [1]);
+    assert!(keys(3, 3, 9).is_empty() && keys(4, 2, 9).is_empty());
+}
+
+#[test]
+fn a_commit_with_an_impossible_key_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut reader, mut writer) = open(dir.path()).unwrap();
+    for bytes in [0, 65_536] {
+        let changes = [([1].into(), Some([1].into())), (vec![0; bytes].into(), None)];
+        assert_eq!(writer.commit(&changes).unwrap_err().kind(), io::ErrorKind::InvalidInput);
+    }
+    assert_eq!(reader.get(&[1]).unwrap(), None);
+}
+
+#[test]
+fn a_directory_is_refused_until_both_halves_are_dropped() {
+    let dir = tempfile::tempdir().unwrap();
+    let (reader, writer) = open(dir.path()).unwrap();
+    drop(writer);
+    let error = open(dir.path()).err().unwrap();
+    assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
+    assert!(error.to_string().starts_with(dir.path().to_str().unwrap()), "{error}");
+    drop(reader);
+    open(dir.path()).unwrap();
+}
+
+#[test]
+fn an_interrupted_creation_starts_again_but_lost_files_are_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("records.new")).unwrap();
+    fs::write(dir.path().join("records.new/0.jnl"), "").unwrap();
+    drop(open(dir.path()).unwrap());
+    fs::remove_dir_all(dir.path().join("records/keyspaces/1")).unwrap();
+    assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::InvalidData);
+}
+
+#[cfg(unix)]
+#[test]
+fn other_users_cannot_reach_the_files() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let _open = open(&path).unwrap();
+    let mode = |name| fs::metadata(path.join(name)).unwrap().permissions().mode() & 0o777;
+    assert_eq!([".", "lock", "records"].map(mode), [0o700, 0o600, 0o700]);
+}
+
+/// Runs itself again in a namespace of its own, where it can mount a small disk.
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn commits_resume_after_a_full_disk_and_reads_go_on_meanwhile() {
+    let Some(disk) = std::env::var_os("SMALL_DISK") else {
+        let dir = tempfile::tempdir().unwrap();
+        let script = r#"mount -t tmpfs -o size=16m tmpfs "$SMALL_DISK" && exec "$@""#;
+        let mut again = std::process::Command::new("unshare");
+        again.args(["--mount", "sh", "-c", script, "sh"]).arg(std::env::current_exe().unwrap());
+        again.args(["--ignored", "commits_resume_after_a_full_disk"]).env("SMALL_DISK", dir.path());
+        return assert!(again.status().unwrap().success());
+    };
+    let (path, ballast) = (Path::new(&disk).join("store"), Path::new(&disk).join("ballast"));
+    let (mut reader, mut writer) = open(&path).unwrap();
+    let (mut model, mut batches) = (Model::new(), (0..).map(|number| batch(number, 100, 104)));
+    // The room that is left decides whether the journal, a flush or a compaction meets the end.
+    for room in (0..12).map(|step| step * 50_000) {
+        let mut file = fs::File::create(&ballast).unwrap();
+        io::copy(&mut io::repeat(1), &mut file).unwrap_err();
+        file.set_len(file.metadata().unwrap().len() - room).unwrap();
+        drop(file);
+        let refused = loop {
+            let changes = batches.next().unwrap();
+            match writer.commit(&changes) {
+                Ok(()) => apply(&mut model, changes),
+                Err(_) => break changes,
+            }
+        };
+        assert_eq!(writer.commit(&refused).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert_holds(&mut reader, &model);
+        fs::remove_file(&ballast).unwrap();
+        writer.commit(&refused).unwrap();
+        apply(&mut model, refused);
+        assert_holds(&mut reader, &model);
+    }
+    drop((reader, writer));
+    assert_holds(&mut open(&path).unwrap().0, &model);
+}
