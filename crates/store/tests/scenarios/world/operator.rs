@@ -1,0 +1,135 @@
+//! What an operator and a patient client do in a world.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::Time;
+use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::record::Value;
+use tidings_store::ring::{Layout, Member, Ring, StoreId};
+use tidings_store::slot::{PARTITIONS, Partition};
+use tidings_store::{Bytes, Config};
+
+use super::{World, ms};
+
+impl World {
+    /// A world whose first machines are members, with three copies, and ready.
+    pub(crate) fn cluster(seed: u64, config: Config, members: usize, spares: usize) -> World {
+        let mut world = World::new(seed, config, members + spares);
+        let layout = world.layout(&Vec::from_iter(0..members), 3);
+        world.decide(Arc::new(Ring::first(1, layout)));
+        world.run(ms(500));
+        world
+    }
+
+    /// Each partition gets random owners, but a node has the same rank for it in every layout. So a
+    /// change moves only some copies, as a planned one does.
+    pub(crate) fn layout(&self, nodes: &[usize], copies: usize) -> Layout {
+        let member = |&node: &usize| Member {
+            id: self.machines[node].id.expect("the node has an id"),
+            name: Arc::clone(&self.machines[node].name),
+            zone: "".into(),
+            weight: 1,
+        };
+        let members: Vec<_> = nodes.iter().map(member).collect();
+        let (mut owners, mut order) = (Vec::new(), Vec::from_iter(0..nodes.len() as u8));
+        for partition in 1..=PARTITIONS as u64 {
+            let rank = |id: StoreId| (id.0 ^ partition.wrapping_mul(ODD)).wrapping_mul(ODD);
+            order.sort_unstable_by_key(|&place| rank(members[usize::from(place)].id));
+            owners.extend(order.iter().take(copies));
+        }
+        Layout::new(copies, members, owners).unwrap()
+    }
+
+    pub(crate) fn ring(&self) -> Arc<Ring> {
+        self.ring.clone().expect("the log has a ring")
+    }
+
+    /// Begins a change, unless the ring is switching.
+    pub(crate) fn change_to(&mut self, nodes: &[usize], copies: usize) -> bool {
+        let next = self.ring().changed_to(self.layout(nodes, copies), Vec::new());
+        self.trace(|| format!("a change to {nodes:?} with {copies} copies: {}", next.is_some()));
+        next.map(|ring| self.decide(Arc::new(ring))).is_some()
+    }
+
+    /// The machine of a member, whether or not it still has that member's disk.
+    pub(crate) fn node_of(&self, member: &Member) -> usize {
+        self.machines.iter().position(|it| it.name == member.name).unwrap()
+    }
+
+    /// The owners of a key in the newest layout.
+    pub(crate) fn owners(&self, key: &[u8]) -> Vec<usize> {
+        self.ring().layout.owners(Partition::of(key)).map(|it| self.node_of(it)).collect()
+    }
+
+    /// The machine without a disk.
+    pub(crate) fn guest(&self) -> usize {
+        self.machines.len() - 1
+    }
+
+    /// Cuts these nodes off from the others, in both directions.
+    pub(crate) fn isolate(&mut self, side: &[usize]) {
+        self.trace(|| format!("{side:?} are cut off"));
+        for other in (0..self.machines.len()).filter(|node| !side.contains(node)) {
+            self.network.cuts.extend(side.iter().flat_map(|&it| [(it, other), (other, it)]));
+        }
+        side.iter().for_each(|&node| self.gossip_about(node));
+    }
+
+    pub(crate) fn reconnect(&mut self) {
+        self.trace(|| "all links work".to_owned());
+        self.network.cuts.clear();
+        self.network.detours.clear();
+        (0..self.machines.len()).for_each(|node| self.gossip_about(node));
+    }
+
+    /// Runs until the condition holds, and returns whether it did in time.
+    pub(crate) fn run_until(&mut self, most: Duration, holds: impl Fn(&World) -> bool) -> bool {
+        let end = self.now + most;
+        while !holds(self) && self.now < end {
+            self.run(ms(250));
+        }
+        holds(self)
+    }
+
+    pub(crate) fn wait_for(&mut self, id: u64) -> Result<Reply, Error> {
+        let end = self.now + self.config.timeout;
+        while !self.replies.contains_key(&id) && self.step(end) {}
+        let (_, result): (Time, _) = self.replies.remove(&id).expect("a reply in time");
+        result
+    }
+
+    pub(crate) fn command(&mut self, node: usize, command: Command) -> Result<Reply, Error> {
+        let id = self.submit(node, command);
+        self.wait_for(id)
+    }
+
+    pub(crate) fn request(
+        &mut self,
+        node: usize,
+        key: &str,
+        operation: Operation,
+        level: Level,
+    ) -> Result<Done, Error> {
+        match self.command(node, Command::Key { key: key.as_bytes().into(), operation, level })? {
+            Reply::Done(done) => Ok(done),
+            other => panic!("{other:?} is no reply for a key"),
+        }
+    }
+
+    pub(crate) fn strict(&mut self, node: usize, key: &str, it: Operation) -> Result<Done, Error> {
+        self.request(node, key, it, Level::default())
+    }
+
+    pub(crate) fn set(&mut self, node: usize, key: &str, text: &str) -> Result<Done, Error> {
+        let value = Value::Bytes(Bytes::from(text.as_bytes()));
+        self.strict(node, key, Operation::Set { value, lifetime: Lifetime::Unlimited })
+    }
+
+    pub(crate) fn get(&mut self, node: usize, key: &str) -> Result<Option<Value>, Error> {
+        Ok(self.strict(node, key, Operation::Get)?.entry.map(|entry| entry.value))
+    }
+}
+
+/// Multiplying by it mixes the bits of a number.
+const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
