@@ -35,13 +35,23 @@ pub(crate) struct Call {
     pub(crate) question: Question,
 }
 
-/// How far the removal of tombstones has come in a partition, as times of timestamps.
+/// How far the removal of tombstones has come in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fence {
     /// This node stamps its writes later than this.
-    pub(crate) promised: u64,
+    pub(crate) promised: Mark,
     /// All members have promised this, so tombstones up to it may be gone.
-    pub(crate) settled: u64,
+    pub(crate) settled: Mark,
+}
+
+/// The time of a timestamp, and the epoch in which the members were asked to promise it.
+///
+/// The epoch counts first: a member that has left may have promised a time of which the others never
+/// heard, and it must still fall behind their next one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Mark {
+    pub(crate) epoch: u64,
+    pub(crate) time: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -188,6 +198,7 @@ const NAME_BYTES_MAX: usize = 1024;
 
 record!(Call { id, to, epoch, scope, question });
 record!(Fence { promised, settled });
+record!(Mark { epoch, time });
 record!(PartitionSum { sum, fence, trust });
 variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result }, 3 Ring(ring) });
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });

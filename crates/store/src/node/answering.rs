@@ -150,13 +150,15 @@ impl Node {
 
     /// The partitions that this node and another member own.
     pub(crate) fn shared_with(&self, other: StoreId) -> impl Iterator<Item = Partition> {
-        let owns =
-            move |&it: &Partition| self.ring.as_ref().is_some_and(|ring| ring.owns(other, it));
-        Partition::all().filter(|&it| self.standing(it).is_owned).filter(owns)
+        Partition::all().filter(move |&it| self.standing(it).is_owned && self.owns(other, it))
     }
 
     pub(crate) fn total(&self, with: StoreId) -> u128 {
-        self.shared_with(with)
+        let is_shared = |&it: &Partition| self.standing(it).is_owned && self.owns(with, it);
+        self.shelf
+            .sums
+            .used()
+            .filter(is_shared)
             .map(|it| self.shelf.sums.partition(it).sum)
             .fold(0, u128::wrapping_add)
     }
@@ -166,14 +168,21 @@ impl Node {
         self.trust(partition) == Trust::Lacking || self.to_copy.contains(&partition)
     }
 
+    /// The partitions that it has to copy.
+    pub(crate) fn missing(&self) -> Vec<Partition> {
+        let lacks = |&it: &Partition| self.trust(it) == Trust::Lacking;
+        let lost = Partition::all().filter(lacks).filter(|it| !self.to_copy.contains(it));
+        lost.chain(self.to_copy.iter().copied()).collect()
+    }
+
     pub(crate) fn own_report(&self) -> Report {
         let (is_loaded, is_warm) = (self.shelf.sums.is_loaded(), self.is_warm);
         let hints = self.hints.len();
         let mut report =
             Report { epoch: self.epoch(), is_loaded, is_warm, hints, ..Report::default() };
-        for partition in Partition::all() {
+        report.to_copy = self.missing().len();
+        for partition in self.shelf.sums.used() {
             let summary = self.shelf.sums.partition(partition);
-            report.to_copy += usize::from(self.must_copy(partition));
             report.bytes += summary.bytes;
             if self.standing(partition).is_owned {
                 report.keys += summary.keys;

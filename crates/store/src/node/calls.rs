@@ -12,7 +12,7 @@ use super::tasks::Address;
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::limits::WAITING_ANSWERS_MAX;
-use crate::message::{self, Call, Fence, Message, Outcome, Question};
+use crate::message::{self, Call, Fence, Mark, Message, Outcome, Question};
 use crate::ring::{Member, StoreId};
 use crate::slot::Partition;
 
@@ -28,7 +28,7 @@ pub(crate) struct Ask<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope {
     pub(crate) partition: Partition,
-    pub(crate) promised: u64,
+    pub(crate) promised: Mark,
 }
 
 /// Who waits for the answer to a call.
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    fn owns(&self, id: StoreId, partition: Partition) -> bool {
+    pub(super) fn owns(&self, id: StoreId, partition: Partition) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.owns(id, partition))
     }
 
@@ -116,7 +116,7 @@ impl Node {
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);
                     }
-                    self.close(id, &sender, fence, result);
+                    self.close(id, &sender, fence.map(|fence| (epoch, fence)), result);
                 }
             }
         }
@@ -140,10 +140,11 @@ impl Node {
         ids.for_each(|id| self.close(id, peer, None, Err(Refusal::Silent)));
     }
 
-    fn close(&mut self, id: u64, peer: &str, fence: Option<Fence>, mut outcome: Outcome) {
+    /// `fence` comes with the epoch of the node that has answered.
+    fn close(&mut self, id: u64, peer: &str, fence: Option<(u64, Fence)>, mut outcome: Outcome) {
         let Some(open) = self.calls.close(id, peer) else { return };
-        if let Some((scope, theirs)) = open.scope.zip(fence) {
-            self.observe(scope.partition, theirs);
+        if let Some((scope, (epoch, theirs))) = open.scope.zip(fence) {
+            self.observe(scope.partition, epoch, theirs);
             let promised = scope.promised.min(theirs.promised);
             if outcome.is_ok() && self.is_fenced(Scope { promised, ..scope }) {
                 outcome = Err(Refusal::Fenced);
@@ -178,7 +179,7 @@ impl Node {
             return self.reply(caller, Err(Refusal::Epoch));
         }
         let scope = scope.map(|(partition, fence)| {
-            self.observe(partition, fence);
+            self.observe(partition, epoch, fence);
             Scope { partition, promised: fence.promised }
         });
         caller.partition = scope.map(|scope| scope.partition);
@@ -216,13 +217,13 @@ impl Node {
     }
 
     pub(crate) fn reply(&mut self, Caller { peer, id, partition }: Caller, result: Outcome) {
-        let fence = partition.map(|partition| self.fence(partition));
+        let (epoch, fence) = (self.epoch(), partition.map(|partition| self.fence(partition)));
         match peer {
-            Some(peer) => {
-                let epoch = self.epoch();
-                self.peers.send(&peer, &Message::Reply { id, epoch, fence, result });
+            Some(peer) => self.peers.send(&peer, &Message::Reply { id, epoch, fence, result }),
+            None => {
+                let own = Arc::clone(self.peers.name());
+                self.close(id, &own, fence.map(|fence| (epoch, fence)), result);
             }
-            None => self.close(id, &Arc::clone(self.peers.name()), fence, result),
         }
     }
 }

@@ -5,7 +5,7 @@ use tidings_consensus::codec::Bytes;
 use super::Node;
 use crate::config::Fault;
 use crate::io::Refusal;
-use crate::message::Answer;
+use crate::message::{Answer, Mark};
 use crate::record::Encoded;
 use crate::slot::Partition;
 
@@ -26,7 +26,7 @@ impl Node {
             agreed.push(is_dead || self.config.has(Fault::CollectsAlone));
         }
         self.standings[partition.index()].pass = Some(pass);
-        Ok(Answer::Checked { promised: self.fence(partition).promised, agreed })
+        Ok(Answer::Checked { promised: self.fence(partition).promised.time, agreed })
     }
 
     pub(super) fn promise(
@@ -36,7 +36,8 @@ impl Node {
         time: u64,
     ) -> Result<Answer, Refusal> {
         self.require_pass(partition, pass)?;
-        self.change(partition, |stored| stored.fence.promised = time.max(stored.fence.promised));
+        let mark = Mark { epoch: self.epoch(), time };
+        self.change(partition, |stored| stored.fence.promised = mark.max(stored.fence.promised));
         Ok(Answer::Done)
     }
 
@@ -47,10 +48,11 @@ impl Node {
         time: u64,
     ) -> Result<Answer, Refusal> {
         self.require_pass(partition, pass)?;
-        if time > self.fence(partition).promised {
+        let mark = Mark { epoch: self.epoch(), time };
+        if mark > self.fence(partition).promised {
             return Err(Refusal::Invalid);
         }
-        self.change(partition, |stored| stored.fence.settled = time.max(stored.fence.settled));
+        self.change(partition, |stored| stored.fence.settled = mark.max(stored.fence.settled));
         Ok(Answer::Done)
     }
 

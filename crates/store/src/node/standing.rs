@@ -84,19 +84,20 @@ impl Node {
         }
     }
 
-    /// Learns from the fence of another node.
-    pub(crate) fn observe(&mut self, partition: Partition, theirs: Fence) {
+    /// Learns from the fence that another node had in this epoch.
+    pub(crate) fn observe(&mut self, partition: Partition, epoch: u64, theirs: Fence) {
         let own = self.fence(partition);
         if theirs.promised <= own.promised && theirs.settled <= own.settled {
             return;
         }
         // Every member has promised what is settled, unless it came later or its disk went back.
         let has_missed = theirs.settled > own.promised && !self.config.has(Fault::KeepsOutdated);
-        let is_empty = self.with_shelf(|shelf| shelf.is_empty(partition)) == Ok(true);
-        // A new owner gets its records from nodes that have made the promise, and makes it too.
-        let promised = if is_empty && self.is_member() { theirs.promised } else { 0 };
+        let is_empty = has_missed && self.with_shelf(|it| it.is_empty(partition)) == Ok(true);
+        // If they have not settled a promise of an earlier epoch, it has removed nothing. Others may
+        // have settled it, so a new owner makes it too, or it would later discard what it has copied.
+        let inherited = Some(theirs.promised).filter(|mark| mark.epoch < epoch).unwrap_or_default();
         self.change(partition, |stored| {
-            stored.fence.promised = own.promised.max(promised).max(theirs.settled);
+            stored.fence.promised = own.promised.max(inherited).max(theirs.settled);
             stored.fence.settled = own.settled.max(theirs.settled);
             stored.is_lacking |= has_missed;
             stored.is_outdated |= has_missed && !is_empty;

@@ -51,7 +51,18 @@ impl Request<'_> {
         loop {
             let attempt = match may_pass && !self.can_apply() {
                 true => self.pass_on(key, edit).await,
-                false => self.edit_here(key, edit).await,
+                false => match self.edit_here(key, edit).await {
+                    // This node's disk has failed meanwhile, and another owner can still do it.
+                    Err(Stop::Silent(_))
+                        if may_pass
+                            && !self.has_written
+                            && !self.can_apply()
+                            && self.task.now() < self.deadline =>
+                    {
+                        continue;
+                    }
+                    attempt => attempt,
+                },
             };
             if let Some((number, copies)) = self.conclude(attempt)? {
                 return Ok(Done { entry: None, number, copies });
@@ -90,7 +101,7 @@ impl Request<'_> {
         let own = own.map_err(|why| node.own_refusal(why))?;
         let mut record = Record::default();
         own.iter().chain(&reading.record).for_each(|copy| record.join(copy));
-        let stamp = node.stamp_above(record.newest().time.max(self.scope.promised));
+        let stamp = node.stamp_above(record.newest().time.max(self.scope.promised.time));
         let secret = node.standing(self.scope.partition).secret;
         let refused = |error: EditError| Stop::Failed(error.into());
         let number =
@@ -108,7 +119,7 @@ impl Request<'_> {
     /// A read finds a member that answers. An edit cannot be sent again if it gets no answer.
     async fn pass_on(&mut self, key: &Bytes, edit: &Edit) -> Result<(i64, Copies), Stop> {
         let mut refusals: Vec<Silent> = Vec::new();
-        while self.task.now() < self.deadline {
+        while refusals.is_empty() || self.task.now() < self.deadline {
             let ring = self.ring();
             let answered = self.read(key).await?.answered;
             let refusals_of =
@@ -121,6 +132,10 @@ impl Request<'_> {
                 Question::Edit { key: key.clone(), edit: edit.clone(), level: self.level };
             let ask = Ask { to, epoch: ring.epoch, scope: Some(self.scope), question };
             let why = match self.task.ask_all(vec![ask], self.deadline).await.swap_remove(0) {
+                // It has applied nothing, because of its own state.
+                Ok(Answer::Edited(Err(Error::NoQuorum(silent)))) if matches!(&silent[..], [only] if only.name == to.name) => {
+                    silent[0].why
+                }
                 Ok(Answer::Edited(result)) => return result.map_err(Stop::Failed),
                 Ok(_) => Refusal::Silent,
                 Err(why) => why,
@@ -130,7 +145,7 @@ impl Request<'_> {
                 self.has_written = true;
                 break;
             }
-            self.task.pause(RETRY).await;
+            self.task.pause(RETRY.min(self.deadline.since(self.task.now()))).await;
         }
         Err(Stop::Silent(refusals.pop().into_iter().collect()))
     }

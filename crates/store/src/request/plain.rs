@@ -93,7 +93,7 @@ impl Request<'_> {
     }
 
     pub(super) fn stamp_above(&self, time: u64) -> Stamp {
-        self.task.node().stamp_above(time.max(self.scope.promised))
+        self.task.node().stamp_above(time.max(self.scope.promised.time))
     }
 
     /// The time of this node's copy. It only saves a second round, so a failed read does no harm.

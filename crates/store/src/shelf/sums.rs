@@ -3,8 +3,10 @@
 //! They are not stored. A sweep through the disk computes them after the start, and then again and
 //! again to find damage.
 
+use std::collections::BTreeMap;
+
 use crate::record::Encoded;
-use crate::slot::{PARTITION_SLOTS, PARTITIONS, Partition, Position};
+use crate::slot::{PARTITION_SLOTS, Partition, Position, SLOTS};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
@@ -19,7 +21,8 @@ pub(crate) struct Summary {
 }
 
 pub(crate) struct Sums {
-    partitions: Vec<Option<Box<[Summary; PARTITION_SLOTS]>>>,
+    /// Only those that have had a record.
+    partitions: BTreeMap<Partition, Box<[Summary; PARTITION_SLOTS]>>,
     is_loaded: bool,
     /// The sweep has seen everything before this position.
     swept: Position,
@@ -68,27 +71,29 @@ impl Summary {
 impl Sums {
     pub(crate) fn new() -> Sums {
         let (swept, partial) = Default::default();
-        Sums { partitions: vec![None; PARTITIONS], is_loaded: false, swept, partial }
+        Sums { partitions: BTreeMap::new(), is_loaded: false, swept, partial }
     }
 
     pub(crate) fn is_loaded(&self) -> bool {
         self.is_loaded
     }
 
+    /// The partitions that may have records.
+    pub(crate) fn used(&self) -> impl Iterator<Item = Partition> {
+        self.partitions.keys().copied()
+    }
+
     pub(crate) fn slots(&self, partition: Partition) -> [Summary; PARTITION_SLOTS] {
-        self.partitions[partition.index()].as_deref().copied().unwrap_or_default()
+        self.partitions.get(&partition).map(|slots| **slots).unwrap_or_default()
     }
 
     pub(crate) fn has_records(&self, partition: Partition) -> bool {
-        self.partitions[partition.index()]
-            .iter()
-            .flat_map(|it| it.iter())
-            .any(|it| it.records() > 0)
+        self.partitions.get(&partition).is_some_and(|slots| slots.iter().any(|it| it.records() > 0))
     }
 
     pub(crate) fn partition(&self, partition: Partition) -> Summary {
         let mut total = Summary::default();
-        if let Some(slots) = &self.partitions[partition.index()] {
+        if let Some(slots) = self.partitions.get(&partition) {
             slots.iter().for_each(|slot| total.add(slot));
         }
         total
@@ -131,8 +136,9 @@ impl Sums {
         let mut slot = self.swept.slot();
         while slot < position.slot() {
             let partition = Partition::of_slot(slot);
-            if self.partial.records() == 0 && self.partitions[partition.index()].is_none() {
-                slot = partition.slots().end;
+            if self.partial.records() == 0 && !self.partitions.contains_key(&partition) {
+                let next = self.partitions.range(partition..).next();
+                slot = next.map_or(SLOTS, |(next, _)| next.slots().start);
                 continue;
             }
             let found = std::mem::take(&mut self.partial);
@@ -145,7 +151,7 @@ impl Sums {
     }
 
     fn slot_mut(&mut self, slot: u16) -> &mut Summary {
-        let slots = self.partitions[Partition::of_slot(slot).index()].get_or_insert_default();
+        let slots = self.partitions.entry(Partition::of_slot(slot)).or_default();
         &mut slots[usize::from(slot) % PARTITION_SLOTS]
     }
 }

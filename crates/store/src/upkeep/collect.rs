@@ -47,7 +47,7 @@ pub(crate) async fn run(task: Task) {
 fn led_here(node: &Node, ring: &Ring) -> Vec<Partition> {
     let leads = |&it: &Partition| ring.layout.owners(it).next().is_some_and(|it| it.id == node.id);
     let has_dead = |&it: &Partition| node.shelf.sums.partition(it).may_have_dead(node.now.wall_ms);
-    Partition::all().filter(has_dead).filter(leads).collect()
+    node.shelf.sums.used().filter(leads).filter(has_dead).collect()
 }
 
 fn can_collect(node: &Node, ring: &Ring) -> bool {

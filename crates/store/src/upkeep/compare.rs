@@ -45,16 +45,19 @@ async fn compare_with_all(task: &Task, ring: &Ring) -> bool {
 
 async fn compare(source: Source<'_>) -> Result<(), Refusal> {
     let (task, other) = (source.task, source.member.id);
-    let (shared, with) = {
-        let node = task.node();
-        // What this node has to copy, `copy` fetches.
-        (node.shared_with(other).filter(|&it| !node.must_copy(it)).collect::<Vec<_>>(), node.id)
-    };
-    if shared.is_empty() {
+    let with = task.node().id;
+    if task.node().shared_with(other).next().is_none() {
         return Ok(());
     }
-    match source.ask(None, Question::Total { with }).await? {
-        Answer::Sums { sums, .. } if sums == [task.node().total(other)] => Ok(()),
-        _ => source.pull(&shared).await?.into_iter().try_for_each(|outcome| outcome.map(drop)),
+    if let Answer::Sums { sums, .. } = source.ask(None, Question::Total { with }).await?
+        && sums == [task.node().total(other)]
+    {
+        return Ok(());
     }
+    let shared: Vec<_> = {
+        let node = task.node();
+        // What this node has to copy, `copy` fetches.
+        node.shared_with(other).filter(|&it| !node.must_copy(it)).collect()
+    };
+    source.pull(&shared).await?.into_iter().try_for_each(|outcome| outcome.map(drop))
 }

@@ -23,7 +23,7 @@ pub(crate) async fn run(task: Task) {
     loop {
         let ring = ready(&task).await;
         let is_current = discard_outdated(&task).await.is_ok();
-        let missing = missing(&task.node());
+        let missing = task.node().missing();
         for group in missing.chunks(GROUP) {
             if task.node().epoch() == ring.epoch {
                 copy(&task, &ring, group).await;
@@ -34,10 +34,6 @@ pub(crate) async fn run(task: Task) {
         task.rest(if failures == 0 { Duration::MAX } else { INTERVAL / 20 * failures.min(20) })
             .await;
     }
-}
-
-fn missing(node: &Node) -> Vec<Partition> {
-    Partition::all().filter(|&partition| node.must_copy(partition)).collect()
 }
 
 /// Pulls from every owner that answers, and not only from as many as are needed: one of them may have
@@ -102,7 +98,7 @@ async fn discard_outdated(task: &Task) -> Result<(), Refusal> {
                 let page = node.with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
                 span.start = page.end;
                 for found in page.records {
-                    let rest = found.record.after(settled).map(Encoded::new);
+                    let rest = found.record.after(settled.time).map(Encoded::new);
                     if rest.as_ref() != Some(&found.record) {
                         node.reduce(&found.key, rest)?;
                         records += 1;

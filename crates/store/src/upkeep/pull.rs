@@ -43,7 +43,7 @@ impl Source<'_> {
         for (&partition, theirs) in partitions.iter().zip(sums) {
             let is_equal = {
                 let mut node = self.task.node();
-                node.observe(partition, theirs.fence);
+                node.observe(partition, self.epoch, theirs.fence);
                 let is_current =
                     node.admit(Scope { partition, promised: theirs.fence.promised }).is_ok();
                 is_current && node.shelf.sums.partition(partition).sum == theirs.sum

@@ -28,7 +28,7 @@ pub(crate) async fn run(task: Task) {
             served.retain(|_, (_, until)| *until > node.now.mono);
             let holds =
                 |&it: &Partition| !node.standing(it).is_owned && node.shelf.sums.has_records(it);
-            Partition::all().filter(holds).collect()
+            node.shelf.sums.used().filter(holds).collect()
         };
         for partition in partitions {
             let owners: Vec<_> =
