@@ -1,7 +1,12 @@
 //! Whole clusters of stores in virtual time.
 #![allow(dead_code)]
 
+mod clients;
+mod history;
 mod plain;
+mod random;
+mod rules;
+mod scenario;
 mod world;
 
 use tidings_store::Bytes;

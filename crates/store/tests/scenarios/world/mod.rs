@@ -31,6 +31,8 @@ pub(crate) struct World {
     pub(crate) replies: BTreeMap<u64, (Time, Result<Reply, Error>)>,
     pub(crate) troubles: Vec<Trouble>,
     pub(crate) bytes_sent: u64,
+    /// Of the packets that have been sent so far.
+    pub(crate) last_arrival: Time,
     /// If present, it receives each packet.
     pub(crate) tap: Option<Vec<(usize, Vec<u8>)>>,
     pub(crate) is_traced: bool,
@@ -66,7 +68,7 @@ pub(crate) struct Network {
     /// Packets from the first machine to the second take so much longer.
     pub(crate) detours: BTreeMap<(usize, usize), Duration>,
     pub(crate) loss: f64,
-    /// The share of packets that take up to half a second. One in eight of them takes up to 20 s.
+    /// The share of packets that take up to half a second. One in eight of them takes up to 6 s.
     pub(crate) late: f64,
     /// The longest further time until gossip or the log has reached a node.
     pub(crate) lag: Duration,
@@ -103,6 +105,7 @@ impl World {
             replies: BTreeMap::new(),
             troubles: Vec::new(),
             bytes_sent: 0,
+            last_arrival: Time::ZERO,
             tap: None,
             is_traced: false,
             past_stats: Vec::new(),
@@ -322,12 +325,13 @@ impl World {
             return;
         }
         let most = match self.rng.chance(self.network.late) {
-            true if self.rng.chance(0.125) => ms(20_000),
+            true if self.rng.chance(0.125) => ms(6000),
             true => ms(500),
             false => ms(2),
         };
         let detour = self.network.detours.get(&(from, to)).copied().unwrap_or_default();
         let delay = self.upto(most) + detour;
+        self.last_arrival = self.last_arrival.max(self.now + delay);
         self.schedule(delay, to, Event::Packet { from, packet });
     }
 

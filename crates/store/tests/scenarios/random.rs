@@ -1,0 +1,91 @@
+//! Many random scenarios. `SOAK=1` runs 20,000, and `SEEDS=a..b` runs those; a single one is traced.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use tidings_store::io::{Error, Trouble};
+
+use crate::history::Call;
+use crate::scenario::Scenario;
+
+#[test]
+fn random_scenarios_break_no_rule() {
+    let chosen = chosen_seeds();
+    let is_soak = std::env::var_os("SOAK").is_some();
+    let seeds = chosen.clone().unwrap_or(if is_soak { 0..20_000 } else { 0..150 });
+    let (mut reached, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
+    for seed in seeds.clone() {
+        let mut scenario = Scenario::new(seed, None);
+        scenario.world.is_traced = seeds.end - seeds.start == 1;
+        let findings = catch_unwind(AssertUnwindSafe(|| scenario.run()));
+        match findings.as_deref() {
+            Ok([]) => {
+                paths(&scenario).for_each(|(path, n)| *reached.entry(path).or_default() += n);
+            }
+            Ok([(rule, text), ..]) => println!("seed {seed} breaks {rule:?}: {text}"),
+            Err(_) => println!("seed {seed} panics"),
+        }
+        failed.extend((!matches!(findings.as_deref(), Ok([]))).then_some(seed));
+        if seed % 1000 == 999 {
+            println!("up to seed {seed}, {} have failed", failed.len());
+        }
+    }
+    reached.iter().for_each(|(path, count)| println!("{count:9} {path}"));
+    if let Some(seed) = failed.first() {
+        let replay = "cargo test -p tidings-store --test scenarios random:: -- --nocapture";
+        panic!("{failed:?} fail. To replay one: SEEDS={seed}..{} {replay}", seed + 1);
+    }
+    if chosen.is_none() {
+        assert_eq!(reached.values().filter(|&&count| count > 0).count(), 19, "{reached:#?}");
+    }
+}
+
+#[test]
+fn a_seed_always_gives_the_same_history() {
+    let run = || {
+        let mut scenario = Scenario::new(7, None);
+        scenario.run();
+        let calls: Vec<_> = scenario.history.calls.values().map(Call::to_string).collect();
+        (calls, scenario.world.bytes_sent)
+    };
+    assert_eq!(run(), run());
+}
+
+fn chosen_seeds() -> Option<Range<u64>> {
+    let text = std::env::var("SEEDS").ok()?;
+    let range = text.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
+    Some(range.expect("SEEDS is a range such as 17..18"))
+}
+
+fn paths(
+    Scenario { world, history, events, .. }: &Scenario,
+) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+    let calls =
+        |test: fn(&Call) -> bool| history.calls.values().filter(|it| test(it)).count() as u64;
+    let troubles =
+        |test: fn(&Trouble) -> bool| world.troubles.iter().filter(|it| test(it)).count() as u64;
+    assert_eq!(world.count(|it| it.malformed_packets), 0);
+    assert_eq!(troubles(|it| matches!(it, Trouble::Damaged { .. })), 0);
+    let counts = [
+        ("calls that succeed", calls(|it| it.done().is_some())),
+        (
+            "calls without a quorum",
+            calls(|it| matches!(it.reply, Some((_, Err(Error::NoQuorum(_)))))),
+        ),
+        ("calls with an unknown outcome", world.count(|it| it.outcome_unknown)),
+        ("calls with a stand-in", calls(|it| it.done().is_some_and(|it| it.1.copies.hints > 0))),
+        ("second rounds", world.count(|it| it.second_rounds)),
+        ("read repairs", world.count(|it| it.read_repairs)),
+        ("hints sent", world.count(|it| it.hints_sent)),
+        ("records pulled", world.count(|it| it.records_pulled)),
+        ("strays delivered", world.count(|it| it.strays_delivered)),
+        ("tombstones removed", world.count(|it| it.tombstones_removed)),
+        (
+            "nodes that discard outdated records",
+            troubles(|it| matches!(it, Trouble::Outdated { .. })),
+        ),
+        ("disks that recover", troubles(|it| *it == Trouble::DiskRecovered)),
+    ];
+    counts.into_iter().chain(events.clone())
+}

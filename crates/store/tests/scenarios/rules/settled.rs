@@ -1,0 +1,57 @@
+//! After the faults end, every change finishes, and the owners end up equal, without hints, strays or
+//! tombstones. Then every request succeeds.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tidings_store::Bytes;
+use tidings_store::io::{Level, Operation};
+
+use crate::history::History;
+use crate::world::{World, ms};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Returns what is wrong in the end.
+pub(super) fn wait(world: &mut World, history: &mut History) -> Option<String> {
+    let keys: BTreeSet<_> = history.calls.values().map(|call| call.key.clone()).collect();
+    // A late packet can still carry a write.
+    world.run(world.last_arrival.since(world.now) + 2 * world.config.timeout);
+    world.run_until(PATIENCE, |world| flaw(world, &keys).is_none());
+    let flaw = flaw(world, &keys);
+    history.take_replies(world);
+    history.settled = Some(world.now);
+    let mut reads = Vec::new();
+    for key in &keys {
+        let (node, key) = (world.rng.index(world.machines.len()), str::from_utf8(key).unwrap());
+        reads.push(history.call(world, node, key, Operation::Get, Level::default()));
+    }
+    world.run_until(world.config.timeout + ms(1), |world| world.replies.len() == reads.len());
+    history.take_replies(world);
+    let failed = reads.iter().map(|id| &history.calls[id]).find(|call| call.done().is_none());
+    flaw.or(failed.map(|call| format!("a read fails: {call}")))
+}
+
+pub(crate) fn flaw(world: &World, keys: &BTreeSet<Bytes>) -> Option<String> {
+    let ring = world.ring();
+    if let Some(step) = ring.step() {
+        return Some(format!("epoch {} is still {step:?}", ring.epoch));
+    }
+    for key in keys {
+        let copy = |&node: &usize| world.store(node).record(key).unwrap();
+        let copies: Vec<_> = world.owners(key).iter().map(copy).collect();
+        let wall_ms = (0..world.machines.len()).map(|node| world.clocks(node).wall_ms).min();
+        let is_dead =
+            copies.iter().flatten().any(|it| it.is_tombstone() || it.has_expired(wall_ms.unwrap()));
+        if is_dead || copies.iter().any(|copy| *copy != copies[0]) {
+            let copies = Vec::from_iter(copies.iter().map(|copy| copy.as_deref()));
+            return Some(format!("the owners of {} have {copies:?}", key.escape_ascii()));
+        }
+    }
+    (0..world.machines.len()).find_map(|node| {
+        let report = world.store(node).report();
+        let is_idle = report.epoch == ring.epoch
+            && (report.to_copy, report.hints, report.strays) == (0, 0, 0);
+        (!is_idle).then(|| format!("n{node} reports {report:?}"))
+    })
+}
