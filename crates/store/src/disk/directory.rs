@@ -31,10 +31,15 @@ impl Directory {
         &self.path
     }
 
-    /// The folder of fjall. If it is missing, `create` fills it under another name, because fjall
-    /// cannot open a folder that it has not finished.
-    pub(super) fn records(&self, create: fn(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
-        let records = self.path.join("records");
+    /// The folder of fjall.
+    pub(super) fn records(&self) -> PathBuf {
+        self.path.join("records")
+    }
+
+    /// If the folder of fjall is missing, `create` fills it under another name, because fjall cannot
+    /// open a folder that it has not finished.
+    pub(super) fn prepare(&self, create: fn(&Path) -> io::Result<()>) -> io::Result<()> {
+        let records = self.records();
         if !records.try_exists()? {
             let unfinished = self.path.join("records.new");
             unless_missing(fs::remove_dir_all(&unfinished))?;
@@ -49,7 +54,7 @@ impl Directory {
         // fjall chooses the modes of its files, so this folder is what keeps them private.
         #[cfg(unix)]
         fs::set_permissions(&records, fs::Permissions::from_mode(0o700))?;
-        Ok(records)
+        Ok(())
     }
 
     /// Fails unless the disk takes so many bytes now.

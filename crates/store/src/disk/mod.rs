@@ -23,12 +23,14 @@ use crate::{Bytes, Disk};
 /// already, in this process or another. Every error of this module begins with the path.
 pub fn open(path: &Path) -> io::Result<(Reader, Writer)> {
     let opened = Directory::lock(path).and_then(|directory| {
-        let tree = Some(Arc::new(Tree::open(&directory.records(Tree::create)?)?));
+        directory.prepare(Tree::create)?;
+        let tree = Some(Arc::new(Tree::open(&directory.records())?));
         let recent = Cache::with_weighter(RECENT_BYTES / 256, RECENT_BYTES as u64, Footprint);
-        Ok(Arc::new(Shared { view: Mutex::new(View { tree, recent }), directory }))
+        let view = Mutex::new(View { tree: tree.clone(), recent });
+        let shared = Arc::new(Shared { view, directory });
+        Ok((Reader { shared: Arc::clone(&shared) }, Writer { tree, shared }))
     });
-    let shared = opened.map_err(|error| named(path, &error))?;
-    Ok((Reader { shared: Arc::clone(&shared) }, Writer { shared, has_failed: false }))
+    opened.map_err(|error| named(path, &error))
 }
 
 /// It also works while commits fail, except for the moment in which the writer reopens the files.
@@ -37,9 +39,9 @@ pub struct Reader {
 }
 
 pub struct Writer {
+    /// `None` after a failed write, because fjall refuses further ones until it is opened again.
+    tree: Option<Arc<Tree>>,
     shared: Arc<Shared>,
-    /// fjall refuses all writes after one has failed, until it is opened again.
-    has_failed: bool,
 }
 
 impl Disk for Reader {
@@ -70,24 +72,14 @@ impl Writer {
     /// Writes all changes or none, with one fsync; `None` deletes. After an error, they may or may
     /// not be there. A later call succeeds once the disk works and has room.
     pub fn commit(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
-        let result = tree::check(changes).and_then(|()| {
-            let written = self.write(changes);
-            self.has_failed = written.is_err();
-            written
-        });
+        let result = tree::check(changes).and_then(|()| self.write(changes));
         self.shared.named(result)
     }
 
-    fn write(&self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
-        if self.has_failed {
-            // Reopening interrupts reads, so it waits until it is likely to help.
-            let sizes =
-                changes.iter().map(|(key, it)| key.len() + it.as_deref().map_or(0, <[u8]>::len));
-            self.shared.directory.try_room(sizes.sum::<usize>() + SPARE_BYTES)?;
-            self.reopen()?;
-        }
-        let tree = Arc::clone(self.shared.view().tree()?);
+    fn write(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
+        let tree = self.tree.take().map_or_else(|| self.reopen(changes), Ok)?;
         tree.commit(changes)?;
+        self.tree = Some(tree);
         let recent = &mut self.shared.view().recent;
         for (key, value) in changes {
             match value {
@@ -98,16 +90,20 @@ impl Writer {
         Ok(())
     }
 
-    fn reopen(&self) -> io::Result<()> {
+    /// It interrupts reads, so it happens only once the disk has room for the changes.
+    fn reopen(&self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<Arc<Tree>> {
+        let sizes =
+            changes.iter().map(|(key, it)| key.len() + it.as_deref().map_or(0, <[u8]>::len));
+        self.shared.directory.try_room(sizes.sum::<usize>() + SPARE_BYTES)?;
         // Closing waits for fjall's thread, so it happens outside of the lock.
         let old = self.shared.view().tree.take();
         drop(old);
-        let tree = Tree::open(&self.shared.directory.records(Tree::create)?)?;
+        let tree = Arc::new(Tree::open(&self.shared.directory.records())?);
         let mut view = self.shared.view();
         // The commit that has failed may have reached the disk.
         view.recent.clear();
-        view.tree = Some(Arc::new(tree));
-        Ok(())
+        view.tree = Some(Arc::clone(&tree));
+        Ok(tree)
     }
 }
 
@@ -135,8 +131,10 @@ impl Shared {
 }
 
 impl View {
-    fn tree(&self) -> io::Result<&Arc<Tree>> {
-        self.tree.as_ref().ok_or_else(|| io::Error::other("not yet reopened after a failed write"))
+    fn tree(&self) -> io::Result<&Tree> {
+        self.tree
+            .as_deref()
+            .ok_or_else(|| io::Error::other("not yet reopened after a failed write"))
     }
 }
 

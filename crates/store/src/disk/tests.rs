@@ -114,6 +114,8 @@ fn an_interrupted_creation_starts_again_but_lost_files_are_an_error() {
     drop(open(dir.path()).unwrap());
     fs::remove_dir_all(dir.path().join("records/keyspaces/1")).unwrap();
     assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::InvalidData);
+    fs::remove_file(dir.path().join("records/version")).unwrap();
+    assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::InvalidData);
 }
 
 #[cfg(unix)]

@@ -27,12 +27,15 @@ impl Tree {
     }
 
     pub(super) fn open(path: &Path) -> io::Result<Tree> {
+        let missing =
+            || io::Error::new(io::ErrorKind::InvalidData, "files of the store are missing");
+        // Without this file, fjall would begin an empty store.
+        if !path.join("version").try_exists()? {
+            return Err(missing());
+        }
         let database = database(path)?;
         if !database.keyspace_exists(KEYSPACE) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "files of the store are missing",
-            ));
+            return Err(missing());
         }
         Ok(Tree { records: database.keyspace(KEYSPACE, options).map_err(plain)?, database })
     }

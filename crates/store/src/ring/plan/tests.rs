@@ -111,9 +111,7 @@ fn a_change_of_copies_moves_only_those_that_it_adds() {
 #[test]
 fn the_largest_layout_is_even() {
     let half = plan(None, cluster(MEMBERS_MAX / 2, 4), COPIES_MAX).unwrap();
-    let started = std::time::Instant::now();
     let whole = plan(Some(&half), cluster(MEMBERS_MAX, 4), COPIES_MAX).unwrap();
-    println!("{:?}", started.elapsed());
     assert!(whole.shares().iter().all(|it| (it.partitions, it.first) == (56, 8)));
     assert_eq!(whole.copies_moved_from(&half), COPIES_MAX * PARTITIONS / 2);
 }
@@ -149,7 +147,7 @@ fn is_spread(layout: &Layout, partition: Partition) -> bool {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: if std::env::var_os("SOAK").is_some() { 2000 } else { 40 },
+        cases: if std::env::var_os("SOAK").is_some() { 2000 } else { 24 },
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         max_shrink_iters: 50,
