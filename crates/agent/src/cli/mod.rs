@@ -220,13 +220,7 @@ fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
 
 /// Escapes control characters in text from other nodes, so they cannot change the terminal.
 fn plain(text: &str) -> String {
-    text.chars()
-        .flat_map(|c| {
-            let escaped: Vec<char> =
-                if c.is_control() { c.escape_default().collect() } else { vec![c] };
-            escaped
-        })
-        .collect()
+    tidings_proto::io::one_line(text)
 }
 
 /// Bytes for a terminal. Escapes everything that is not text.

@@ -62,7 +62,7 @@ function Page() {
       <span><strong>Tidings</strong>${cluster && html` on <${Text} of=${cluster.name} />`}</span>
       <${Tabs} label="Views" of=${TABS.map(([name, view]) => [name, link(view), view === tab])} />
       <span id="live">
-        ${cluster && !isLocked && (isOld ? "not live" : `live · version ${cluster.version}`)}
+        ${cluster && !isLocked && (isOld ? "not live" : html`live<span class="version"> · version ${cluster.version}</span>`)}
         ${hasToken() && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
           onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
       </span>

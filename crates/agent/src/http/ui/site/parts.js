@@ -1,6 +1,6 @@
 // What all views are made of. Preact makes every string a text node, so markup in it has no effect.
 
-import { useEffect, useRef } from "./vendor/hooks.js";
+import { useEffect, useLayoutEffect, useRef } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { h } from "./vendor/preact.js";
 import { changed, link } from "./route.js";
@@ -80,7 +80,7 @@ export function Pages({ offset, total, step = PAGE }) {
 // What is typed goes into the URL without a new entry in the history.
 export function Search({ label, value }) {
   const [field, timer] = [useRef(), useRef()];
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!timer.current) field.current.value = value;
   }, [value]);
   useEffect(() => () => clearTimeout(timer.current), []);

@@ -24,7 +24,7 @@ export function ConflictList({ keyspace, name, search, offset, now }) {
   const found = usePoll(path("tidings/conflicts", { keyspace, key: name, search: search || null, limit: PAGE, offset }));
   const show = (conflicts) => html`
     <${List} of=${conflicts} row=${(it) => row(it, now)} search=${search}
-      none="No write has lost against a concurrent one at this agent." />
+      none="No write has lost against a concurrent one at this agent. Only the agent at which two writes meet lists their conflict." />
     ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
   return html`<${Card} title="Conflicts" total=${found.total} wide>
     <${Answer} of=${found} show=${show} />

@@ -1,6 +1,6 @@
 // One key: its value, how its last write spread, and the writes that it has lost to conflicts.
 
-import { useEffect, useRef, useState } from "../vendor/hooks.js";
+import { useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { encoded, isDots, path, request, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import { Answer, Card, Empty, Facts, NodeLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
@@ -82,7 +82,7 @@ function facts(entry, isStrong, now) {
 function NewKey({ cluster, keyspace, prefix }) {
   const [name, value] = [useRef(), useRef()];
   const [outcome, setOutcome] = useState({});
-  useEffect(() => {
+  useLayoutEffect(() => {
     name.current.value = prefix;
     name.current.focus();
   }, []);

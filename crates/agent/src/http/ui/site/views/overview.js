@@ -46,7 +46,7 @@ function Zones({ cluster: { zones, zones_total, members }, action }) {
   </tr>`;
   const total = members.alive + members.suspect + members.failed;
   return html`<${Card} title="Nodes" total=${total} action=${action}>
-    <table>
+    <table class="counts">
       <thead><tr><th scope="col">zone</th>${STATES.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
       <tbody>${zones.map(row)}</tbody>
     </table>
@@ -57,9 +57,11 @@ function Zones({ cluster: { zones, zones_total, members }, action }) {
 
 function Alarms({ cluster: { alarms, warnings, now_ms } }) {
   const withCode = (text) => text.split("`").map((it, place) => (place % 2 ? html`<code>${it}</code>` : it));
+  // Some alarms end with the beginning of their remedy, because the log has nothing else.
+  const cause = (text, remedy) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
   const row = ({ alarm, text, remedy, at_ms }) => html`
     <${Row} name=${alarm} state=${at_ms && html`<span class="when">${ago(at_ms, now_ms)}</span>`}>
-      <span class="line"><${Text} of=${text} /></span>
+      <span class="line"><${Text} of=${cause(text, remedy)} /></span>
       ${remedy && html`<span class="more">What to do: ${withCode(remedy)}.</span>`}
     <//>`;
   const all = [...alarms, ...warnings.map((text) => ({ alarm: "warning", text }))];

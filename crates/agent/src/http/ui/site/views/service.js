@@ -61,7 +61,8 @@ function Check({ of: { name, status, output, history = [] }, now }) {
   return html`<${Row} name=${name} state=${html`<${State} of=${status} />`}>
     ${history.length > 0 && html`<span class="more">
       <span class="squares" aria-hidden="true">${history.map(square)}</span>
-      ${passed} of the last ${history.length} passed · latest ${ago(history.at(-1).at_ms, now)}
+      ${history.length > 1 ? `${passed} of the last ${history.length} passed · latest` : "one result,"}${" "}
+      ${ago(history.at(-1).at_ms, now)}
     </span>`}
     ${output && (status === "passing"
       ? html`<span class="more clipped"><${Text} of=${output.trim()} /></span>`
