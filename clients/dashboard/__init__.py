@@ -1,0 +1,1 @@
+"""The parts of clients/page: a browser, clusters for it to look at, and what it must see there."""
