@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -53,7 +53,7 @@ test-simulated:
 	nice -n 19 $(TEST) --no-run
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
-test-integrations:          ## clients of Consul, a comparison with it, the start page in a browser, the guides in docs/, and an upgrade
+test-integrations:          ## clients of Consul, a comparison with it, the dashboard in a browser, the guides in docs/, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/compare
@@ -137,6 +137,9 @@ bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to
 
 bench-queries: target/python/installed $(if $(TIDINGS_BIN),,build) ## a query to 100 agents, beside Serf (needs root, serf, nft)
 	target/python/bin/python -B bench/queries/run --page docs/results/queries.md
+
+bench-dashboard: $(if $(TIDINGS_BIN),,build) ## the dashboard with 1,000 members and 100,000 keys (needs root); QUICK=1 only tries it
+	./bench/dashboard/run $(if $(QUICK),--members 30 --seconds 10,--page docs/results/dashboard.md)
 
 bench-service:              ## the same small service with this library and with chitchat
 	./bench/service/run --page docs/results/service.md

@@ -1,0 +1,167 @@
+"""A large cluster of real agents on loopback, of which one also holds many keys."""
+
+import base64
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from support import TIDINGS, request
+
+PATIENCE = 300  # seconds
+ZONES = ["eu-1", "eu-2", "us-1", "us-2", "asia-1"]
+SERVICES, FLAGS, LOCKS, CONFLICTS = 50, 50, 100, 200
+TRACED_KEY = "config/release"
+# All members share a few cores, so they probe rarely and tolerate long pauses.
+SETTINGS = """
+dns = "off"
+log_level = "warn"
+strong = ["locks/"]
+profile = "{profile}"
+[gossip]
+pause_tolerated = "10m"
+"""
+BEGAN = time.monotonic()
+
+
+def report(text: str) -> None:
+    print(f"{time.monotonic() - BEGAN:4.0f} s  {text}", file=sys.stderr, flush=True)
+
+
+def wait(what: str, condition: Callable[[], object], pause: float = 0.5) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"FAILED: not within {PATIENCE} s: {what}")
+        time.sleep(pause)
+
+
+class Member:
+    def __init__(self, number: int, seed: "Member | None") -> None:
+        self.number, self.name = number, f"n{number:04}"
+        host = f"127.10.{number // 250}.{number % 250 + 1}"
+        self.gossip, self.http = f"{host}:7946", f"{host}:8500"
+        self.settings = Path(f"{self.name}.toml")
+        self.settings.write_text(SETTINGS.format(profile="wan" if seed else "lan"))
+        command = [str(TIDINGS), "agent", "--name", self.name, "--config", str(self.settings)]
+        command += ["--bind", self.gossip, "--http", self.http]
+        command += ["--tag", f"zone={ZONES[number % len(ZONES)]}"]
+        command += ["--join", seed.gossip] if seed else []
+        command += ["--voter", "--data-dir", self.name] if 1 <= number <= 3 else []
+        with open(f"{self.name}.log", "wb") as log:
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def is_ready(self) -> bool:
+        if self.process.poll() is not None:
+            raise SystemExit(f"FAILED: {self.name} ended: {Path(f'{self.name}.log').read_text()}")
+        try:
+            return bool(request(self.http, "GET", "/readyz")[0] == 200)
+        except OSError:
+            return False
+
+    def ask(self, method: str, path: str, body: object = None) -> Any:
+        status, text = request(self.http, method, path, body)
+        if status != 200:
+            raise SystemExit(f"FAILED: {self.name}: {method} {path}: {status} {text}")
+        return json.loads(text or "null")
+
+    def run(self, *arguments: str, text: str = "") -> bool:
+        command = [str(TIDINGS), "--http-addr", self.http, *arguments]
+        done = subprocess.run(
+            command, check=False, input=text, text=True, stdout=subprocess.DEVNULL, timeout=PATIENCE
+        )
+        return done.returncode == 0
+
+    def turn_off(self, setting: str) -> None:
+        self.settings.write_text(f"{self.settings.read_text()}{setting} = false\n")
+        self.ask("PUT", "/v1/tidings/reload")
+
+    def cpu_seconds(self) -> float:
+        """The scheduler's count in nanoseconds, over all threads, including those that ended."""
+        return time.clock_gettime(~self.process.pid << 3 | 2)  # what clock_getcpuclockid returns
+
+
+class Crowd:
+    """Its processes end with the namespace of this one."""
+
+    def __init__(self, members: int, keys: int) -> None:
+        self.watched = Member(0, None)
+        self.members, self.keys = [self.watched], keys
+        wait("the first agent is ready", self.watched.is_ready, 0.05)
+        while len(self.members) < members:
+            self.add_members(min(50, members - len(self.members)))
+        self.add_locks()
+        self.add_services()
+        self.add_flags()
+        self.add_keys()
+
+    def add_members(self, count: int) -> None:
+        new = [Member(len(self.members) + n, self.watched) for n in range(count)]
+        self.members += new
+        for member in new:
+            wait(f"{member.name} is ready", member.is_ready, 0.05)
+        report(f"{len(self.members)} members")
+
+    def each(self, step: Callable[[Member], object]) -> None:
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(step, self.members))
+
+    def add_locks(self) -> None:
+        voters = [member.name for member in self.members[1:4]]
+        wait("the voters begin", lambda: self.watched.run("consensus", "init", *voters), 2)
+        for n in range(LOCKS):
+            holder = {"Name": f"job-{n}", "Node": self.members[n % len(self.members)].name}
+            session = self.watched.ask("PUT", "/v1/session/create", holder)["ID"]
+            self.watched.ask("PUT", f"/v1/kv/locks/job-{n:03}?acquire={session}", "held")
+        report(f"{LOCKS} locks")
+
+    def add_services(self) -> None:
+        """Each member has one instance. Half of them are `web`, and one in 25 fails its check."""
+
+        def register(member: Member) -> None:
+            n = member.number
+            check = {"TTL": "24h", "Status": "critical" if n % 25 == 4 else "passing"}
+            name = f"service-{n // 2 % SERVICES:02}" if n % 2 else "web"
+            service = {"Name": name, "Port": 8080, "Tags": ["v2", "public"], "Check": check}
+            member.ask("PUT", "/v1/agent/service/register", service)
+
+        def instances() -> int:
+            services = self.watched.ask("GET", "/v1/tidings/services")
+            return sum(it["passing"] + it["critical"] for it in services)
+
+        self.each(register)
+        wait("all instances are known", lambda: instances() == len(self.members))
+        report(f"{len(self.members)} service instances")
+
+    def add_flags(self) -> None:
+        for n in range(FLAGS):
+            path = f"/v1/tidings/flags/flag-{n:02}"
+            self.watched.ask("PUT", path, {"type": "integer", "value": 5})
+            if n % 5 == 0:
+                self.watched.ask("PUT", f"{path}/stage", {"value": 7, "percent": 30})
+
+    def add_keys(self) -> None:
+        """All members get one key. The others stay where they are, because memory is too small."""
+        put = ["kv", "put", TRACED_KEY, "2.4.1", "--receipt", "all", "--timeout", "30s"]
+        wait("all members have a key", lambda: self.members[-1].run(*put))
+        self.each(lambda member: member.turn_off("anti_entropy"))
+        self.watched.turn_off("gossip")
+        for writer in [self.watched, self.members[-1]]:  # the second has not seen the first
+            for n in range(CONFLICTS):
+                writer.ask("PUT", f"/v1/kv/disputed/{n:03}", writer.name)
+        path = "/v1/tidings/conflicts"
+        wait("the writes conflict", lambda: len(self.watched.ask("GET", path)) == CONFLICTS)
+        value = base64.b64encode(b"0123456789" * 10).decode()
+        entries = [{"key": key(n), "flags": 0, "value": value} for n in range(self.keys)]
+        if not self.watched.run("kv", "import", "-", text=json.dumps(entries)):
+            raise SystemExit("FAILED: the keys were not imported")
+        report(f"{self.keys} keys")
+
+
+def key(number: int) -> str:
+    """Half of the keys are in one folder, and the others in a hundred."""
+    return f"apps/{number // 2 % 100:02}/{number:06}" if number % 2 else f"users/{number:06}"
