@@ -81,6 +81,7 @@ const FILES: &[(&str, &str)] = files![
     "views/node.js",
     "views/nodes.js",
     "views/overview.js",
+    "views/ring.js",
     "views/service.js",
     "views/services.js",
     "views/spread.js",

@@ -16,11 +16,12 @@ import { Locks } from "./views/locks.js";
 import { Node } from "./views/node.js";
 import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
+import { Ring } from "./views/ring.js";
 import { Service } from "./views/service.js";
 import { Services } from "./views/services.js";
 
 const TABS = [["Overview", ""], ["Services", "services"], ["Nodes", "nodes"], ["Keys", "keys"],
-  ["Flags", "flags"], ["Locks", "locks"]];
+  ["Flags", "flags"], ["Locks", "locks"], ["Ring", "ring"]];
 // By the first part of the URL: the view, the view of one item, and the tab if it is another one.
 const VIEWS = new Map(Object.entries({
   "": { all: Overview },
@@ -31,6 +32,7 @@ const VIEWS = new Map(Object.entries({
   conflicts: { all: Conflicts, tab: "keys" },
   flags: { all: Flags },
   locks: { all: Locks },
+  ring: { all: Ring },
 }));
 const Unknown = () => html`<${Empty}>There is no such view. <a href="#/">Go to the overview.</a><//>`;
 const Unnameable = ({ name, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
@@ -48,6 +50,7 @@ function Page() {
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
   const headline = headlineOf(poll, isOld);
   const tab = VIEWS.get(route.view)?.tab ?? route.view;
+  const tabs = TABS.filter(([, view]) => view !== "ring" || cluster?.ring);
   useEffect(() => {
     const place = route.name ?? route.parameters.key ?? TABS.find(([, it]) => it && it === tab)?.[0];
     document.title = [place, headline, "Tidings"].filter(Boolean).map(visible).join(" · ");
@@ -60,7 +63,7 @@ function Page() {
   return html`
     <header class="top">
       <span><strong>Tidings</strong>${cluster && html` on <${Text} of=${cluster.name} />`}</span>
-      <${Tabs} label="Views" of=${TABS.map(([name, view]) => [name, link(view), view === tab])} />
+      <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view), view === tab])} />
       <span id="live">
         ${cluster && !isLocked && (isOld ? "not live" : html`live<span class="version"> · version ${cluster.version}</span>`)}
         ${hasToken() && !isLocked && html` · <button class="plain" aria-expanded=${changesToken}
