@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::model::{Bytes, Entry, LogId, VoterId};
+use crate::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
 
 pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -25,6 +25,8 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Spreads the record of a log to all nodes, which pass it to `Consensus::learn`.
     fn publish(&self, log: LogId, record: Vec<u8>) -> Later<'_, Result<(), String>>;
+    /// Spreads a ring of the store to all nodes, unless gossip has it or a later one.
+    fn publish_ring(&self, ring: DecidedRing) -> Later<'_, Result<(), String>>;
     /// Announces that this node can be a voter with this id; `None` if its storage has failed.
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>>;
     /// Stores a record durably for `Settings::remembered` at the next start. Without a data

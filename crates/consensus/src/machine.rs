@@ -20,7 +20,7 @@ struct Waiting {
     scopes: BTreeMap<Scope, Arc<Notify>>,
     /// When there are this many scopes, those for which nobody waits any more are removed.
     sweep_at: usize,
-    /// Sessions, lock delays or prefixes.
+    /// Sessions, lock delays, prefixes or the ring.
     others: Arc<Notify>,
 }
 
@@ -40,7 +40,7 @@ impl Machine {
             (apply(&mut state), state.take_changes())
         };
         let mut waiting = locked(&self.waiting);
-        if changes.sessions || changes.prefixes {
+        if changes.sessions || changes.prefixes || changes.ring {
             waiting.others.notify_waiters();
         }
         if changes.prefixes {
@@ -69,7 +69,7 @@ impl Machine {
         waiting.scopes.entry(scope.clone()).or_default().clone().notified_owned()
     }
 
-    /// Completes when sessions, lock delays or prefixes may have changed since this call.
+    /// Completes when sessions, lock delays, prefixes or the ring may have changed since this call.
     pub(crate) fn next_other_change(&self) -> OwnedNotified {
         locked(&self.waiting).others.clone().notified_owned()
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Entry, Operation, Session, SessionId, SessionSpec, Transacted};
-use crate::codec::{Bytes, variants};
+use crate::codec::{Bytes, record, variants};
 
 /// A command that fails changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +47,19 @@ pub enum Command {
         prefix: Bytes,
         withhold: Option<Duration>,
     },
+    /// Replaces the ring of the store if that has the epoch `after`; 0 stands for none. Either way,
+    /// the outcome is the ring that the log has then.
+    DecideRing {
+        after: u64,
+        ring: DecidedRing,
+    },
+}
+
+/// A ring of the store, which the log does not look into. It is no key, so no user can reach it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DecidedRing {
+    pub epoch: u64,
+    pub encoded: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +67,7 @@ pub enum Outcome {
     Done,
     Transacted(Transacted),
     Session(Arc<Session>),
+    Ring(Option<DecidedRing>),
 }
 
 /// Names only the kind, because keys and values do not belong in logs.
@@ -69,6 +83,7 @@ impl fmt::Display for Command {
             Command::CancelPrefix { .. } => "cancel prefix",
             Command::Import { .. } => "import",
             Command::OpenPrefix { .. } => "open prefix",
+            Command::DecideRing { .. } => "decide ring",
         })
     }
 }
@@ -83,5 +98,7 @@ variants!(Command {
     7 CancelPrefix { prefix },
     8 Import { entries },
     9 OpenPrefix { prefix, withhold },
+    10 DecideRing { after, ring },
 });
-variants!(Outcome { 1 Done, 2 Transacted(transacted), 3 Session(session) });
+record!(DecidedRing { epoch, encoded });
+variants!(Outcome { 1 Done, 2 Transacted(transacted), 3 Session(session), 4 Ring(ring) });

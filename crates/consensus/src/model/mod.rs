@@ -8,7 +8,7 @@ mod sessions;
 mod status;
 
 pub use browse::{Browsed, Glimpse, Lock, LockSearch, Locks, Pick};
-pub use command::{Command, Outcome};
+pub use command::{Command, DecidedRing, Outcome};
 pub use directory::{Directory, Founding, LogId, Prefix, Voter, VoterId};
 pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};
 pub use sessions::{Behavior, Session, SessionId, SessionSpec, Sessions};

@@ -1,5 +1,5 @@
-//! What a voter does by itself: it runs the timers, spreads the directory, speeds up elections, and
-//! raises alarms.
+//! What a voter does by itself: it runs the timers, spreads the directory and the ring, speeds up
+//! elections, and raises alarms.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,6 +26,7 @@ impl Shared {
             biased;
             self.run_timers(&member),
             self.spread_directory(&member),
+            self.spread_ring(&member),
             self.watch_leader(&member),
             self.raise_alarms(&member),
             self.repair_voters(&member),
@@ -87,6 +88,28 @@ impl Shared {
                 () = sleep(self.beats(CHECK_BEATS)) => {}
             }
             sleep(self.heartbeat / 2).await;
+        }
+    }
+
+    /// This is the leader's duty, because the node that has proposed a ring may die at any time.
+    async fn spread_ring(&self, member: &Member) {
+        let mut spread = 0;
+        loop {
+            self.wait_for_leadership(member).await;
+            let change = member.replica.machine().next_other_change();
+            let ring = member.state(|state| state.ring().filter(|it| it.epoch > spread).cloned());
+            let Some(ring) = ring else {
+                change.await;
+                continue;
+            };
+            let epoch = ring.epoch;
+            match self.cluster.publish_ring(ring).await {
+                Ok(()) => spread = epoch,
+                Err(reason) => {
+                    tracing::debug!("the ring is not spread yet: {reason}");
+                    sleep(self.beats(CHECK_BEATS)).await;
+                }
+            }
         }
     }
 

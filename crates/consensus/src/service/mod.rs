@@ -45,8 +45,8 @@ use crate::Error;
 use crate::cluster::{Cluster, Health, Later, Stream};
 use crate::machine::locked;
 use crate::model::{
-    Browsed, Bytes, Command, Directory, Listing, LockSearch, Locks, Operation, Outcome, Pick,
-    Recovered, Scope, Session, SessionId, SessionSpec, Sessions, Status, Transacted,
+    Browsed, Bytes, Command, DecidedRing, Directory, Listing, LockSearch, Locks, Operation,
+    Outcome, Pick, Recovered, Scope, Session, SessionId, SessionSpec, Sessions, Status, Transacted,
 };
 use crate::raft::Tasks;
 
@@ -220,6 +220,19 @@ impl Consensus {
         match self.request(self.0.read(Subject::Locks(search), consistency, None)).await? {
             Found::Locks(locks) => Ok(locks),
             _ => Err(Answer::Done.unexpected()),
+        }
+    }
+
+    /// Decides the ring of the store if the log's has the epoch `after`; 0 stands for none. Returns
+    /// the ring that the log has then. A recovery founds a log without one.
+    pub async fn decide_ring(
+        &self,
+        after: u64,
+        ring: DecidedRing,
+    ) -> Result<Option<DecidedRing>, Error> {
+        match self.request(self.0.propose(Command::DecideRing { after, ring })).await? {
+            Outcome::Ring(ring) => Ok(ring),
+            other => Err(Answer::Outcome(other).unexpected()),
         }
     }
 

@@ -19,6 +19,7 @@ pub fn check(command: &Command) -> Result<(), Error> {
         Command::ClosePrefix { prefix }
         | Command::CancelPrefix { prefix }
         | Command::OpenPrefix { prefix, .. } => bytes("a prefix", prefix.len(), KEY_BYTES_MAX),
+        Command::DecideRing { ring, .. } => bytes("a ring", ring.encoded.len(), VALUE_BYTES_MAX),
         Command::Import { entries } => {
             for entry in entries {
                 key(&entry.key)?;

@@ -38,6 +38,12 @@ impl State {
                 }
                 self.begin_delay(withhold.unwrap_or_default(), None);
             }
+            Command::DecideRing { after, ring } => {
+                if self.ring().map_or(0, |old| old.epoch) == *after && ring.epoch > *after {
+                    (self.ring, self.changes.ring) = (Some(ring.clone()), true);
+                }
+                return Ok(Outcome::Ring(self.ring.clone()));
+            }
         }
         Ok(Outcome::Done)
     }

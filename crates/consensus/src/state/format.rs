@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::State;
 use super::delays::Delay;
 use super::prefixes::Prefixes;
-use crate::codec::{DecodeError, Decoded, Wire, record};
+use crate::codec::{DecodeError, Decoded, Reader, Wire, record};
 use crate::model::{Entry, Prefix, Session};
 
 impl State {
-    /// With a version in front. Snapshots and backups contain this.
+    /// With a version in front, and the ring at the end if there is one. Snapshots and backups contain this.
     pub fn encode(&self) -> Vec<u8> {
         let stored = Stored {
             base: self.base,
@@ -23,18 +23,21 @@ impl State {
         };
         let mut out = vec![FORMAT];
         stored.put(&mut out);
+        self.ring.iter().for_each(|ring| ring.put(&mut out));
         out
     }
 
     /// Refuses a state whose parts contradict each other.
     pub fn decode(bytes: &[u8]) -> Decoded<State> {
-        let stored = match bytes.split_first() {
-            Some((&FORMAT, rest)) => Stored::decode(rest)?,
+        let mut from = match bytes.split_first() {
+            Some((&FORMAT, rest)) => Reader::new(rest),
             Some(_) => return Err(DecodeError::Invalid("the format of the state")),
             None => return Err(DecodeError::Truncated("the format of the state")),
         };
+        let stored = Stored::read(&mut from)?;
         let Stored { base, index, prefixes_position, sessions_index, .. } = stored;
         let mut state = State { prefixes_position, sessions_index, ..State::empty(base, index) };
+        state.ring = (!from.is_empty()).then(|| Wire::decode(from.rest())).transpose()?;
         let is_past = |at: u64| (base..=index).contains(&at);
         require(is_past(sessions_index) && is_past(state.prefixes_index()), "an index")?;
         state.prefixes =

@@ -25,7 +25,7 @@ use crate::Error;
 use crate::codec::Bytes;
 use crate::limits::STATE_BYTES_MAX;
 use crate::model::{
-    Command, Entry, Operation, Outcome, Prefix, Scope, Session, SessionId, Transacted,
+    Command, DecidedRing, Entry, Operation, Outcome, Prefix, Scope, Session, SessionId, Transacted,
 };
 
 /// A clone shares all keys and values.
@@ -39,6 +39,7 @@ pub struct State {
     delays: delays::Delays,
     prefixes: prefixes::Prefixes,
     prefixes_position: u64,
+    ring: Option<DecidedRing>,
     // The rest differs between voters, so no command may depend on it.
     writes: recent::Recent,
     deletions: recent::Recent,
@@ -52,6 +53,7 @@ pub struct Changes {
     /// A session or a lock delay began or ended.
     pub sessions: bool,
     pub prefixes: bool,
+    pub ring: bool,
 }
 
 impl State {
@@ -161,6 +163,10 @@ impl State {
         self.prefixes_position
     }
 
+    pub fn ring(&self) -> Option<&DecidedRing> {
+        self.ring.as_ref()
+    }
+
     /// Includes keys that are still being imported.
     pub fn key_count(&self) -> u64 {
         self.keys.len() as u64
@@ -181,6 +187,7 @@ impl State {
             delays: Default::default(),
             prefixes: Default::default(),
             prefixes_position: 0,
+            ring: None,
             writes: recent::Recent::after(index),
             deletions: recent::Recent::after(index),
             changes: Changes::default(),

@@ -16,6 +16,8 @@ pub const POLICIES: &str = ".keyspaces";
 pub const SERVICES: &str = ".services";
 /// The keyspace that says which Raft logs exist, with one key for each. Only the library writes it.
 pub const LOGS: &str = ".consensus";
+/// The keyspace that spreads the ring of the store, under its epoch. Only the library writes it.
+pub const RINGS: &str = ".ring";
 /// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
 pub const CORRECTIONS_TAG: &str = ".stale";
 

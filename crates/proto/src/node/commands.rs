@@ -3,7 +3,7 @@
 use super::Node;
 use super::env::BytesFor;
 use super::env::Phase;
-use crate::base::policy::LOGS;
+use crate::base::policy::{LOGS, RINGS};
 use crate::io::{Command, CommandError, CommandId, Input, Reply};
 use crate::state::flag;
 
@@ -28,8 +28,8 @@ impl Node {
             Command::Flag { name, change } => {
                 return self.replica().change_flag(id, name, change);
             }
-            Command::Write { keyspace, writes } if keyspace == LOGS => {
-                return self.replica().write_reserved(id, LOGS, writes, true);
+            Command::Write { keyspace, writes } if keyspace == LOGS || keyspace == RINGS => {
+                return self.replica().write_reserved(id, &keyspace, writes, true);
             }
             Command::Write { keyspace, writes } => {
                 return self.replica().write(id, keyspace, writes, None, 0);

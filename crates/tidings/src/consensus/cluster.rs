@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Peer, Stream, Trouble};
-use tidings_consensus::model::{Bytes, Entry, LogId, VoterId};
+use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
 use tidings_proto::io::{Alarm, Command, CommandError, Member, Status};
 use tidings_proto::membership::facts::STREAMS_SINCE;
 use tokio::runtime::Handle;
@@ -92,6 +92,10 @@ impl Cluster for NodeCluster {
 
     fn publish(&self, log: LogId, record: Vec<u8>) -> Later<'_, Result<(), String>> {
         Box::pin(in_words(gossip::publish(&self.link, log, record)))
+    }
+
+    fn publish_ring(&self, ring: DecidedRing) -> Later<'_, Result<(), String>> {
+        Box::pin(in_words(gossip::publish_ring(&self.link, ring)))
     }
 
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>> {

@@ -1,11 +1,12 @@
-//! What consensus does with gossip: it spreads the records of logs, and takes over Consul's keys.
+//! What consensus does with gossip: it spreads the records of logs and the ring of the store, and
+//! takes over Consul's keys.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::model::{Bytes, Entry, LogId};
+use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId};
 use tidings_proto::base::clocks::Dot;
-use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS, RINGS};
 use tidings_proto::base::session::{SESSION_WRITERS_MAX, Session};
 use tidings_proto::io::{Command, CommandError};
 use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
@@ -25,6 +26,20 @@ pub(super) async fn publish(link: &Link, log: LogId, record: Vec<u8>) -> Result<
         return Ok(());
     }
     write_patiently(link, LOGS, vec![(key, Some(record))]).await
+}
+
+/// Writes nothing if gossip has this ring or a later one. Each epoch has its own key, so that no
+/// clock decides between them.
+pub(crate) async fn publish_ring(link: &Link, ring: DecidedRing) -> Result<(), Error> {
+    let key = format!("{:016x}", ring.epoch).into_bytes();
+    let present = link.query(|view| view.entries(RINGS, b"").map(|it| it.key.to_vec()).collect());
+    let present: Vec<Vec<u8>> = present.await?;
+    if present.iter().any(|present| *present >= key) {
+        return Ok(());
+    }
+    let earlier = present.into_iter().take(WRITES_PER_COMMAND_MAX - 1).map(|key| (key, None));
+    write_patiently(link, RINGS, earlier.chain([(key, Some(ring.encoded.to_vec()))]).collect())
+        .await
 }
 
 /// The mark is the version vector. So it also covers the writes of earlier processes of this node,

@@ -18,8 +18,8 @@ use std::time::Duration;
 use tidings_proto::View;
 pub use tidings_proto::base::clocks::{Dot, Hlc, Run};
 use tidings_proto::base::operation::{Kind, Operation};
-use tidings_proto::base::policy::LOGS;
 pub use tidings_proto::base::policy::{Consistency, Mode, Policy, PolicyError, Values};
+use tidings_proto::base::policy::{LOGS, RINGS};
 pub use tidings_proto::io::Conflict;
 use tidings_proto::io::{Command, CommandError, Receipt, Reply, Stats};
 pub use tidings_proto::node::EntryView;
@@ -174,8 +174,8 @@ impl Keyspace {
 
     /// Writes several keys as one atomic group; `None` deletes.
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
-        // The core takes this command for the records of logs, too.
-        if self.name == LOGS {
+        // The core takes this command for the records of logs and for rings, too.
+        if self.name == LOGS || self.name == RINGS {
             return Err(CommandError::Reserved { keyspace: self.name.clone() }.into());
         }
         self.written(Command::Write { keyspace: self.name.clone(), writes }).await

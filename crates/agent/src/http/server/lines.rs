@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use tidings::merge::Merged;
 use tidings::watch::Change;
 use tidings::{Event, Members};
-use tidings_proto::base::policy::{LOGS, SERVICES};
+use tidings_proto::base::policy::{LOGS, RINGS, SERVICES};
 use tidings_proto::state::flag;
 use tidings_proto::wire::codec::Reader;
 
@@ -40,9 +40,11 @@ pub(crate) fn kind(event: &Event) -> &'static str {
         Event::Cut(_) => "cut",
         Event::Ownership(_) => "owning",
         Event::User(_) => "event",
-        // Watchers do not see the keys that store flags, services and the records of Raft logs:
+        // Watchers do not see the keys that store flags, services, Raft logs and the ring:
         // flags have their own events, and blocking queries follow services.
-        Event::Key { keyspace, .. } if [flag::KEYSPACE, SERVICES, LOGS].contains(&&**keyspace) => {
+        Event::Key { keyspace, .. }
+            if [flag::KEYSPACE, SERVICES, LOGS, RINGS].contains(&&**keyspace) =>
+        {
             "inner"
         }
         Event::Key { .. } => "key",

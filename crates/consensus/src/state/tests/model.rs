@@ -59,6 +59,7 @@ impl Model {
             }
             Command::EndDelay { began, term: TERM } => drop(self.delays.remove(&began)),
             Command::ExpireSession { .. } | Command::EndDelay { .. } => {}
+            Command::DecideRing { .. } => unreachable!("the model has no ring"),
             Command::ClosePrefix { prefix } if self.status(&prefix).is_some() => {}
             Command::ClosePrefix { prefix } => drop(self.prefixes.insert(prefix, false)),
             Command::CancelPrefix { prefix } => {

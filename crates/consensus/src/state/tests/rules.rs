@@ -169,3 +169,15 @@ fn only_the_log_can_write() {
     let refused = State::with(&[""]).evaluate(&[delete("k")]);
     assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
 }
+
+#[test]
+fn a_ring_replaces_only_the_one_that_it_names_and_outlasts_a_snapshot() {
+    let ring = |epoch| crate::model::DecidedRing { epoch, encoded: b"ring"[..].into() };
+    let mut state = State::with(&[""]);
+    for (after, epoch, has) in [(1, 2, 0), (0, 1, 1), (0, 2, 1), (1, 1, 1), (1, 5, 5)] {
+        let outcome = state.next(Command::DecideRing { after, ring: ring(epoch) });
+        assert_eq!(outcome, Ok(Outcome::Ring((has > 0).then(|| ring(has)))));
+    }
+    assert!(state.all_entries().is_empty());
+    assert_eq!(State::decode(&state.encode()).unwrap().ring(), Some(&ring(5)));
+}
