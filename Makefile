@@ -30,7 +30,7 @@ test-package: package       ## installs the package on three fresh Debian hosts 
 	./packaging/test
 
 test-crates:                ## the archives for crates.io, and the tutorial from an empty folder
-	$(CARGO) package --locked -p tidings-proto -p tidings-consensus -p tidings
+	$(CARGO) package --locked -p tidings-proto -p tidings-consensus -p tidings-store -p tidings
 	./release/tutorial
 
 test:                       ## the same tests as `cargo test --workspace`, in less time
@@ -78,13 +78,13 @@ check-python: target/python/installed
 
 check-clippy:
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	for feature in "" consensus disk encryption serde testing; do \
+	for feature in "" consensus disk encryption serde store testing; do \
 		$(CARGO) clippy -p tidings --locked --no-default-features --features "$$feature" -- -D warnings || exit; \
 	done
 	$(CARGO) clippy -p tidings --all-targets --locked -- -D warnings # with the API as users see it
 
 check-docs:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,testing
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc -p tidings -p tidings-proto --no-deps --locked --features consensus,serde,store,testing
 
 check-api:                  ## the rules for the public API, and that it has all that releases have offered
 	./release/api

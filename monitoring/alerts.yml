@@ -143,6 +143,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"clock_ahead|incarnation_jump|forged_accusation"}
             or tidings_alarm_age_seconds{alarm=~"consensus_(storage|nearly_full|foreign_log)"}
             or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
+            or tidings_alarm_age_seconds{alarm=~"store_(disk|damaged|outdated|foreign_ring)"}
           ) < 15 * 60)
         labels: {severity: warning}
         annotations:

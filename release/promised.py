@@ -196,7 +196,7 @@ def offered(hidden: bool) -> set[str]:
     """The facts of the checkout. Stable Rust describes a crate only with RUSTC_BOOTSTRAP."""
     flags = "-Z unstable-options --output-format json" + " --document-hidden-items" * hidden
     command = ["cargo", "doc", "--locked", "--no-deps", "-p", "tidings", "-p", "tidings-proto"]
-    command += ["--no-default-features", "--features", "consensus,serde,testing"]
+    command += ["--no-default-features", "--features", "consensus,serde,store,testing"]
     env = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": flags}
     subprocess.run([*command, "--target-dir", str(TARGET)], cwd=CHECKOUT, env=env, check=True)
     return Api(TARGET / "doc").facts() | set(features(CHECKOUT))

@@ -911,11 +911,31 @@ pub enum Alarm {
         /// The first such key.
         key: Arc<[u8]>,
     },
+    /// The files of the store cannot be read or written. Other owners serve the keys meanwhile.
+    StoreDisk {
+        /// What has failed.
+        reason: String,
+    },
+    /// Records of the store differ on disk from what was written. Repair restores them.
+    StoreDamaged {
+        /// Their slot.
+        slot: u16,
+    },
+    /// The store has missed a removal of tombstones, and has discarded what those may have covered.
+    StoreOutdated {
+        /// The number of records that have lost something.
+        records: u64,
+    },
+    /// The cluster has a second ring, which the store of this node refuses.
+    StoreForeignRing {
+        /// The id of that ring.
+        ring: String,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 40;
+    pub const KINDS: usize = 44;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -961,6 +981,10 @@ impl Alarm {
             Alarm::ConsensusStorage { .. } => 37,
             Alarm::ConsensusNearlyFull { .. } => 38,
             Alarm::ConsensusHiddenKey { .. } => 39,
+            Alarm::StoreDisk { .. } => 40,
+            Alarm::StoreDamaged { .. } => 41,
+            Alarm::StoreOutdated { .. } => 42,
+            Alarm::StoreForeignRing { .. } => 43,
         }
     }
 }

@@ -68,6 +68,8 @@ pub struct Builder {
     plaintext: bool,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: crate::consensus::Options,
+    #[cfg(feature = "store")]
+    pub(crate) store: crate::store::Options,
     /// `None`: the node runs on this machine.
     #[cfg(feature = "testing")]
     network: Option<Network>,
@@ -91,6 +93,8 @@ impl Builder {
             plaintext: false,
             #[cfg(feature = "consensus")]
             consensus: Default::default(),
+            #[cfg(feature = "store")]
+            store: Default::default(),
             #[cfg(feature = "testing")]
             network: None,
         }
@@ -276,6 +280,8 @@ impl Builder {
             streams: driver.streams(),
             #[cfg(feature = "consensus")]
             consensus: driver.consensus.shared.clone(),
+            #[cfg(feature = "store")]
+            store: driver.store.0.clone(),
         });
         node.run(driver, ended_out);
         Ok((node, starting, recovered.known))
@@ -309,11 +315,14 @@ impl Builder {
         if let (Ok(Err(reason)), Some(path)) = (starting.await, dir) {
             return Err(StartError::DataDir { path: path.to_owned(), reason });
         }
-        node.shared().streams.start([
-            node.shared().queries.served(),
+        let protocols = [
+            Some(node.shared().queries.served()),
             #[cfg(feature = "consensus")]
-            self.consensus.start(node, &self.config, dir, known).await?,
-        ]);
+            Some(self.consensus.start(node, &self.config, dir, known).await?),
+            #[cfg(feature = "store")]
+            self.store.start(node, dir).await?,
+        ];
+        node.shared().streams.start(protocols.into_iter().flatten());
         Ok(())
     }
 
@@ -411,6 +420,8 @@ impl Builder {
         config.check()?;
         #[cfg(feature = "consensus")]
         self.consensus.check(config.durable)?;
+        #[cfg(feature = "store")]
+        self.store.check(config.durable)?;
         if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {
             let expected = "1 to 128 bytes";
             return Err(StartError::Address { what: "name", value: self.name.clone(), expected });

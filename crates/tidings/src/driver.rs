@@ -2,7 +2,7 @@
 //! and limits the work for each, so that none delays the timers. It never blocks.
 
 pub(crate) mod addresses;
-mod clock;
+pub(crate) mod clock;
 mod connections;
 pub(crate) mod keys;
 mod renewal;
@@ -176,6 +176,8 @@ pub(crate) struct Driver {
     questions: mpsc::Sender<Question>,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: crate::consensus::Attachment,
+    #[cfg(feature = "store")]
+    pub(crate) store: crate::store::Attachment,
 
     timer: Timer,
     ending: Option<Ended>,
@@ -207,6 +209,8 @@ impl Driver {
         let driver = Driver {
             #[cfg(feature = "consensus")]
             consensus: crate::consensus::Attachment::new(&host, &core.view(), &parts.seed),
+            #[cfg(feature = "store")]
+            store: crate::store::Attachment::new(&core.view(), &parts.seed),
             host,
             core,
             tuner: Tuner::default(),
@@ -303,7 +307,11 @@ impl Driver {
         self.requests.shutdown().await;
         self.asking.shutdown().await;
         let disk = self.disk.take();
+        #[cfg(feature = "store")]
+        let store = self.store.0.clone();
         drop(self); // the sockets close, and callers that wait for a reply get an error
+        #[cfg(feature = "store")]
+        store.released().await;
         if let Some(disk) = disk {
             disk.close().await;
         }
@@ -579,6 +587,8 @@ impl Driver {
         self.services.note(&event, self.identity.id);
         #[cfg(feature = "consensus")]
         self.consensus.note(&event);
+        #[cfg(feature = "store")]
+        self.store.note(&event);
         match &mut event {
             Event::Member { change, member } => {
                 tracing::info!(name = member.name, addr = %member.addr, "{}", change.as_str());

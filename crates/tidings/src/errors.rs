@@ -99,6 +99,9 @@ pub enum StartError {
     /// The node should be a voter, and has no data directory for its log.
     #[error("a voter keeps its log on disk: expected a data directory (--data-dir DIR)")]
     VoterWithoutDataDir,
+    /// The node should keep a part of the store, and has no data directory for it.
+    #[error("the store keeps its keys on disk: expected a data directory (--data-dir DIR)")]
+    StoreWithoutDataDir,
 }
 
 impl StartError {
@@ -107,7 +110,7 @@ impl StartError {
     pub fn misuse(&self) -> bool {
         match self {
             StartError::Merge { .. } | StartError::Exposed { .. } | StartError::ClockPaused => true,
-            StartError::VoterWithoutDataDir => true,
+            StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => true,
             StartError::Keyring { .. } | StartError::Encrypted { .. } => true,
             StartError::Config(_) | StartError::Address { .. } | StartError::Refused(_) => true,
             StartError::Bind { .. } | StartError::DataDir { .. } | StartError::System { .. } => {

@@ -32,11 +32,20 @@ pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {
     fn make_lasting(&self) -> io::Result<()> {
         Ok(())
     }
+
+    /// Lets the runtime of the caller wait for this connection from now on.
+    #[cfg(feature = "store")]
+    fn move_here(self: Box<Self>) -> io::Result<Connection>;
 }
 
 impl ByteStream for TcpStream {
     fn make_lasting(&self) -> io::Result<()> {
         stream::make_lasting(self)
+    }
+
+    #[cfg(feature = "store")]
+    fn move_here(self: Box<Self>) -> io::Result<Connection> {
+        Ok(Box::new(TcpStream::from_std(self.into_std()?)?))
     }
 }
 

@@ -31,6 +31,7 @@
 //! | something that happened | events: [`Node::emit`], [`Node::watch`] |
 //! | a question to many instances, and their answers | [`Node::queries`] |
 //! | a lock, a leader, or keys with compare-and-set and transactions | the module `strong` |
+//! | more data than one node holds, such as sessions and carts | the module `store` |
 //!
 //! # Tests
 //!
@@ -57,6 +58,7 @@
 //! | `disk` | yes | [`Builder::data_dir`] |
 //! | `encryption` | yes | [`Builder::keyring`]; needs a C compiler |
 //! | `serde` | no | `Keyspace::typed`, and `Serialize` for [`Members`] and [`stats::Stats`] |
+//! | `store` | no | the module `store`: keys that are partitioned over the nodes; implies `consensus` |
 //! | `testing` | no | the module `testing` |
 //!
 //! # Upgrades
@@ -84,6 +86,8 @@ pub mod questions;
 pub mod receipt;
 pub mod services;
 pub mod session;
+#[cfg(feature = "store")]
+pub mod store;
 #[cfg(feature = "consensus")]
 pub mod strong;
 #[cfg(feature = "testing")]

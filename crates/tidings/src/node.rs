@@ -89,6 +89,8 @@ pub(crate) struct Shared {
     pub(crate) streams: Arc<Streams>,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: Arc<crate::consensus::Attached>,
+    #[cfg(feature = "store")]
+    pub(crate) store: Arc<crate::store::Attached>,
 }
 
 /// Packets that this node's sockets have lost since the start.

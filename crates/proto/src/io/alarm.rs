@@ -53,6 +53,10 @@ impl Alarm {
         "consensus_storage",
         "consensus_nearly_full",
         "consensus_hidden_key",
+        "store_disk",
+        "store_damaged",
+        "store_outdated",
+        "store_foreign_ring",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -196,6 +200,24 @@ impl Alarm {
                 let key = String::from_utf8_lossy(key);
                 write!(f, "gossip has the key {key:?}, which a strong prefix hides: ")?;
                 f.write_str("upgrade its writer and give it --strong, then delete the gossip key")
+            }
+            _ => self.describe_store(f),
+        }
+    }
+
+    fn describe_store(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Alarm::StoreDisk { reason } => {
+                write!(f, "the store cannot use its disk: {reason}: free or repair the disk")
+            }
+            Alarm::StoreDamaged { slot } => {
+                write!(f, "records of slot {slot} have changed on disk: check the disk")
+            }
+            Alarm::StoreOutdated { records } => {
+                write!(f, "the store has missed deletes, and discarded {records} old records")
+            }
+            Alarm::StoreForeignRing { ring } => {
+                write!(f, "the cluster has a second ring, {ring}, which this node refuses")
             }
             other => f.write_str(other.name()),
         }

@@ -7,7 +7,7 @@
 //! | `start` | the start, and the settings that follow from those of the node |
 //! | `cluster` | the node as consensus sees it |
 //! | `streams` | the protocol of consensus among the lasting streams |
-//! | `gossip` | the records of logs, and Consul's keys on their way into the log |
+//! | `gossip` | the records of logs, rings, and Consul's keys on their way into the log |
 //! | `known` | the format of what a node remembers |
 //! | `attachment` | the part that runs in the node's loop |
 //! | `hidden` | the search for gossip keys that strong prefixes hide |
@@ -24,6 +24,8 @@ mod streams;
 use tidings_consensus::Consensus;
 
 pub(crate) use self::attachment::{Attached, Attachment};
+#[cfg(feature = "store")]
+pub(crate) use self::gossip::publish_ring;
 pub(crate) use self::options::Options;
 pub use self::options::parse_prefix;
 use crate::node::Node;

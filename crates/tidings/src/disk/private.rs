@@ -34,7 +34,7 @@ pub(super) fn file() -> OpenOptions {
 pub(super) fn tighten(dir: &Path) {
     let is_ours = |name: &Path| {
         FILES.iter().any(|file| name == Path::new(file))
-            || name.to_str().is_some_and(|name| name.starts_with("consensus."))
+            || name.to_str().is_some_and(|name| name.starts_with("consensus.") || name == "store")
     };
     let only_ours = fs::read_dir(dir).is_ok_and(|mut entries| {
         entries.all(|entry| entry.is_ok_and(|entry| is_ours(Path::new(&entry.file_name()))))

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::host::Host;
 
-pub(super) struct Clock {
+pub(crate) struct Clock {
     host: Host,
     started: Instant,
     /// The core's time at `started`. Each suspend moves it ahead.
@@ -18,26 +18,26 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) fn new(host: Host) -> Clock {
+    pub(crate) fn new(host: Host) -> Clock {
         let (origin, suspended) = (Time::from_secs(1), host.time_suspended());
         Clock { host, started: Instant::now(), origin, suspended }
     }
 
-    pub(super) fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         Now { mono: self.mono(), wall_ms: self.host.wall_ms() }
     }
 
-    pub(super) fn mono(&self) -> Time {
+    pub(crate) fn mono(&self) -> Time {
         self.origin + self.started.elapsed()
     }
 
     /// `None`: never.
-    pub(super) fn instant(&self, time: Time) -> Option<Instant> {
+    pub(crate) fn instant(&self, time: Time) -> Option<Instant> {
         (time < Time::NEVER).then(|| self.started + time.since(self.origin))
     }
 
     /// Takes a new value of [`Host::time_suspended`].
-    pub(super) fn catch_up(&mut self, suspended: Duration) {
+    pub(crate) fn catch_up(&mut self, suspended: Duration) {
         if suspended > self.suspended {
             self.origin += suspended - self.suspended;
             self.suspended = suspended;

@@ -28,6 +28,8 @@
 mod disk;
 pub(crate) mod machine;
 mod pipe;
+#[cfg(feature = "store")]
+pub(crate) mod stores;
 #[cfg(feature = "consensus")]
 mod voters;
 
@@ -84,6 +86,8 @@ struct MachineState {
     disk_condition: Arc<Mutex<Condition>>,
     #[cfg(feature = "consensus")]
     voter_disks: BTreeMap<PathBuf, tidings_consensus::raft::MemoryDisk>,
+    #[cfg(feature = "store")]
+    store_disks: BTreeMap<PathBuf, stores::Pairs>,
 }
 
 impl Network {
@@ -177,6 +181,8 @@ impl Network {
             machine.disks.clear();
             #[cfg(feature = "consensus")]
             machine.voter_disks.clear();
+            #[cfg(feature = "store")]
+            machine.store_disks.clear();
         }
     }
 
@@ -284,6 +290,8 @@ impl State {
             disk_condition: Arc::default(),
             #[cfg(feature = "consensus")]
             voter_disks: BTreeMap::new(),
+            #[cfg(feature = "store")]
+            store_disks: BTreeMap::new(),
         });
         at
     }

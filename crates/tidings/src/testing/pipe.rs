@@ -64,7 +64,12 @@ impl Flow {
     }
 }
 
-impl ByteStream for Pipe {}
+impl ByteStream for Pipe {
+    #[cfg(feature = "store")]
+    fn move_here(self: Box<Self>) -> io::Result<crate::host::Connection> {
+        Ok(self)
+    }
+}
 
 impl AsyncRead for Pipe {
     fn poll_read(

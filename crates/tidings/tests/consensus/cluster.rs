@@ -88,6 +88,10 @@ impl Cluster {
         self.disks.lock().unwrap()[name].clone()
     }
 
+    pub(crate) fn has_raised(&self, node: &str, alarm: &str) -> bool {
+        self.alarms.lock().unwrap().iter().any(|(by, it)| by == node && it.name() == alarm)
+    }
+
     /// The alarms of consensus on all nodes so far.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let all = self.alarms.lock().unwrap();

@@ -1,8 +1,11 @@
-//! The operation of the Raft log, and its place in a node. Nearly all of it runs on the test network.
+//! The operation of the Raft log, its place in a node, and the store that builds on it. Nearly all of
+//! it runs on the test network.
 
 mod cluster;
 mod founding;
 mod node;
 mod prefixes;
 mod recovery;
+mod ring;
+mod store;
 mod voters;

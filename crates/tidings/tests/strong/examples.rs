@@ -5,6 +5,8 @@
 mod leader_election;
 #[path = "../../examples/lock.rs"]
 mod lock;
+#[path = "../../examples/shopping_cart.rs"]
+mod shopping_cart;
 #[path = "../../examples/transfer.rs"]
 mod transfer;
 
@@ -13,4 +15,5 @@ async fn the_examples_run() {
     super::within(60, lock::run()).await.unwrap();
     super::within(60, leader_election::run()).await.unwrap();
     super::within(60, transfer::run()).await.unwrap();
+    super::within(180, shopping_cart::run()).await.unwrap();
 }

@@ -55,6 +55,12 @@ impl Sender {
 }
 
 impl Receiver {
+    /// Lets the runtime of the caller wait for the stream. Call it before either half is used.
+    #[cfg(feature = "store")]
+    pub(crate) fn move_here(&self) -> io::Result<()> {
+        self.socket.move_here()
+    }
+
     /// The next message. The end of the stream is an error, because nothing proves who ended it. A
     /// cancelled call loses nothing.
     pub(crate) async fn receive(&mut self) -> io::Result<Vec<u8>> {

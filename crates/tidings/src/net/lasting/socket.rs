@@ -52,6 +52,15 @@ impl Socket {
         written
     }
 
+    /// An error closes the connection.
+    #[cfg(feature = "store")]
+    pub(super) fn move_here(&self) -> io::Result<()> {
+        let mut place = locked(&self.0);
+        let open = place.take().ok_or_else(closed)?;
+        *place = Some(Open { connection: open.connection.move_here()?, ..open });
+        Ok(())
+    }
+
     pub(super) fn close(&self) {
         let Some(Open { reader, writer, .. }) = locked(&self.0).take() else { return };
         reader.into_iter().chain(writer).for_each(Waker::wake);

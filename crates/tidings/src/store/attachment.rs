@@ -1,0 +1,115 @@
+//! The part of the store that runs in the node's loop, and what it shares with the handles. It passes
+//! on rings and changes of members, and ends the store when the loop ends.
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use tidings_proto::View;
+use tidings_proto::base::policy::RINGS;
+use tidings_proto::io::Event;
+use tidings_store::io::{Report, Stats};
+use tidings_store::ring::Ring;
+use tidings_store::{Config, Wire};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use super::inbox::{Arrival, Inbox};
+use crate::watch::locked;
+
+/// The loop's side.
+pub(crate) struct Attachment(pub(crate) Arc<Attached>);
+
+pub(crate) struct Attached {
+    pub(super) inbox: Inbox,
+    pub(super) seed: [u8; 32],
+    /// Set at the start of the node.
+    pub(super) config: OnceLock<Config>,
+    pub(super) node_runtime: Handle,
+    /// Empty until the store has been started.
+    pub(super) runtime: OnceLock<Handle>,
+    /// Closes when the store's thread has released its files.
+    pub(super) ended: Mutex<Option<oneshot::Receiver<()>>>,
+    /// Copies, so that no reader waits for the store's thread and its disk.
+    pub(super) shown: Mutex<Option<(Stats, Report)>>,
+    ring: Mutex<Option<Arc<Ring>>>,
+}
+
+impl Attachment {
+    /// Derives its seed from that of the core. Drawing one would change the runs on a test network.
+    pub(crate) fn new(core: &View<'_>, core_seed: &[u8; 32]) -> Attachment {
+        let attached = Attached {
+            inbox: Inbox::default(),
+            seed: blake3::derive_key("tidings 2026 store seed", core_seed),
+            config: OnceLock::new(),
+            node_runtime: Handle::current(),
+            runtime: OnceLock::new(),
+            ended: Mutex::default(),
+            shown: Mutex::default(),
+            ring: Mutex::default(),
+        };
+        core.entries(RINGS, b"").filter_map(|it| it.value).for_each(|ring| attached.hear(&ring));
+        Attachment(Arc::new(attached))
+    }
+
+    pub(crate) fn note(&self, event: &Event) {
+        match event {
+            Event::Key { keyspace, value: Some(ring), .. } if **keyspace == *RINGS => {
+                self.0.hear(ring);
+            }
+            Event::Member { .. } | Event::Cut(_) => self.0.pass_on(Arrival::Members),
+            _ => {}
+        }
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        self.0.inbox.close();
+    }
+}
+
+impl Attached {
+    /// Waits for the end of the store, after the loop has ended.
+    pub(crate) async fn released(&self) {
+        let ended = locked(&self.ended).take();
+        if let Some(ended) = ended {
+            let _ = ended.await; // nothing is ever sent
+        }
+    }
+
+    /// The latest ring that this node knows.
+    pub(super) fn ring(&self) -> Option<Arc<Ring>> {
+        locked(&self.ring).clone()
+    }
+
+    /// Takes a ring that the Raft log has decided.
+    pub(super) fn learn(&self, ring: Arc<Ring>) {
+        let mut known = locked(&self.ring);
+        if known.as_ref().is_none_or(|known| known.id == ring.id && known.epoch < ring.epoch) {
+            *known = Some(ring.clone());
+        }
+        drop(known);
+        self.pass_on(Arrival::Ring(ring));
+    }
+
+    /// Takes the ring that the store follows. It replaces one of another cluster.
+    pub(super) fn follow(&self, ring: &Arc<Ring>) {
+        let mut known = locked(&self.ring);
+        if known.as_ref().is_none_or(|known| known.id != ring.id || known.epoch < ring.epoch) {
+            *known = Some(ring.clone());
+        }
+    }
+
+    fn hear(&self, encoded: &[u8]) {
+        match Ring::decode(encoded) {
+            Ok(ring) => self.learn(Arc::new(ring)),
+            Err(error) => tracing::warn!("gossip has a ring that this node cannot read: {error}"),
+        }
+    }
+
+    /// A store that starts later looks at the ring and the members by itself.
+    fn pass_on(&self, arrival: Arrival) {
+        if self.runtime.get().is_some() {
+            self.inbox.push(arrival);
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The task that runs the store. Each turn handles all that has arrived, and then the outputs.
+
+use std::future::poll_fn;
+use std::io;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tidings_consensus::Consensus;
+use tidings_consensus::raft::Gate;
+use tidings_proto::{Now, Time};
+use tidings_store::Store;
+use tidings_store::io::{Input, Output};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::Attached;
+use super::deciding::{Decider, Proposals};
+use super::files::{self, Commits};
+use super::gossip::Gossip;
+use super::inbox::{Arrival, Replier};
+use super::links::{Links, Network};
+use crate::driver::clock::Clock;
+use crate::host::Host;
+use crate::node::Node;
+use crate::services::Link;
+use crate::watch::locked;
+
+/// What the store needs of its node. It holds no handle, so it does not keep the node running.
+pub(super) struct Parts {
+    name: String,
+    /// The data directory and the weight.
+    offer: Option<(PathBuf, u64)>,
+    attached: Arc<Attached>,
+    consensus: Consensus,
+    link: Link,
+    network: Network,
+    gate: Option<Gate>,
+}
+
+pub(super) struct Driver {
+    store: Store,
+    commits: Option<Commits>,
+    attached: Arc<Attached>,
+    links: Links,
+    gossip: Gossip,
+    proposals: Proposals,
+    gate: Option<Gate>,
+    clock: Clock,
+    timer: Pin<Box<Sleep>>,
+    /// The time for which the timer is set.
+    armed: Time,
+    /// The earliest time for the next copy of the report.
+    next_report: Time,
+    /// The id of a command is its place here.
+    repliers: Vec<Option<Replier>>,
+    free_ids: Vec<usize>,
+    arrivals: Vec<Arrival>,
+    outputs: Vec<Output>,
+}
+
+impl Parts {
+    pub(super) fn new(node: &Node, offer: Option<(PathBuf, u64)>) -> Parts {
+        let shared = node.shared();
+        Parts {
+            name: shared.name.clone(),
+            offer,
+            attached: shared.store.clone(),
+            consensus: node.consensus().clone(),
+            link: Link(shared.driver_requests.downgrade()),
+            network: Network::new(shared),
+            gate: match &shared.host {
+                Host::Real { .. } => None,
+                #[cfg(feature = "testing")]
+                Host::Virtual(machine) => Some(machine.gate()),
+            },
+        }
+    }
+}
+
+impl Driver {
+    pub(super) fn open(parts: Parts) -> io::Result<Driver> {
+        let Parts { name, offer, attached, consensus, link, network, gate } = parts;
+        let (host, (dir, weight)) = (network.streams.host.clone(), offer.unzip());
+        let (disk, commits) =
+            dir.map(|dir| files::open(&host, &dir, &attached)).transpose()?.unzip();
+        let (clock, config) =
+            (Clock::new(host), attached.config.get().cloned().unwrap_or_default());
+        let store = Store::open(config, &name, attached.seed, disk, clock.now())?;
+        *locked(&attached.shown) = Some((store.stats(), store.report()));
+        let arrivals = attached.ring().map(Arrival::Ring).into_iter().collect();
+        store.ring().inspect(|ring| attached.follow(ring));
+        Ok(Driver {
+            store,
+            commits,
+            links: Links::new(network),
+            gossip: Gossip::start(consensus.clone(), link, attached.clone(), weight),
+            proposals: Decider { consensus, attached: attached.clone() }.start(),
+            attached,
+            gate,
+            clock,
+            timer: Box::pin(sleep(Duration::ZERO)),
+            armed: Time::ZERO,
+            next_report: Time::ZERO,
+            repliers: Vec::new(),
+            free_ids: Vec::new(),
+            arrivals,
+            outputs: Vec::new(),
+        })
+    }
+
+    pub(super) async fn run(mut self) {
+        poll_fn(|cx| self.turn(cx)).await;
+    }
+
+    /// Ready when the node has ended.
+    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if !self.attached.inbox.take(cx, &mut self.arrivals) {
+            return Poll::Ready(());
+        }
+        ready!(self.gate.as_ref().map_or(Poll::Ready(()), |gate| gate(cx)));
+        let (now, mut arrivals) = (self.clock.now(), std::mem::take(&mut self.arrivals));
+        arrivals.drain(..).for_each(|arrival| self.handle(now, arrival));
+        self.arrivals = arrivals;
+        if self.store.next_deadline() <= now.mono {
+            self.store.handle(now, Input::Tick);
+        }
+        let mut outputs = std::mem::take(&mut self.outputs);
+        self.store.outputs(&mut outputs);
+        let report_due = self.show(now.mono);
+        outputs.drain(..).for_each(|output| self.dispatch(output));
+        self.outputs = outputs;
+        self.wake_at(cx, now.mono, self.store.next_deadline().min(report_due));
+        Poll::Pending
+    }
+
+    fn handle(&mut self, now: Now, arrival: Arrival) {
+        match arrival {
+            Arrival::Command(command, replier) => {
+                let id = self.free_ids.pop().unwrap_or_else(|| {
+                    self.repliers.push(None);
+                    self.repliers.len() - 1
+                });
+                self.repliers[id] = Some(replier);
+                self.store.handle(now, Input::Command { id: id as u64, command });
+            }
+            Arrival::Packet(packet, _room) => self.store.handle(now, Input::Packet(&packet)),
+            Arrival::Persisted(result) => self.store.handle(now, Input::Persisted(result)),
+            Arrival::Ring(ring) => self.store.handle(now, Input::Ring(ring)),
+            Arrival::Members => self.review_peers(now),
+            Arrival::RoundTrips(times) => {
+                self.links.set_round_trips(times);
+                self.review_peers(now);
+            }
+            Arrival::Stream(halves) => self.links.accept(*halves),
+            Arrival::Linked(peer, link) => self.links.add(peer, link),
+            Arrival::Broken(peer, link) => {
+                link.into_iter().for_each(|link| self.links.remove(&peer, link));
+                self.store.handle(now, Input::Broken { peer: &peer });
+            }
+        }
+    }
+
+    fn review_peers(&mut self, now: Now) {
+        let ring = self.store.ring();
+        self.links.review(ring.as_deref(), |input| self.store.handle(now, input));
+    }
+
+    fn dispatch(&mut self, output: Output) {
+        match output {
+            Output::Send { to, packet } => self.links.send(to, packet),
+            Output::Persist(changes) => {
+                self.commits.as_ref().expect("only a store with a disk commits").begin(changes);
+            }
+            Output::Reply { id, result } => {
+                let replier = self.repliers[id as usize].take().expect("a command has one reply");
+                self.free_ids.push(id as usize);
+                let _ = replier.send(result); // the caller gave up
+            }
+            Output::Opened(id) => self.gossip.offer(id),
+            Output::Adopted(ring) => {
+                tracing::info!(step = ?ring.step(), "the store follows epoch {}", ring.epoch);
+                self.attached.follow(&ring);
+                self.attached.inbox.push(Arrival::Members);
+                self.gossip.spread(ring);
+            }
+            Output::Propose(ring) => self.proposals.propose(ring),
+            Output::Trouble(trouble) => self.gossip.report(trouble),
+        }
+    }
+
+    /// Copies the counters, and the report unless that is too soon. Returns when to call it again.
+    fn show(&mut self, now: Time) -> Time {
+        let report = (now >= self.next_report).then(|| self.store.report());
+        let mut shown = locked(&self.attached.shown);
+        let shown = shown.get_or_insert_default();
+        shown.0 = self.store.stats();
+        let Some(report) = report else { return self.next_report };
+        (shown.1, self.next_report) = (report, now + REPORT_PAUSE);
+        Time::NEVER
+    }
+
+    /// A timer that fires too early does no harm, so most requests leave it as it is.
+    fn wake_at(&mut self, cx: &mut Context<'_>, now: Time, due: Time) {
+        let due = due.min(now + SLEEP_MAX);
+        if due < self.armed || self.timer.is_elapsed() {
+            self.armed = due;
+            self.timer.as_mut().reset(self.clock.instant(due).unwrap_or_else(Instant::now));
+        }
+        if self.timer.as_mut().poll(cx).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+    }
+}
+
+impl Drop for Driver {
+    /// After a panic too, requests fail and do not wait.
+    fn drop(&mut self) {
+        self.attached.inbox.close();
+        *locked(&self.attached.shown) = None;
+    }
+}
+
+/// The report sums up all partitions, which is too slow for every turn.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
+const SLEEP_MAX: Duration = Duration::from_secs(3600);

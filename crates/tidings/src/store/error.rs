@@ -1,0 +1,106 @@
+//! Why a request to the store, or a change of its ring, has failed.
+
+use tidings_store::io;
+use tidings_store::record::EditError;
+
+use super::inbox::STOPPED;
+
+/// Why a request has failed. Only after [`Error::Unknown`] may something have changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// No layout was committed yet, or it has not reached this node.
+    #[error("{}", io::Error::NoRing)]
+    NoRing,
+    /// Too few owners have answered, and nothing was changed. The text names the others.
+    #[error("{0}")]
+    NoQuorum(String),
+    /// Too few owners have confirmed a write, so it may or may not take effect. The text names the
+    /// others.
+    #[error("{0}")]
+    Unknown(String),
+    /// This node coordinates too many requests.
+    #[error("{}", io::Error::Busy)]
+    Busy,
+    /// The request is beyond a limit, or its level does not fit the layout.
+    #[error("{0}")]
+    Invalid(String),
+    /// The key holds another kind of value than the request is for.
+    #[error("{}", EditError::WrongKind)]
+    WrongKind,
+    /// The key holds bytes that are no integer of 64 bits.
+    #[error("{}", EditError::NotInteger)]
+    NotInteger,
+    /// The count would not fit into 64 bits.
+    #[error("{}", EditError::Overflow)]
+    Overflow,
+    /// The set or the hash would be larger than 512 KiB.
+    #[error("{}", EditError::TooLarge)]
+    TooLarge,
+    /// The node has stopped.
+    #[error("{STOPPED}")]
+    Stopped,
+}
+
+/// Why a change of the ring cannot be planned or committed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RingError {
+    /// The cluster has no Raft log; see [`Strong::init`](crate::strong::Strong::init).
+    #[error(
+        "the ring needs a Raft log, and the cluster has none: start three agents with --voter, then \
+         run `tidings consensus init` with their names"
+    )]
+    NoLog,
+    /// The ring is no longer the one for which the plan was made.
+    #[error("the ring has changed since the plan was made: plan again")]
+    Changed,
+    /// The present change is at its step [`Switching`](super::Step::Switching), which is short.
+    #[error("the ring is switching to its new layout: try again in a moment")]
+    Switching,
+    /// The change names an unknown member, or gives no valid layout.
+    #[error("{0}")]
+    Invalid(String),
+    /// Too many owners of some partitions are gone, so the change could never finish.
+    #[error(
+        "the change could never finish, because the data of {} is gone: start them with their \
+         data, or pass --force to give up the writes that only they have", gone.join(", ")
+    )]
+    Stuck {
+        /// The names of the members that are down and leave, or that were wiped.
+        gone: Vec<String>,
+    },
+    /// The log or the members do not answer, or the node has stopped. A commit may have happened.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+#[doc(hidden)]
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Error {
+        match error {
+            io::Error::NoRing => Error::NoRing,
+            io::Error::NoQuorum(_) => Error::NoQuorum(error.to_string()),
+            io::Error::Unknown(_) => Error::Unknown(error.to_string()),
+            io::Error::Busy => Error::Busy,
+            io::Error::Invalid(text) if text == STOPPED => Error::Stopped,
+            io::Error::Invalid(text) => Error::Invalid(text),
+            io::Error::Edit(EditError::WrongKind) => Error::WrongKind,
+            io::Error::Edit(EditError::NotInteger) => Error::NotInteger,
+            io::Error::Edit(EditError::Overflow) => Error::Overflow,
+            io::Error::Edit(EditError::TooLarge) => Error::TooLarge,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl From<tidings_consensus::Error> for RingError {
+    fn from(error: tidings_consensus::Error) -> RingError {
+        match error {
+            tidings_consensus::Error::NoLog => RingError::NoLog,
+            other => {
+                RingError::Unavailable(format!("the Raft log cannot decide the ring: {other}"))
+            }
+        }
+    }
+}

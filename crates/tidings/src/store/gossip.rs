@@ -1,0 +1,120 @@
+//! What the store does with its node: the offer, round trips, rings and alarms. All of it runs in
+//! tasks on the node's runtime, which pause and end with the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_consensus::Consensus;
+use tidings_proto::io::{Alarm, Command, CommandError, Member};
+use tidings_store::io::Trouble;
+use tidings_store::ring::{self, Ring, StoreId};
+use tokio::time::sleep;
+
+use super::Attached;
+use super::deciding::for_the_log;
+use super::inbox::Arrival;
+use super::links::{MEETING_TIME, is_live};
+use super::options::WEIGHT_MAX;
+use crate::consensus::publish_ring;
+use crate::driver::DriverRequest;
+use crate::errors::Error;
+use crate::services::Link;
+
+pub(super) struct Gossip {
+    tasks: Consensus,
+    link: Link,
+    /// `None` if this node keeps no keys.
+    weight: Option<u64>,
+}
+
+impl Gossip {
+    pub(super) fn start(
+        tasks: Consensus,
+        link: Link,
+        attached: Arc<Attached>,
+        weight: Option<u64>,
+    ) -> Gossip {
+        tasks.spawn(follow_round_trips(link.clone(), attached));
+        Gossip { tasks, link, weight }
+    }
+
+    pub(super) fn offer(&self, id: StoreId) {
+        let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
+        let set = vec![(TAG.to_owned(), format!("{id} {weight}"))];
+        let command = Command::SetTags { set, unset: Vec::new() };
+        self.tasks.spawn(async move {
+            while let Ok(result) = link.submit(command.clone()).await {
+                let pause = match result.await {
+                    Ok(()) | Err(Error::Stopped) => return,
+                    // The node is storing a new identity.
+                    Err(Error::Refused(CommandError::NotSynced)) => RENEWAL_PAUSE,
+                    Err(error) => {
+                        tracing::warn!("this node cannot offer its store: {error}");
+                        REFUSAL_PAUSE
+                    }
+                };
+                sleep(pause).await;
+            }
+        });
+    }
+
+    /// The leader of the log spreads each ring. This is for a log that was lost before it could.
+    pub(super) fn spread(&self, ring: Arc<Ring>) {
+        let (link, Some(_)) = (self.link.clone(), self.weight) else { return };
+        self.tasks.spawn(async move {
+            sleep(SPREADING_TIME).await;
+            while let Err(error) = publish_ring(&link, for_the_log(&ring)).await {
+                tracing::debug!("the ring is not spread yet: {error}");
+                sleep(SPREADING_TIME).await;
+            }
+        });
+    }
+
+    pub(super) fn report(&self, trouble: Trouble) {
+        let alarm = match trouble {
+            Trouble::Disk { reason } => Alarm::StoreDisk { reason },
+            Trouble::DiskRecovered => return tracing::info!("the store can use its disk again"),
+            Trouble::Damaged { slot } => Alarm::StoreDamaged { slot },
+            Trouble::Outdated { records } => Alarm::StoreOutdated { records },
+            Trouble::ForeignRing { id } => Alarm::StoreForeignRing { ring: format!("{id:016x}") },
+        };
+        let link = self.link.clone();
+        self.tasks.spawn(async move {
+            let _ = link.send_request(DriverRequest::Report(alarm)).await; // the node has ended
+        });
+    }
+}
+
+/// The store that a live node offers. The member has to come from the core, which shows all tags.
+pub(super) fn offer_of(member: &Member) -> Option<ring::Member> {
+    let mut words = member.tag(TAG).filter(|_| is_live(member))?.split(' ');
+    Some(ring::Member {
+        id: StoreId(u64::from_str_radix(words.next()?, 16).ok()?),
+        name: member.name.as_str().into(),
+        zone: member.tag("zone").unwrap_or_default().into(),
+        weight: words.next()?.parse::<u64>().ok()?.clamp(1, WEIGHT_MAX),
+    })
+}
+
+async fn follow_round_trips(link: Link, attached: Arc<Attached>) {
+    sleep(MEETING_TIME).await;
+    loop {
+        let ring = attached.ring();
+        let times = link.query(move |view| {
+            let me = view.me().id;
+            let rtt = |name: &str| Some(view.rtt(me, view.member(name)?.id)?.estimate);
+            let members = ring.iter().flat_map(|ring| ring.members());
+            members.map(|member| (member.name.clone(), rtt(&member.name))).collect()
+        });
+        let Ok(times) = times.await else { return };
+        attached.inbox.push(Arrival::RoundTrips(times));
+        sleep(ROUND_TRIP_PAUSE).await;
+    }
+}
+
+/// The id of a node's store in hexadecimal, and its weight.
+const TAG: &str = ".store";
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
+const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
+const SPREADING_TIME: Duration = Duration::from_secs(10);
+const ROUND_TRIP_PAUSE: Duration = Duration::from_secs(10);

@@ -1,0 +1,104 @@
+//! Everything that waits for the driver. It takes all of it at once, which makes few and large
+//! packets and commits.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tidings_store::io::{Command, Error, Reply};
+use tidings_store::ring::Ring;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use super::links::Link;
+use crate::net::lasting::{Receiver, Sender};
+use crate::watch::locked;
+
+pub(super) type Replier = oneshot::Sender<Result<Reply, Error>>;
+
+pub(super) enum Arrival {
+    Command(Command, Replier),
+    /// With its share of the bytes that may wait here.
+    Packet(Vec<u8>, OwnedSemaphorePermit),
+    Persisted(Result<(), String>),
+    Ring(Arc<Ring>),
+    /// Gossip has changed something about the members.
+    Members,
+    RoundTrips(Vec<(Arc<str>, Option<Duration>)>),
+    /// Another node has opened a stream.
+    Stream(Box<(Sender, Receiver)>),
+    /// The first packet of that stream has named its peer.
+    Linked(Arc<str>, Link),
+    /// Packets were lost, with the link of this number or for want of one.
+    Broken(Arc<str>, Option<u64>),
+}
+
+#[derive(Default)]
+pub(super) struct Inbox(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    arrivals: Vec<Arrival>,
+    driver: Option<Waker>,
+    is_closed: bool,
+}
+
+/// The result of a command that was submitted.
+#[derive(Debug)]
+pub struct Pending(oneshot::Receiver<Result<Reply, Error>>);
+
+impl Inbox {
+    pub(super) fn submit(&self, command: Command) -> Pending {
+        let (replier, reply) = oneshot::channel();
+        self.push(Arrival::Command(command, replier));
+        Pending(reply)
+    }
+
+    pub(super) fn push(&self, arrival: Arrival) {
+        let mut state = locked(&self.0);
+        if state.is_closed {
+            drop(state);
+            return refuse(arrival);
+        }
+        // Gossip reports members one by one, and one look sees them all.
+        if !matches!((&arrival, state.arrivals.last()), (Arrival::Members, Some(Arrival::Members)))
+        {
+            state.arrivals.push(arrival);
+        }
+        let driver = state.driver.take();
+        drop(state);
+        driver.into_iter().for_each(Waker::wake);
+    }
+
+    /// Moves all arrivals to `taken`. Returns false once the inbox is closed.
+    pub(super) fn take(&self, cx: &Context<'_>, taken: &mut Vec<Arrival>) -> bool {
+        let mut state = locked(&self.0);
+        taken.append(&mut state.arrivals);
+        state.driver = Some(cx.waker().clone());
+        !state.is_closed
+    }
+
+    pub(super) fn close(&self) {
+        let closed = State { is_closed: true, ..State::default() };
+        let State { arrivals, driver, .. } = std::mem::replace(&mut *locked(&self.0), closed);
+        arrivals.into_iter().for_each(refuse);
+        driver.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Future for Pending {
+    type Output = Result<Reply, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        // The node has stopped while the command was under way.
+        Pin::new(&mut self.0).poll(cx).map(|reply| reply.unwrap_or(Err(Error::Unknown(Vec::new()))))
+    }
+}
+
+fn refuse(arrival: Arrival) {
+    if let Arrival::Command(_, replier) = arrival {
+        let _ = replier.send(Err(Error::Invalid(STOPPED.to_owned()))); // the caller gave up
+    }
+}
+
+pub(super) const STOPPED: &str = "the node has stopped";

@@ -1,0 +1,275 @@
+//! The handle for reads and writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use tidings_store::Bytes;
+use tidings_store::io::{self, Command, Done, Level, Lifetime, Operation, Reply};
+use tidings_store::record::{self, Edit};
+use tidings_store::slot::Position;
+
+use super::{Entry, Error, Pending, Value, Written, start};
+use crate::node::Node;
+use crate::watch::locked;
+
+/// The keys of the store: a handle that is cheap to clone, and keeps its node running.
+///
+/// A key has at most 4 KiB, and a value at most 512 KiB. A request ends within 3 s.
+#[derive(Clone)]
+pub struct Store {
+    node: Node,
+    level: Level,
+}
+
+/// All keys of the store, in no useful order; see [`Store::scan`].
+#[derive(Debug)]
+pub struct Scan {
+    store: Store,
+    page: std::vec::IntoIter<(Bytes, io::Entry)>,
+    next: Position,
+}
+
+impl Node {
+    /// The keys that are partitioned over the nodes; see [`store`](crate::store). This works on
+    /// every node, also without [`Builder::store`](crate::Builder::store).
+    pub fn store(&self) -> Store {
+        Store { node: self.clone(), level: Level::default() }
+    }
+}
+
+impl Store {
+    /// A handle whose reads need so many owners: R, from 1 to the number of copies.
+    #[must_use]
+    pub fn read_quorum(&self, owners: usize) -> Store {
+        Store { node: self.node.clone(), level: Level { read: Some(owners), ..self.level } }
+    }
+
+    /// A handle whose writes need so many owners: W, from 1 to the number of copies.
+    #[must_use]
+    pub fn write_quorum(&self, owners: usize) -> Store {
+        Store { node: self.node.clone(), level: Level { write: Some(owners), ..self.level } }
+    }
+
+    /// A handle for which other members stand in for silent owners, and one answer is enough if
+    /// there are no more. It works on both sides of a partition, and its reads may be stale.
+    #[must_use]
+    pub fn sloppy(&self) -> Store {
+        Store { node: self.node.clone(), level: Level { is_sloppy: true, ..self.level } }
+    }
+
+    /// The value of a key, of any kind, with its lifetime.
+    pub async fn entry(&self, key: impl AsRef<[u8]>) -> Result<Option<Entry>, Error> {
+        Ok(self.run(key.as_ref(), Operation::Get).await?.entry.map(Entry::of))
+    }
+
+    /// The bytes of a key. A set or a hash gives [`Error::WrongKind`].
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+        match self.entry(key).await?.map(|entry| entry.value) {
+            None => Ok(None),
+            Some(Value::Bytes(bytes)) => Ok(Some(bytes)),
+            Some(_) => Err(Error::WrongKind),
+        }
+    }
+
+    /// Replaces the value of a key, whatever its kind, and lets it stay.
+    pub async fn set(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<Written<()>, Error> {
+        self.replace(key.as_ref(), value.as_ref(), Lifetime::Unlimited).await
+    }
+
+    /// As [`Store::set`], but the key expires after this time.
+    pub async fn set_for(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        lifetime: Duration,
+    ) -> Result<Written<()>, Error> {
+        self.replace(key.as_ref(), value.as_ref(), lasting(lifetime)).await
+    }
+
+    /// Deletes a key of any kind. Yields whether it had a value.
+    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Written<bool>, Error> {
+        self.confirm(key.as_ref(), Operation::Delete).await
+    }
+
+    /// Lets a key of any kind expire after this time. Yields whether it has a value.
+    pub async fn expire(
+        &self,
+        key: impl AsRef<[u8]>,
+        lifetime: Duration,
+    ) -> Result<Written<bool>, Error> {
+        self.confirm(key.as_ref(), Operation::Expire(lasting(lifetime))).await
+    }
+
+    /// Lets a key stay. Yields whether it was to expire.
+    pub async fn persist(&self, key: impl AsRef<[u8]>) -> Result<Written<bool>, Error> {
+        self.confirm(key.as_ref(), Operation::Expire(Lifetime::Unlimited)).await
+    }
+
+    /// The count of a counter; 0 if the key has no value.
+    pub async fn counter(&self, key: impl AsRef<[u8]>) -> Result<i64, Error> {
+        self.get(key).await?.map_or(Ok(0), |bytes| record::integer(&bytes).ok_or(Error::NotInteger))
+    }
+
+    /// Adds to a counter, and yields the new count. Concurrent calls all count, but may yield the
+    /// same number.
+    pub async fn add(&self, key: impl AsRef<[u8]>, step: i64) -> Result<Written<i64>, Error> {
+        let done = self.run(key.as_ref(), Operation::Edit(Edit::Add(step))).await?;
+        Ok(Written::of(&done, done.number))
+    }
+
+    /// The elements of a set; none if the key has no value.
+    pub async fn elements(&self, key: impl AsRef<[u8]>) -> Result<BTreeSet<Vec<u8>>, Error> {
+        match self.entry(key).await?.map(|entry| entry.value) {
+            None => Ok(BTreeSet::new()),
+            Some(Value::Set(elements)) => Ok(elements),
+            Some(_) => Err(Error::WrongKind),
+        }
+    }
+
+    /// Adds elements to a set, and yields how many are new. This wins over a concurrent removal.
+    pub async fn insert(
+        &self,
+        key: impl AsRef<[u8]>,
+        elements: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Written<usize>, Error> {
+        self.edit(key.as_ref(), Edit::Insert(copied(elements))).await
+    }
+
+    /// Removes elements from a set, and yields how many it had.
+    pub async fn remove(
+        &self,
+        key: impl AsRef<[u8]>,
+        elements: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Written<usize>, Error> {
+        self.edit(key.as_ref(), Edit::Remove(copied(elements))).await
+    }
+
+    /// The fields of a hash with their values; none if the key has no value.
+    pub async fn fields(&self, key: impl AsRef<[u8]>) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+        match self.entry(key).await?.map(|entry| entry.value) {
+            None => Ok(BTreeMap::new()),
+            Some(Value::Hash(fields)) => Ok(fields),
+            Some(_) => Err(Error::WrongKind),
+        }
+    }
+
+    /// Sets fields of a hash, and yields how many are new. Of concurrent values of one field, one
+    /// wins.
+    pub async fn set_fields(
+        &self,
+        key: impl AsRef<[u8]>,
+        fields: impl IntoIterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
+    ) -> Result<Written<usize>, Error> {
+        let fields =
+            fields.into_iter().map(|(name, it)| (name.as_ref().into(), it.as_ref().into()));
+        self.edit(key.as_ref(), Edit::SetFields(fields.collect())).await
+    }
+
+    /// Removes fields from a hash, and yields how many it had.
+    pub async fn remove_fields(
+        &self,
+        key: impl AsRef<[u8]>,
+        names: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Written<usize>, Error> {
+        self.edit(key.as_ref(), Edit::RemoveFields(copied(names))).await
+    }
+
+    /// Lists all keys. Each key that exists during the whole scan appears once.
+    pub fn scan(&self) -> Scan {
+        Scan { store: self.clone(), page: Vec::new().into_iter(), next: Position(0) }
+    }
+
+    async fn replace(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        lifetime: Lifetime,
+    ) -> Result<Written<()>, Error> {
+        let value = record::Value::Bytes(value.into());
+        Ok(Written::of(&self.run(key, Operation::Set { value, lifetime }).await?, ()))
+    }
+
+    async fn confirm(&self, key: &[u8], operation: Operation) -> Result<Written<bool>, Error> {
+        let done = self.run(key, operation).await?;
+        Ok(Written::of(&done, done.number > 0))
+    }
+
+    async fn edit(&self, key: &[u8], edit: Edit) -> Result<Written<usize>, Error> {
+        let done = self.run(key, Operation::Edit(edit)).await?;
+        Ok(Written::of(&done, usize::try_from(done.number).unwrap_or(0)))
+    }
+
+    async fn run(&self, key: &[u8], operation: Operation) -> Result<Done, Error> {
+        match self.send(Command::Key { key: key.into(), operation, level: self.level }).await? {
+            Reply::Done(done) => Ok(done),
+            other => unreachable!("an operation on a key is not answered by {other:?}"),
+        }
+    }
+}
+
+/// These exist for the agent, so any release may change them.
+#[doc(hidden)]
+impl Store {
+    /// Submits the command before it returns, so calls keep their order.
+    pub fn send(&self, command: Command) -> Pending {
+        start::running(&self.node);
+        self.node.shared().store.inbox.submit(command)
+    }
+
+    /// The store's own thread. Its tasks are dropped when the node stops.
+    pub fn runtime(&self) -> tokio::runtime::Handle {
+        start::running(&self.node).clone()
+    }
+
+    /// `None` while the store does not run.
+    pub fn stats(&self) -> Option<io::Stats> {
+        locked(&self.node.shared().store.shown).as_ref().map(|(stats, _)| *stats)
+    }
+
+    /// `None` while the store does not run. It may be 100 ms old.
+    pub fn report(&self) -> Option<io::Report> {
+        locked(&self.node.shared().store.shown).as_ref().map(|(_, report)| report.clone())
+    }
+}
+
+impl Scan {
+    /// The next key with its entry; `None` at the end. After an error, and after its future was
+    /// dropped, the next call goes on at the same place.
+    pub async fn next(&mut self) -> Result<Option<(Vec<u8>, Entry)>, Error> {
+        while self.page.len() == 0 && self.next < Position::END {
+            let scan = Command::Scan { from: self.next, limit: PAGE_KEYS, level: self.store.level };
+            match self.store.send(scan).await? {
+                Reply::Page { entries, next } => {
+                    (self.page, self.next) = (entries.into_iter(), next)
+                }
+                other => unreachable!("a scan is not answered by {other:?}"),
+            }
+        }
+        Ok(self.page.next().map(|(key, entry)| (key.to_vec(), Entry::of(entry))))
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store")
+            .field("node", &self.node.name())
+            .field("level", &self.level)
+            .finish()
+    }
+}
+
+/// Rounds up, because a lifetime of 0 deletes the key.
+fn lasting(lifetime: Duration) -> Lifetime {
+    Lifetime::For { ms: lifetime.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX) }
+}
+
+fn copied(all: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Bytes> {
+    all.into_iter().map(|it| it.as_ref().into()).collect()
+}
+
+const PAGE_KEYS: usize = 256;

@@ -1,0 +1,198 @@
+//! Works out a plan from the ring and the offers of the live nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidings_store::ring::{self, Layout, Member, Ring, Share, Step, StoreId};
+use tidings_store::slot::Partition;
+
+use super::{Change, Fate, Next, Plan, PlannedMember, Warning};
+use crate::store::RingError;
+
+/// The stores that live nodes offer.
+#[derive(Clone, Copy)]
+struct Offers<'a>(&'a [Member]);
+
+impl Plan {
+    /// `id` is for a first ring.
+    pub(in crate::store) fn new(
+        current: Option<&Ring>,
+        id: u64,
+        offers: &[Member],
+        change: &Change,
+    ) -> Result<Plan, RingError> {
+        let offers = Offers(offers);
+        let members = offers.members(current, &change.removed)?;
+        let present = current.map(|ring| ring.layout.copies_wanted());
+        let copies = change.copies.or(present).unwrap_or(COPIES);
+        let Some(ring) = current else {
+            let first = Ring::first(id, place(None, members, copies)?);
+            return Ok(offers.describe(None, &first.layout, Next::Ring(first.clone())));
+        };
+        let is_same = present == Some(copies)
+            && members.len() == ring.layout.members().len()
+            && members.iter().all(|member| ring.layout.members().contains(member));
+        // A change that is under way may have lost its old owners since its commit.
+        let under_way = ring.change.as_ref().filter(|change| change.step != Step::Releasing);
+        if let Some(under_way) = under_way.filter(|it| is_same || it.step == Step::Switching) {
+            let gone = offers.gone(&under_way.previous, &members);
+            let given_up = give_up(ring, &gone, change)?;
+            if !given_up.is_empty() {
+                let next = ring.abandoning([&under_way.abandoned[..], &given_up].concat());
+                return Ok(offers.describe(Some(ring), &ring.layout, Next::Ring(next)));
+            }
+        }
+        if is_same {
+            return Ok(offers.describe(Some(ring), &ring.layout, Next::Nothing));
+        }
+        let gone = offers.gone(ring.read_layout(), &members);
+        let layout = place(Some(ring.read_layout()), members, copies)?;
+        let before = gone.iter().map(|it| it.id).filter(|&id| ring.has_abandoned(id)).collect();
+        let Some(mut next) = ring.changed_to(layout.clone(), before) else {
+            return Ok(offers.describe(Some(ring), &layout, Next::Later));
+        };
+        let given_up = give_up(&next, &gone, change)?;
+        next.change.iter_mut().for_each(|change| change.abandoned.extend(&given_up));
+        Ok(offers.describe(Some(ring), &layout, Next::Ring(next)))
+    }
+}
+
+impl Offers<'_> {
+    fn has(self, id: StoreId) -> bool {
+        self.0.iter().any(|offer| offer.id == id)
+    }
+
+    /// The members of the next layout, in the order of their names.
+    fn members(self, ring: Option<&Ring>, removed: &[String]) -> Result<Vec<Member>, RingError> {
+        let known = || ring.iter().flat_map(|ring| ring.members()).chain(self.0);
+        if let Some(name) = removed.iter().find(|name| known().all(|it| *it.name != ***name)) {
+            return Err(RingError::Invalid(format!("cannot remove {name:?}: it is no member")));
+        }
+        // A store that has moved to a node of another name keeps its partitions.
+        let present = ring.iter().flat_map(|it| it.layout.members()).filter(|it| !self.has(it.id));
+        let mut members: BTreeMap<&str, _> =
+            present.chain(self.0).map(|it| (&*it.name, it)).collect();
+        members.retain(|name, _| removed.iter().all(|removed| removed != name));
+        let mut names = BTreeMap::new();
+        for (name, member) in &members {
+            if let Some(other) = names.insert(member.id, name) {
+                return Err(RingError::Invalid(format!(
+                    "{other:?} and {name:?} have copies of one store: delete store/ on one of them"
+                )));
+            }
+        }
+        match members.is_empty() {
+            true if removed.is_empty() => {
+                Err("no live node offers a store: start agents with --store")
+            }
+            true => Err("no member would be left: expected at least one"),
+            false => Ok(members.into_values().cloned().collect()),
+        }
+        .map_err(|text| RingError::Invalid(text.to_owned()))
+    }
+
+    /// The members of a layout that nobody expects back: they are down, and no members any more.
+    fn gone<'l>(self, layout: &'l Layout, members: &[Member]) -> Vec<&'l Member> {
+        let is_expected = |id| self.has(id) || members.iter().any(|member| member.id == id);
+        layout.members().iter().filter(|member| !is_expected(member.id)).collect()
+    }
+
+    fn describe(self, ring: Option<&Ring>, after: &Layout, next: Next) -> Plan {
+        let is_same = ring.is_some_and(|ring| *ring.layout == *after);
+        let before = ring.map(|ring| if is_same { after } else { &**ring.read_layout() });
+        let old = || before.iter().flat_map(|layout| layout.members());
+        let superseded = ring.iter().flat_map(|ring| ring.layout.members());
+        let all: BTreeMap<_, _> =
+            old().chain(superseded).chain(after.members()).map(|it| (&it.name, it)).collect();
+        let planned = |member: &Member| {
+            let was = old().find(|it| it.id == member.id);
+            let was = was.or_else(|| old().find(|it| it.name == member.name));
+            PlannedMember {
+                name: member.name.to_string(),
+                zone: member.zone.to_string(),
+                weight: member.weight,
+                fate: match was {
+                    _ if !after.has(member.id) => Fate::Leaves,
+                    None => Fate::Joins,
+                    Some(was) if was.id == member.id => Fate::Stays,
+                    Some(_) => Fate::Replaced,
+                },
+                is_alive: self.has(member.id),
+                partitions_before: before.zip(was).map_or(0, |(layout, was)| load(layout, was)),
+                partitions_after: load(after, member),
+            }
+        };
+        let is_renamed =
+            |it: &&Member| after.members().iter().any(|new| new.id == it.id && new.name != it.name);
+        let mut warnings = layout_warnings(after);
+        if let Next::Ring(next) = &next {
+            warnings.extend(self.change_warnings(next));
+        }
+        Plan {
+            epoch: ring.map_or(0, |ring| ring.epoch),
+            copies: after.copies_wanted(),
+            members: all.into_values().filter(|it| !is_renamed(it)).map(planned).collect(),
+            moves: before.map_or(0, |before| after.copies_moved_from(before)),
+            warnings,
+            next,
+        }
+    }
+
+    fn change_warnings(self, next: &Ring) -> Vec<Warning> {
+        let Some(ring::Change { previous, .. }) = &next.change else { return Vec::new() };
+        let is_awaited = |member: &&Member| !self.has(member.id) && !next.has_abandoned(member.id);
+        let mut awaited = BTreeSet::new();
+        for partition in Partition::all().filter(|&partition| next.moves(partition)) {
+            let is_short =
+                previous.owners(partition).filter(|it| self.has(it.id)).count() < previous.cover();
+            let sources =
+                previous.owners(partition).filter(|it| is_short && next.layout.has(it.id));
+            let owners = next.layout.owners(partition).chain(sources);
+            awaited.extend(owners.filter(is_awaited).map(|member| member.name.to_string()));
+        }
+        let abandoned = previous.members().iter().filter(|member| next.has_abandoned(member.id));
+        let names: Vec<_> = abandoned.map(|member| member.name.to_string()).collect();
+        let abandons = (!names.is_empty()).then_some(Warning::Abandons { names });
+        awaited.into_iter().map(|name| Warning::Down { name }).chain(abandons).collect()
+    }
+}
+
+fn place(
+    current: Option<&Layout>,
+    members: Vec<Member>,
+    copies: usize,
+) -> Result<Layout, RingError> {
+    ring::plan(current, members, copies).map_err(|error| RingError::Invalid(error.to_string()))
+}
+
+/// Those among the members that are gone which a change has to give up, or it would never finish.
+fn give_up(ring: &Ring, gone: &[&Member], change: &Change) -> Result<Vec<StoreId>, RingError> {
+    let Some(ring::Change { previous, .. }) = &ring.change else { return Ok(Vec::new()) };
+    let mut needed = BTreeMap::new();
+    for partition in Partition::all().filter(|&partition| ring.moves(partition)) {
+        let lost = gone.iter().filter(|member| previous.owns(member.id, partition));
+        if previous.copies() - lost.clone().count() < previous.cover() {
+            needed.extend(lost.filter(|it| !ring.has_abandoned(it.id)).map(|it| (&it.name, it.id)));
+        }
+    }
+    if needed.is_empty() || change.is_forced {
+        return Ok(needed.into_values().collect());
+    }
+    Err(RingError::Stuck { gone: needed.into_keys().map(ToString::to_string).collect() })
+}
+
+fn layout_warnings(layout: &Layout) -> Vec<Warning> {
+    let (members, copies) = (layout.members().len(), layout.copies_wanted());
+    let few = (members < copies).then_some(Warning::FewMembers { members, copies });
+    let percent = |share: Share| (100 * share.partitions / share.fair.max(1)) as u64;
+    let loads = layout.shares().into_iter().map(percent).zip(layout.members());
+    let heaviest = loads.max_by_key(|(percent, _)| *percent);
+    let uneven = heaviest.filter(|_| layout.zones_force_uneven_load());
+    let uneven = uneven.map(|(percent, it)| Warning::Uneven { name: it.name.to_string(), percent });
+    few.into_iter().chain(uneven).collect()
+}
+
+fn load(layout: &Layout, member: &Member) -> usize {
+    Partition::all().filter(|&partition| layout.owns(member.id, partition)).count()
+}
+
+const COPIES: usize = 3;

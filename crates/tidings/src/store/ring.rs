@@ -1,0 +1,99 @@
+//! The handle for the layout: who owns a key, and changes of the members.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_store::io::{Command, Reply};
+use tidings_store::slot::Partition;
+
+use super::deciding::Decider;
+use super::gossip::offer_of;
+use super::{Change, Error, Plan, RingError, Status, start};
+use crate::node::Node;
+
+/// The layout of the store: a handle that is cheap to clone, and keeps its node running.
+#[derive(Clone)]
+pub struct Ring {
+    node: Node,
+}
+
+impl Node {
+    /// Who owns the keys of the [`store`](crate::store), and changes of that.
+    pub fn ring(&self) -> Ring {
+        Ring { node: self.clone() }
+    }
+}
+
+impl Ring {
+    /// The names of the nodes that own a key, as far as this node knows. During a change, these are
+    /// the owners that serve reads. This does not wait, so a program can shard its own work by it.
+    ///
+    /// If a part of the key is in braces, as in `cart/{ada}`, only that part counts.
+    pub fn owners(&self, key: impl AsRef<[u8]>) -> Result<Vec<String>, Error> {
+        let ring = self.current().ok_or(Error::NoRing)?;
+        let owners = ring.read_layout().owners(Partition::of(key.as_ref()));
+        Ok(owners.map(|owner| owner.name.to_string()).collect())
+    }
+
+    /// Works out the next layout, and changes nothing.
+    ///
+    /// Its members are the present ones and all live nodes that offer a store, without those that
+    /// `change` removes. A node that has lost its data replaces the member of its name. A member
+    /// that is down stays.
+    pub async fn plan(&self, change: Change) -> Result<Plan, RingError> {
+        let unavailable = |error: &dyn fmt::Display| RingError::Unavailable(error.to_string());
+        // A node that has not joined would plan a second ring.
+        self.node.joined_within(JOIN_WAIT).await.map_err(|error| unavailable(&error))?;
+        let offers =
+            self.node.query(|view, _| view.members().filter_map(|it| offer_of(&it)).collect());
+        let offers: Vec<_> = offers.await.map_err(|error| unavailable(&error))?;
+        let (shared, current) = (self.node.shared(), self.current());
+        let id = u64::from_le_bytes(shared.host.random().map_err(|error| unavailable(&error))?);
+        let work = move || Plan::new(current.as_deref(), id, &offers, &change);
+        if !shared.host.is_real() {
+            return work();
+        }
+        shared.store.node_runtime.spawn_blocking(work).await.map_err(|error| unavailable(&error))?
+    }
+
+    /// Has the Raft log decide a plan, and returns the epoch of the ring. The members then move the
+    /// keys by themselves, while requests go on; [`Ring::status`] shows how far they are.
+    ///
+    /// The plan replaces a change that is still copying. An empty one commits nothing.
+    pub async fn commit(&self, plan: &Plan) -> Result<u64, RingError> {
+        if self.current().map_or(0, |ring| ring.epoch) != plan.epoch {
+            return Err(RingError::Changed);
+        }
+        let Some(next) = plan.next_ring()? else { return Ok(plan.epoch) };
+        if next.epoch > 1 {
+            start::running(&self.node);
+        }
+        let (consensus, attached) =
+            (self.node.consensus().clone(), self.node.shared().store.clone());
+        Decider { consensus, attached }.decide(next).await
+    }
+
+    /// Asks all members for their state. Those that do not answer within a second count as silent.
+    pub async fn status(&self) -> Result<Status, Error> {
+        self.current().ok_or(Error::NoRing)?;
+        match self.node.store().send(Command::Survey).await? {
+            Reply::Survey(survey) => Ok(Status::of(survey)),
+            other => unreachable!("a survey is not answered by {other:?}"),
+        }
+    }
+
+    /// The latest ring that this node knows. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub fn current(&self) -> Option<Arc<tidings_store::ring::Ring>> {
+        self.node.shared().store.ring()
+    }
+}
+
+impl fmt::Debug for Ring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ring").field("node", &self.node.name()).finish()
+    }
+}
+
+const JOIN_WAIT: Duration = Duration::from_secs(3);

@@ -1,0 +1,101 @@
+//! Starts the store: with its node if that keeps keys, and otherwise at its first use.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidings_store::Config;
+use tokio::runtime::{self, Handle};
+use tokio::sync::oneshot;
+
+use super::driver::{Driver, Parts};
+use super::inbox::Arrival;
+use super::links::PROTOCOL;
+use super::{Attached, Options};
+use crate::errors::{DataDirFault, StartError};
+use crate::net::lasting::{Handler, Protocol};
+use crate::node::Node;
+use crate::watch::locked;
+
+impl Options {
+    /// Returns the protocol that the node has to serve, if it keeps keys.
+    pub(crate) async fn start(
+        &self,
+        node: &Node,
+        dir: Option<&Path>,
+    ) -> Result<Option<(Protocol, Handler)>, StartError> {
+        let (attached, mut config) = (node.shared().store.clone(), Config::default());
+        self.tunings.iter().for_each(|tune| tune(&mut config));
+        attached.config.get_or_init(|| config);
+        let Some(dir) = dir.filter(|_| self.keeps_keys) else { return Ok(None) };
+        let (report, opened) = oneshot::channel();
+        launch(node, Some((dir.to_owned(), self.weight)), report);
+        let stopped = |_| Err(io::Error::other("the store has stopped at its start"));
+        opened.await.unwrap_or_else(stopped).map_err(|error| {
+            let reason = DataDirFault::Io(error);
+            StartError::DataDir { path: dir.to_owned(), reason }
+        })?;
+        let handler: Handler = Arc::new(move |sender, receiver| {
+            attached.inbox.push(Arrival::Stream(Box::new((sender, receiver))));
+            Box::pin(async {})
+        });
+        Ok(Some((PROTOCOL, handler)))
+    }
+}
+
+/// Starts a store without a disk, unless one runs. Returns its runtime.
+pub(super) fn running(node: &Node) -> &Handle {
+    node.shared().store.runtime.get().unwrap_or_else(|| launch(node, None, oneshot::channel().0))
+}
+
+/// `offer` has the data directory and the weight.
+fn launch(
+    node: &Node,
+    offer: Option<(PathBuf, u64)>,
+    report: oneshot::Sender<io::Result<()>>,
+) -> &Handle {
+    let (attached, mut is_first) = (&node.shared().store, None);
+    let runtime = attached.runtime.get_or_init(|| {
+        let (held, released) = oneshot::channel();
+        is_first = Some(held);
+        match node.shared().host.is_real().then(|| own_thread(attached, released)) {
+            Some(Ok(runtime)) => return runtime,
+            Some(Err(error)) => tracing::error!("the store gets no thread of its own: {error}"),
+            None => {}
+        }
+        attached.node_runtime.clone()
+    });
+    // From here on the loop passes on all changes, so the driver misses none after its first look.
+    if let Some(held) = is_first {
+        let parts = Parts::new(node, offer);
+        runtime.spawn(async move {
+            let _held: oneshot::Sender<()> = held;
+            match Driver::open(parts) {
+                Ok(driver) => {
+                    let _ = report.send(Ok(())); // nobody waits for a store without a disk
+                    driver.run().await;
+                }
+                Err(error) => drop(report.send(Err(error))),
+            }
+        });
+    }
+    runtime
+}
+
+/// A runtime that runs until the sender of `released` is dropped.
+fn own_thread(attached: &Attached, released: oneshot::Receiver<()>) -> io::Result<Handle> {
+    let ((give, given), (ending, ended)) = (std::sync::mpsc::channel(), oneshot::channel::<()>());
+    std::thread::Builder::new().name("tidings-store".into()).spawn(move || {
+        match runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                let _ = give.send(Ok(runtime.handle().clone())); // the caller waits for it
+                let _ = runtime.block_on(released); // nothing is ever sent
+                runtime.shutdown_background();
+            }
+            Err(error) => drop(give.send(Err(error))),
+        }
+        drop(ending);
+    })?;
+    *locked(&attached.ended) = Some(ended);
+    given.recv().map_err(io::Error::other)?
+}
