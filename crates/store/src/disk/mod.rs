@@ -12,8 +12,8 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
 
 use self::directory::Directory;
 use self::tree::Tree;
@@ -25,8 +25,7 @@ pub fn open(path: &Path) -> io::Result<(Reader, Writer)> {
     let opened = Directory::lock(path).and_then(|directory| {
         directory.prepare(Tree::create)?;
         let tree = Some(Arc::new(Tree::open(&directory.records())?));
-        let recent = Cache::with_weighter(RECENT_BYTES / 256, RECENT_BYTES as u64, Footprint);
-        let view = Mutex::new(View { tree: tree.clone(), recent });
+        let view = Mutex::new(View { tree: tree.clone(), recent: cache() });
         let shared = Arc::new(Shared { view, directory });
         Ok((Reader { shared: Arc::clone(&shared) }, Writer { tree, shared }))
     });
@@ -146,6 +145,15 @@ impl Weighter<Bytes, Bytes> for Footprint {
     fn weight(&self, key: &Bytes, value: &Bytes) -> u64 {
         (key.len() + value.len() + 128) as u64
     }
+}
+
+/// A key displaces others if it comes again while the cache remembers it. By default, the cache
+/// remembers too few keys to take in a set of hot ones that would fit.
+fn cache() -> Cache<Bytes, Bytes, Footprint> {
+    let mut options = OptionsBuilder::new();
+    options.weight_capacity(RECENT_BYTES as u64).estimated_items_capacity(RECENT_BYTES / 256);
+    let options = options.ghost_allocation(1.0).build().expect("both capacities are set");
+    Cache::with_options(options, Footprint, Default::default(), Default::default())
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {

@@ -71,6 +71,25 @@ fn commits_far_larger_than_a_memtable_never_stall() {
 }
 
 #[test]
+fn a_full_cache_takes_in_a_hundred_thousand_hot_keys() {
+    let (mut cache, value) = (cache(), Bytes::from([0; 105]));
+    let mut misses = |keys: std::ops::Range<u32>| {
+        let keys = keys.map(|key| Bytes::from(key.to_le_bytes().repeat(5)));
+        keys.filter(|key| {
+            let is_missing = cache.get(key).is_none();
+            if is_missing {
+                cache.insert(key.clone(), value.clone());
+            }
+            is_missing
+        })
+        .count()
+    };
+    misses(100_000..250_000);
+    let passes = [(); 4].map(|()| misses(0..100_000));
+    assert_eq!(passes[3], 0, "{passes:?}");
+}
+
+#[test]
 fn a_scan_keeps_its_bounds_and_stops_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let (mut reader, mut writer) = open(dir.path()).unwrap();
