@@ -63,6 +63,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 	./clients/monitoring
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./clients/kubernetes
+	$(TEST) --lib -- --ignored commits_resume_after_a_full_disk # mounts a tmpfs
 	./packaging/test-names
 	./release/upgrade
 
@@ -119,6 +120,10 @@ bench-broadcast: build      ## the cost of a write, compared with release 0.2 (n
 
 bench-state:                ## compares the replicated state with chitchat and merkle-search-tree
 	./bench/state/run --page docs/results/state.md
+
+.PHONY: bench-engine
+bench-engine:               ## kills a writer of the store's files 100 times, and compares its engine with redb
+	./bench/engine/run --page docs/results/engine.md
 
 reconcile: build            ## measures each method of sync with 10^6 keys
 	./target/release/tidings sim reconcile --page --keys 1000000 > docs/results/reconcile.md
