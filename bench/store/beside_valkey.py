@@ -1,0 +1,282 @@
+"""Measures the store beside Valkey and etcd. Each part makes one section of the page."""
+
+import argparse
+import os
+import random
+import re
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, redirect_stdout
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+import loads
+from beside_peers import progress
+from loads import CLIENTS, Load, Result
+from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
+from voters import ETCD_VERSION, Etcd
+
+FILL_SECONDS = 240
+SECONDS_AFTER_KILL = 4
+
+
+class Plan(NamedTuple):
+    keys: int
+    most_keys: int
+    rounds: int
+    round_seconds: int
+
+
+FULL = Plan(500_000, 5_000_000, 3, 2)
+QUICK = Plan(2_000, 20_000, 1, 1)
+
+
+def spread(values: Sequence[float], digits: int = 0) -> str:
+    low, middle, high = (f"{pick(values):,.{digits}f}" for pick in (min, median, max))
+    return f"{middle} ({low}–{high})" if len(values) > 1 else middle
+
+
+def verdict(target: str, is_met: bool) -> str:
+    return f"{target}, {'met' if is_met else 'missed'}"
+
+
+def row(*cells: object) -> str:
+    return f"| {' | '.join(map(str, cells))} |"
+
+
+def load_of(mode: str, store: Store, option: str = "") -> Load:
+    return Load(mode, [node.redis for node in store.entrances()], store.nodes, option)
+
+
+def fill(store: Store, first: int, keys: int) -> None:
+    progress(f"filling {store.scratch.name} to {keys:,} keys")
+    result = loads.run(load_of("fill", store, str(first)), keys, FILL_SECONDS)
+    progress(f"{result.rate:,.0f} keys per second; {result.errors} writes were repeated")
+    store.settle()
+
+
+def in_turns(plan: Plan, work: dict[str, Load]) -> dict[str, list[Result]]:
+    """Each round begins with another load."""
+    names = list(work)
+    results: dict[str, list[Result]] = {name: [] for name in names}
+    for number in range(plan.rounds):
+        for name in names[number:] + names[:number]:
+            time.sleep(0.3)  # for what the previous system still writes in the background
+            result = loads.run(work[name], plan.keys, plan.round_seconds)
+            progress(f"{name}: {result.rate:,.0f} per second, {result.faults} faults")
+            results[name].append(result)
+    return results
+
+
+def rate_table(title: str, results: dict[str, list[Result]]) -> str:
+    cpu = ["µs of CPU, servers", "µs of CPU, client"]
+    lines = [row(title, "per second", *cpu, "errors", "misses", "wrong"), "|---|" + "--:|" * 6]
+    for name, runs in results.items():
+        servers = f"{median(it.servers_cpu / it.answers for it in runs) * 1e6:,.0f}"
+        client = f"{median(it.client_cpu / it.answers for it in runs) * 1e6:,.0f}"
+        faults = map(sum, zip(*((it.errors, it.misses, it.wrong) for it in runs), strict=True))
+        lines.append(row(name, spread([it.rate for it in runs]), servers, client, *faults))
+    return "\n".join(lines)
+
+
+def ratio(name: str, ours: list[Result], theirs: list[Result], at_least: float | None) -> str:
+    times = median(it.rate for it in ours) / median(it.rate for it in theirs)
+    is_met = times >= (at_least or 0) and not any(it.faults for it in ours)
+    target = f"≥ {at_least:g} and no faults" if at_least else "no faults"
+    return row(name, f"{times:.2f}", verdict(target, is_met))
+
+
+def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
+    three, six, valkey = Tidings(3, root, stack), Tidings(6, root, stack), Valkey(3, root, stack)
+    etcd = Etcd(root, stack)
+    etcd.found()
+    for store in (three, six, valkey):
+        fill(store, 0, plan.keys)
+    writing = {
+        "Tidings": load_of("write", three),
+        "Tidings, six nodes": load_of("write", six),
+        "Valkey, `WAITAOF 1 1`": load_of("write", valkey, "waitaof"),
+        "Valkey, without waiting for a replica": load_of("write", valkey),
+        "etcd": Load("etcd", [etcd.settled_leader().address], etcd.voters),
+    }
+    reading = {
+        "Tidings, R = 1": load_of("read", three, "QUORUM R 1"),
+        "Tidings, R = 2": load_of("read", three),
+        "Tidings, six nodes, R = 1": load_of("read", six, "QUORUM R 1"),
+        "Tidings, six nodes, R = 2": load_of("read", six),
+        "Valkey": load_of("read", valkey),
+    }
+    writes, reads = in_turns(plan, writing), in_turns(plan, reading)
+    ours, ours_six, durable, _, of_etcd = writes.values()
+    one, two, six_one, six_two, of_valkey = reads.values()
+    return f"""\
+| Tidings to its peer | ratio | target |
+|---|--:|--:|
+{ratio("durable writes, to Valkey with `WAITAOF 1 1`", ours, durable, 1)}
+{ratio("durable writes, to etcd", ours, of_etcd, 2)}
+{ratio("reads at R = 1, to Valkey", one, of_valkey, 0.5)}
+{ratio("reads at R = 2, the default, to Valkey", two, of_valkey, None)}
+{ratio("six nodes: durable writes, to Valkey with `WAITAOF 1 1`", ours_six, durable, None)}
+{ratio("six nodes: reads at R = 1, to Valkey", six_one, of_valkey, None)}
+{ratio("six nodes: reads at R = 2, to Valkey", six_two, of_valkey, None)}
+
+{rate_table("writes", writes)}
+
+{rate_table("reads", reads)}
+
+{CLIENTS} clients, each with one connection and one request at a time, choose among {plan.keys:,} \
+keys at random. The systems
+take turns, in {plan.rounds} rounds of {plan.round_seconds} s, which is too short to show the full \
+cost of compaction. After each round of writes,
+the written keys are read back. CPU time is per request.
+
+- **Tidings** has three nodes unless the row says six, three copies and W = 2. The clients are \
+spread over all nodes and
+  ignore who owns a key, so six nodes forward half of the requests. After the load, each of the \
+three nodes had a PSS of {loads.pss_megabytes(three.nodes):,.0f} MB.
+- **Valkey** has a primary, which the clients ask, and two replicas. All have `appendfsync always` \
+and never rewrite their log.
+  `WAITAOF` goes in the same packet as its `SET`. Without it, an acknowledged write is on one disk \
+only.
+- **etcd** has three members and starts empty. The clients ask its leader over gRPC, each from its \
+own thread.
+"""
+
+
+def kill_one(store: Store, turn: int) -> Result:
+    others = list(store.entrances())
+    victim = others.pop(turn % len(others))
+
+    def kill() -> None:
+        time.sleep(1 + random.random())  # so the kill falls anywhere between heartbeats and probes
+        victim.kill()
+
+    load = Load("persist", [node.redis for node in others], [])
+    result = loads.run(load, 100 * CLIENTS, 2 + SECONDS_AFTER_KILL, kill)
+    progress(f"{store.name}: a stall of {result.longest * 1000:,.0f} ms, {result.faults} faults")
+    store.start(victim)
+    store.settle()
+    return result
+
+
+def kills(plan: Plan, root: Path, stack: ExitStack) -> str:
+    stores = [Tidings(3, root, stack), ValkeyCluster(root, stack)]
+    rounds = [[kill_one(store, turn) for store in stores] for turn in range(plan.rounds)]
+    both = list(zip(*rounds, strict=True))
+    stalls = [[it.longest * 1000 for it in runs] for runs in both]
+    times = max(stalls[0]) / max(stalls[1])
+    stall = verdict(f"longest to longest: {times:.3f} < 0.1", times < 0.1)
+    failed = [sum(it.errors for it in runs) for runs in both]
+    wrong = [sum(it.misses + it.wrong for it in runs) for runs in both]
+    return f"""\
+| | Tidings | Valkey Cluster | target |
+|---|--:|--:|--:|
+{row("the longest stall, ms", *map(spread, stalls), stall)}
+{row("requests", *(f"{sum(it.answers for it in runs):,}" for runs in both), "none")}
+{row("requests that failed at first", *failed, verdict("0", not failed[0]))}
+{row("reads that lacked an acknowledged write", *wrong, verdict("0", not wrong[0]))}
+
+Tidings has three nodes. Valkey Cluster has three primaries with a replica each, \
+`cluster-node-timeout 1000`,
+`cluster-require-full-coverage no` and no disk. In each of {plan.rounds} rounds, a node or a \
+primary gets SIGKILL, and the load goes on
+for at least {SECONDS_AFTER_KILL} s. The node returns and catches up before the next round. A \
+killed process closes its connections; a machine that
+loses power does not, and that is not measured here.
+
+{CLIENTS} clients alternate between `GET` and `SET` at the two other nodes or primaries. They \
+follow `MOVED`, and repeat a failed
+request every 5 ms. A stall is the time from the first attempt of a request to its success. A \
+client that waits sends nothing else,
+so the count of failed requests is about one for each client that meets the failure.
+"""
+
+
+def memory(plan: Plan, root: Path, stack: ExitStack) -> str:
+    sizes = []
+    for store in [Tidings(1, root, stack), Valkey(1, root, stack)]:
+        for first, keys in [(0, plan.keys), (plan.keys, plan.most_keys)]:
+            fill(store, first, keys)
+            result = loads.run(load_of("read", store), keys, 2 * plan.round_seconds)
+            if result.faults or store.nodes[0].say("DBSIZE") != f":{keys}":
+                raise SystemExit(f"FAILED: {store.name} does not have all {keys} keys: {result}")
+            sizes.append((loads.pss_megabytes(store.nodes), result.rate))
+            progress(f"{store.name}: {sizes[-1][0]:,.0f} MB, {result.rate:,.0f} reads per second")
+        store.nodes[0].kill()
+    (few, many, their_few, their_many), reads = zip(*sizes, strict=True)
+    share = verdict(f"ratio {many / their_many:.2f} < 1/3", many < their_many / 3)
+    growth = [f"{many / few:.2f}", f"{their_many / their_few:.2f}"]
+    return f"""\
+| | Tidings | Valkey | target |
+|---|--:|--:|--:|
+| PSS with {plan.keys:,} keys, MB | {few:,.0f} | {their_few:,.0f} | none |
+| PSS with {plan.most_keys:,} keys, MB | {many:,.0f} | {their_many:,.0f} | {share} |
+{row("the second to the first", *growth, verdict("< 1.5", many < 1.5 * few))}
+| reads per second with {plan.most_keys:,} keys | {reads[1]:,.0f} | {reads[3]:,.0f} | none |
+
+One node of each system holds all keys, as each of three nodes with three copies would. Valkey has \
+no disk and no replica.
+The keys are written in pipelines, and PSS is read after a further {2 * plan.round_seconds} s of \
+random reads. PSS leaves out the kernel's
+page cache, which holds the files of Tidings here. Where they do not fit, reads wait for the disk.
+"""
+
+
+PARTS = {
+    "rates": ("Writes and reads", rates),
+    "kill": ("After a node is killed", kills),
+    "memory": ("Memory", memory),
+}
+
+
+def page(old: str, measured: dict[str, str]) -> str:
+    """Sections that were not measured again stay as they are."""
+    sections = dict(re.findall(r"(?ms)^## (.*?)\n\n(.*?\n)(?=\n## |\Z)", old)) | measured
+    titles = [title for title, _ in PARTS.values() if title in sections]
+    return f"""\
+# The store, beside Valkey and etcd
+
+Written by `make bench-store`, with Valkey {VALKEY_VERSION} and etcd {ETCD_VERSION}. Each section \
+comes from one run. Servers and clients share
+loopback, one disk and a machine with {os.cpu_count()} cores. Keys have 20 bytes, and values 100 \
+that hardly compress. Caches have their default
+sizes. Only Tidings encrypts the traffic between its nodes. Cells have the median and the range.
+
+One program sends all requests and verifies every reply. A fault is an error, a miss, or a value \
+that is damaged, belongs to another
+key, or is older than a write that was acknowledged in the same round. Rates count only correct \
+replies.
+""" + "".join(f"\n## {title}\n\n{sections[title]}" for title in titles)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/store/run", description=__doc__)
+    parser.add_argument("parts", nargs="*", help=f"of {', '.join(PARTS)}; all by default")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--page", type=Path, help="also write the sections into this file")
+    choice.add_argument("--quick", action="store_true", help="only show that everything runs")
+    options = parser.parse_args()
+    names = " ".join(options.parts).replace(",", " ").split() or list(PARTS)
+    if unknown := set(names) - PARTS.keys():
+        parser.error(f"the parts are {', '.join(PARTS)}, not {', '.join(sorted(unknown))}")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
+    measured = {}
+    for title, measure in map(PARTS.__getitem__, names):
+        progress(title)
+        with ExitStack() as stack, redirect_stdout(sys.stderr):
+            # /tmp may be in memory, where a flush costs nothing.
+            root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
+            measured[title] = measure(QUICK if options.quick else FULL, root, stack)
+        print(f"## {title}\n\n{measured[title]}", flush=True)
+        if options.page:
+            old = options.page.read_text() if options.page.exists() else ""
+            options.page.write_text(page(old, measured))
+    sys.exit(not options.quick and any(", missed |" in text for text in measured.values()))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,149 @@
+//! Makes the requests, and judges and counts their replies.
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use crate::resp::Reply;
+
+const VALUE_BYTES: usize = 100;
+const VERSION_DIGITS: usize = 16;
+
+#[derive(Clone, Copy)]
+pub enum Request {
+    Set(usize, u64),
+    Get(usize),
+}
+
+impl Request {
+    /// The order of the names has nothing to do with that of the numbers.
+    pub fn key(self) -> String {
+        let (Request::Set(key, _) | Request::Get(key)) = self;
+        format!("key:{:016x}", mix(key as u64))
+    }
+
+    pub fn value(self) -> Option<String> {
+        let Request::Set(key, version) = self else { return None };
+        Some(String::from_utf8(value(key, version)).expect("ASCII"))
+    }
+}
+
+pub struct Ledger {
+    clients: usize,
+    /// The last acknowledged version of each key, or 0. Versions rise, also from run to run.
+    acknowledged: Vec<u64>,
+    version: u64,
+    random: u64,
+    began: Instant,
+    /// The successes and the time of the measured phase, once it has ended.
+    measured: (u64, Duration),
+    successes: u64,
+    errors: u64,
+    misses: u64,
+    wrong: u64,
+    longest: Duration,
+}
+
+impl Ledger {
+    pub fn new(clients: usize, keys: usize) -> Ledger {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+        Ledger {
+            clients,
+            acknowledged: vec![0; keys],
+            version: now.as_nanos() as u64,
+            random: now.as_nanos() as u64,
+            began: Instant::now(),
+            measured: (0, Duration::ZERO),
+            successes: 0,
+            errors: 0,
+            misses: 0,
+            wrong: 0,
+            longest: Duration::ZERO,
+        }
+    }
+
+    pub fn start(&mut self) {
+        self.began = Instant::now();
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// Ends the measured phase. The empty line lets the caller read the CPU clocks now.
+    pub fn stop(&mut self) {
+        self.measured = (self.successes, self.elapsed());
+        println!();
+    }
+
+    /// Each client has its own keys, so the last write of a key is known.
+    pub fn random_key(&mut self, client: usize) -> usize {
+        self.random += 1;
+        mix(self.random) as usize % (self.acknowledged.len() / self.clients) * self.clients + client
+    }
+
+    pub fn has(&self, key: usize) -> bool {
+        self.acknowledged[key] != 0
+    }
+
+    pub fn set(&mut self, key: usize) -> Request {
+        self.version += 1;
+        Request::Set(key, self.version)
+    }
+
+    pub fn record(&mut self, request: Request, reply: &Reply) {
+        match (request, reply) {
+            (Request::Set(key, version), Reply::Done) => {
+                self.acknowledged[key] = version;
+                self.successes += 1;
+            }
+            (Request::Get(key), Reply::Value(read)) if self.is_current(key, read) => {
+                self.successes += 1;
+            }
+            (Request::Get(_), Reply::Nil) => self.misses += 1,
+            (_, Reply::Error(text)) => {
+                if self.errors == 0 {
+                    eprintln!("        the first error: {text}");
+                }
+                self.errors += 1;
+            }
+            _ => self.wrong += 1,
+        }
+    }
+
+    pub fn has_waited(&mut self, time: Duration) {
+        self.longest = self.longest.max(time);
+    }
+
+    fn is_current(&self, key: usize, read: &[u8]) -> bool {
+        let digits = read.get(..VERSION_DIGITS).and_then(|it| std::str::from_utf8(it).ok());
+        let version = digits.and_then(|it| u64::from_str_radix(it, 16).ok());
+        version.is_some_and(|it| it >= self.acknowledged[key] && read == value(key, it))
+    }
+
+    pub fn print(&self) {
+        let Ledger { measured: (answers, took), errors, misses, wrong, longest, .. } = self;
+        let (seconds, longest) = (took.as_secs_f64(), longest.as_secs_f64());
+        print!(r#"{{"answers": {answers}, "seconds": {seconds}, "longest": {longest}, "#);
+        println!(r#""errors": {errors}, "misses": {misses}, "wrong": {wrong}}}"#);
+    }
+}
+
+/// The version, and then characters that depend on it and on the key, and that hardly compress.
+fn value(key: usize, version: u64) -> Vec<u8> {
+    let mut value = Vec::with_capacity(VALUE_BYTES + 8);
+    value.extend(format!("{version:0VERSION_DIGITS$x}").bytes());
+    let mut random = mix(key as u64) ^ version;
+    while value.len() < VALUE_BYTES {
+        random = mix(random);
+        value.extend(random.to_le_bytes().map(|byte| b'0' + byte % 64));
+    }
+    value.truncate(VALUE_BYTES);
+    value
+}
+
+/// SplitMix64. No two numbers have the same result.
+fn mix(number: u64) -> u64 {
+    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let number = (number ^ number >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    number ^ number >> 31
+}

@@ -1,0 +1,212 @@
+//! Sends writes and reads of random keys, and verifies every answer. `bench/store/run` builds it; it
+//! uses the standard library only.
+//!
+//! `load MODE CLIENTS KEYS SECONDS ADDRESS,... [OPTION]` prints one line of JSON with its counts.
+//!
+//! | mode | work | option |
+//! |---|---|---|
+//! | `fill` | writes every key, in pipelines; fails after the seconds | the first key |
+//! | `write` | writes, and then reads the written keys back | `waitaof` |
+//! | `read` | reads | a command to send first, such as `QUORUM R 1` |
+//! | `persist` | writes and reads, and repeats each request until it succeeds | |
+//! | `etcd` | as `write`, over gRPC | |
+
+#[path = "../consensus/grpc.rs"]
+mod grpc;
+mod ledger;
+mod pump;
+mod resp;
+
+use std::io::{self, BufReader};
+use std::net::TcpStream;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+use std::{process, thread};
+
+use ledger::{Ledger, Request};
+use resp::{Connection, Reply};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+const PIPELINE: usize = 64;
+const RETRY: Duration = Duration::from_millis(5);
+
+/// What the client of etcd implements.
+trait Store {
+    fn put(&mut self, key: &str, value: &str) -> io::Result<()>;
+    fn get(&mut self, key: &str) -> io::Result<Vec<u8>>;
+}
+
+struct Load<'a> {
+    clients: usize,
+    keys: usize,
+    time: Duration,
+    addresses: Vec<&'a str>,
+    option: &'a str,
+}
+
+fn main() {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [mode, clients, keys, seconds, addresses, option @ ..] = &args[..] else {
+        fail("wrong arguments; the top of bench/store/load.rs lists them")
+    };
+    let load = Load {
+        clients: clients.parse().expect("a number of clients"),
+        keys: keys.parse().expect("a number of keys"),
+        time: Duration::from_secs(seconds.parse().expect("a number of seconds")),
+        addresses: addresses.split(',').collect(),
+        option: option.first().map_or("", String::as_str),
+    };
+    let ledger = Ledger::new(load.clients, load.keys);
+    let done = match mode.as_str() {
+        "fill" => load.fill(ledger),
+        "write" => load.write(ledger),
+        "read" => load.read(ledger),
+        "persist" => load.persist(ledger),
+        "etcd" => load.etcd(ledger),
+        _ => fail("unknown mode; the top of bench/store/load.rs lists them"),
+    };
+    done.unwrap_or_else(|error| fail(&format!("{addresses}: {error}"))).print();
+}
+
+impl Load<'_> {
+    fn address(&self, client: usize) -> &str {
+        self.addresses[client % self.addresses.len()]
+    }
+
+    fn connect(&self) -> io::Result<Vec<Connection>> {
+        (0..self.clients).map(|client| Connection::open(self.address(client))).collect()
+    }
+
+    /// A key that was refused is written again in the next pass.
+    fn fill(&self, mut ledger: Ledger) -> io::Result<Ledger> {
+        let (mut connections, first) = (self.connect()?, self.option.parse().unwrap_or(0));
+        let mut shown = Instant::now();
+        while (first..self.keys).any(|key| !ledger.has(key)) {
+            let mut keys = first..self.keys;
+            pump::run(&mut connections, PIPELINE, &mut ledger, |ledger, _| {
+                let key = keys.find(|&key| !ledger.has(key))?;
+                if key % 1024 == 0 && shown.elapsed().as_secs() >= 5 {
+                    eprintln!("        {key} of {} keys", self.keys);
+                    shown = Instant::now();
+                }
+                if key % 1024 == 0 && ledger.elapsed() > self.time {
+                    fail(&format!("only {key} of {} keys within {:?}", self.keys, self.time));
+                }
+                Some(ledger.set(key))
+            })?;
+            if ledger.elapsed() > self.time {
+                return Err(io::Error::other("some keys are still refused"));
+            }
+        }
+        ledger.stop();
+        Ok(ledger)
+    }
+
+    fn write(&self, mut ledger: Ledger) -> io::Result<Ledger> {
+        let mut connections = self.connect()?;
+        connections.iter_mut().for_each(|it| it.waits_for_disks = self.option == "waitaof");
+        ledger.start();
+        pump::run(&mut connections, 1, &mut ledger, |ledger, client| {
+            let key = ledger.random_key(client);
+            (ledger.elapsed() < self.time).then(|| ledger.set(key))
+        })?;
+        ledger.stop();
+        let mut keys = 0..self.keys;
+        pump::run(&mut connections, PIPELINE / 4, &mut ledger, |ledger, _| {
+            keys.find(|&key| ledger.has(key)).map(Request::Get)
+        })?;
+        Ok(ledger)
+    }
+
+    fn read(&self, mut ledger: Ledger) -> io::Result<Ledger> {
+        let mut connections = self.connect()?;
+        if !self.option.is_empty() {
+            connections.iter_mut().try_for_each(|it| it.configure(self.option))?;
+        }
+        ledger.start();
+        pump::run(&mut connections, 1, &mut ledger, |ledger, client| {
+            (ledger.elapsed() < self.time).then(|| Request::Get(ledger.random_key(client)))
+        })?;
+        ledger.stop();
+        Ok(ledger)
+    }
+
+    fn persist(&self, ledger: Ledger) -> io::Result<Ledger> {
+        let ledger = Mutex::new(ledger);
+        let locked = || ledger.lock().expect("no panic");
+        self.in_threads(|client| {
+            let mut router = resp::Router::new(self.address(client));
+            for turn in (0..).take_while(|_| locked().elapsed() < self.time) {
+                let key = locked().random_key(client);
+                let is_read = turn % 2 == 0 && locked().has(key);
+                let request = if is_read { Request::Get(key) } else { locked().set(key) };
+                let began = Instant::now();
+                let mut reply = router.call(request);
+                if let Reply::Error(text) = &reply {
+                    locked().record(request, &Reply::Error(text.clone()));
+                }
+                while let Reply::Error(text) = reply {
+                    if began.elapsed() > PATIENCE {
+                        return Err(io::Error::other(format!("after {PATIENCE:?}: {text}")));
+                    }
+                    thread::sleep(RETRY);
+                    reply = router.call(request);
+                }
+                let took = began.elapsed();
+                locked().record(request, &reply);
+                locked().has_waited(took);
+            }
+            Ok(())
+        })?;
+        locked().stop();
+        Ok(ledger.into_inner().expect("no panic"))
+    }
+
+    fn etcd(&self, ledger: Ledger) -> io::Result<Ledger> {
+        let ledger = Mutex::new(ledger);
+        let locked = || ledger.lock().expect("no panic");
+        let open = |client| grpc::Connection::open(BufReader::new(socket(self.address(client))?));
+        self.in_threads(|client| {
+            let mut etcd = open(client)?;
+            while locked().elapsed() < self.time {
+                let key = locked().random_key(client);
+                let request = locked().set(key);
+                etcd.put(&request.key(), &request.value().expect("a write"))?;
+                locked().record(request, &Reply::Done);
+            }
+            Ok(())
+        })?;
+        locked().stop();
+        self.in_threads(|client| {
+            let mut etcd = open(client)?;
+            for key in (client..self.keys).step_by(self.clients).filter(|&key| locked().has(key)) {
+                let value = etcd.get(&Request::Get(key).key())?;
+                locked().record(Request::Get(key), &Reply::Value(value));
+            }
+            Ok(())
+        })?;
+        Ok(ledger.into_inner().expect("no panic"))
+    }
+
+    fn in_threads(&self, work: impl Fn(usize) -> io::Result<()> + Sync) -> io::Result<()> {
+        thread::scope(|scope| {
+            let work = &work;
+            let spawn = |client| scope.spawn(move || work(client));
+            let threads: Vec<_> = (0..self.clients).map(spawn).collect();
+            threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+        })
+    }
+}
+
+fn socket(address: &str) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    Ok(stream)
+}
+
+fn fail(text: &str) -> ! {
+    eprintln!("FAILED: {text}");
+    process::exit(1)
+}

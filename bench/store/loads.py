@@ -1,0 +1,80 @@
+"""Runs load.rs, and reads what the servers have used."""
+
+import json
+import re
+import subprocess
+import threading
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from statistics import mean
+from typing import NamedTuple
+
+from support import CHECKOUT
+from trials import cpu_seconds
+from voters import Server
+
+CLIENTS = 50
+LOAD = str(CHECKOUT / "target/bench-store")
+GRACE_SECONDS = 60  # for the last replies, and for reading back
+
+
+class Load(NamedTuple):
+    mode: str
+    addresses: list[str]
+    servers: Sequence[Server]
+    option: str = ""
+
+
+class Result(NamedTuple):
+    answers: int
+    seconds: float
+    longest: float
+    errors: int
+    misses: int
+    wrong: int
+    # Seconds of CPU time in the measured phase.
+    servers_cpu: float
+    client_cpu: float
+
+    @property
+    def rate(self) -> float:
+        return self.answers / self.seconds
+
+    @property
+    def faults(self) -> int:
+        return self.errors + self.misses + self.wrong
+
+
+def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | None = None) -> Result:
+    clients = 12 if load.mode == "fill" else CLIENTS
+    command = [LOAD, load.mode, *map(str, (clients, keys, seconds)), ",".join(load.addresses)]
+    before = sum(cpu_seconds(server.pid) for server in load.servers)
+    with subprocess.Popen([*command, load.option], stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        limit = threading.Timer(seconds + GRACE_SECONDS, process.kill)
+        limit.start()
+        try:
+            if meanwhile:
+                meanwhile()
+            process.stdout.readline()
+            servers = sum(cpu_seconds(server.pid) for server in load.servers) - before
+            client = cpu_seconds(process.pid)
+            counts = process.stdout.read()
+        except BaseException:
+            process.kill()
+            raise
+        finally:
+            limit.cancel()
+    if process.returncode:
+        raise SystemExit(f"FAILED: {' '.join(command)} has ended with {process.returncode}")
+    result = Result(**json.loads(counts), servers_cpu=servers, client_cpu=client)
+    if not result.answers:
+        raise SystemExit(f"FAILED: no request has succeeded: {result}")
+    return result
+
+
+def pss_megabytes(servers: Sequence[Server]) -> float:
+    """The mean of the servers."""
+    texts = (Path(f"/proc/{server.pid}/smaps_rollup").read_text() for server in servers)
+    sizes = (re.findall(r"^Pss: +(\d+) kB", text, re.MULTILINE)[0] for text in texts)
+    return mean(map(int, sizes)) * 1024 / 1e6
