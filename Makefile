@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -137,6 +137,9 @@ bench-discovery: build      ## lookups beside a real Consul, registrations and p
 bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd; QUICK=1 only tries it
 	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus.md)
 
+bench-store: $(if $(TIDINGS_BIN),,build) ## the store beside Valkey and etcd; ONLY="rates kill memory" for parts, QUICK=1 only tries it
+	./bench/store/run $(if $(QUICK),--quick,--page docs/results/store.md) $(ONLY)
+
 bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to its Node's condition (needs root, nft); QUICK=1 only tries it
 	./bench/kubernetes/run $(if $(QUICK),--quick,--page docs/results/kubernetes.md)
 
@@ -154,6 +157,10 @@ predict: build              ## how long a key takes to reach 50 real agents, com
 
 soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
+	$(MAKE) soak-store
+
+soak-store: $(if $(TIDINGS_BIN),,build) ## ten minutes of faults for five agents with a store (needs root); SECONDS=60 for less
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/store-faults $(if $(SECONDS),--seconds $(SECONDS))
 
 results: build              ## regenerates docs/results for all papers and questions
 	./target/release/tidings sim results --out docs/results

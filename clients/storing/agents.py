@@ -1,0 +1,114 @@
+"""Agents with a store, each on its own host, and what can happen to them."""
+
+import shutil
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from locking.hosts import Host, add_switches, require, wait
+from support import TIDINGS, Process, call
+
+from .workload import PORT
+
+FAULTS = ["SIGKILL", "SIGSTOP", "partition"]
+
+
+class Agents:
+    """The first three are voters. The sixth host has no agent until it joins."""
+
+    def __init__(self) -> None:
+        add_switches()
+        self.hosts = [Host(f"n{number}", f"10.0.0.{number}") for number in range(1, 7)]
+        self.running: dict[Host, Process] = {}
+        self.epoch = 0  # of the last ring without a move
+        self.keyring = Path("keyring").resolve()
+        call([TIDINGS, "keygen", self.keyring], capture_output=True)
+        for host in self.hosts[:5]:
+            self.start(host)
+        init = f"{TIDINGS} consensus init n1 n2 n3"
+        wait("the log exists", lambda: self.hosts[0].attempt(init)[0], pause=1)
+        self.wait_for_plan(5)
+        self.commit()
+        wait("all members are ready", lambda: self.is_ready(self.status()))
+
+    def start(self, host: Host) -> None:
+        command = [str(TIDINGS), "agent", f"--name={host.name}", f"--bind={host.address}:7946"]
+        command += ["--store", f"--redis=127.0.0.1:{PORT}", "--dns=off"]
+        command += ["--data-dir=/var/lib/tidings", f"--keyring={self.keyring}"]
+        command += [f"--join={it.address}:7946" for it in self.hosts[:3] if it is not host]
+        self.running[host] = host.start("agent", command + ["--voter"] * (host in self.hosts[:3]))
+
+    def kill(self, host: Host) -> None:
+        self.require_running()
+        self.running.pop(host).stop(signal.SIGKILL)
+
+    def require_running(self) -> None:
+        for host, agent in self.running.items():
+            require(agent.process.poll() is None, f"{host} has ended: {agent.last_line()}")
+
+    def wipe(self, host: Host) -> None:
+        self.kill(host)
+        shutil.rmtree(host.directory / "var/lib/tidings")
+        self.start(host)
+
+    @contextmanager
+    def suffering(self, fault: str, hosts: list[Host]) -> Iterator[None]:
+        for host in hosts:
+            if fault == "SIGKILL":
+                self.kill(host)
+            elif fault == "SIGSTOP":
+                self.running[host].process.send_signal(signal.SIGSTOP)
+            else:
+                host.plug_into("island")
+        yield
+        for host in hosts:
+            if fault == "SIGKILL":
+                self.start(host)
+            elif fault == "SIGSTOP":
+                self.running[host].process.send_signal(signal.SIGCONT)
+            else:
+                host.plug_into("mainland")
+
+    def status(self) -> Any:
+        """What `tidings ring status --json` prints, or nothing while there is no answer."""
+        self.require_running()
+        return self.hosts[0].ask_agent("/v1/tidings/ring") or {}
+
+    def is_ready(self, status: Any) -> bool:
+        members = status.get("members", [])
+        is_whole = sorted(it["name"] for it in members) == sorted(it.name for it in self.running)
+        is_still = is_whole and not status.get("step")
+        return is_still and all(it.get("report") and it["report"]["is_ready"] for it in members)
+
+    def wait_for_move(self) -> None:
+        def has_ended() -> bool:
+            status = self.status()
+            self.epoch = status.get("epoch", 0)
+            return bool(status) and not status.get("step")
+
+        wait("the move ends", has_ended)
+
+    def wait_for_plan(self, members: int) -> None:
+        def is_complete() -> bool:
+            self.require_running()
+            plan = self.hosts[0].ask_agent("/v1/tidings/ring/plan") or {}
+            return len(plan.get("members", [])) == members
+
+        wait(f"a plan has {members} members", is_complete)
+
+    def commit(self, *flags: str) -> None:
+        """Returns once the change has begun. The command is repeated if it ends without one."""
+        attempts: list[Process] = []
+
+        def has_begun() -> bool:
+            if self.status().get("epoch", 0) > self.epoch:
+                return True
+            if not attempts or attempts[-1].process.poll() is not None:
+                command = [str(TIDINGS), "ring", "commit", *flags]
+                attempts.append(self.hosts[0].start("commit", command))
+            return False
+
+        wait("the ring changes", has_begun, pause=0.5)
+        attempts[-1].stop()  # it would show the progress until the end
