@@ -92,7 +92,7 @@ class Tidings(Store):
         def is_settled(node: Node) -> bool:
             members = (node.ask("GET", "/v1/tidings/ring") or {}).get("members", [])
             reports = [member.get("report") for member in members]
-            return all(it and it["is_ready"] and not it["hints"] for it in reports or [None])
+            return all(it and it["ready"] and not it["hints"] for it in reports or [None])
 
         for node in self.nodes:
             wait(f"{node.title} sees all members ready", lambda one=node: is_settled(one))

@@ -80,7 +80,7 @@ class Agents:
         members = status.get("members", [])
         is_whole = sorted(it["name"] for it in members) == sorted(it.name for it in self.running)
         is_still = is_whole and not status.get("step")
-        return is_still and all(it.get("report") and it["report"]["is_ready"] for it in members)
+        return is_still and all(it.get("report") and it["report"]["ready"] for it in members)
 
     def wait_for_move(self) -> None:
         def has_ended() -> bool:
