@@ -61,6 +61,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 	./clients/failover
 	./clients/page
 	./clients/monitoring
+	./clients/redis
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./clients/kubernetes
 	$(TEST) --lib -- --ignored commits_resume_after_a_full_disk # mounts a tmpfs

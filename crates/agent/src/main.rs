@@ -18,6 +18,8 @@ mod log;
 mod name_service;
 mod os;
 mod outbound;
+#[cfg(feature = "store")]
+mod redis;
 mod text;
 
 use std::process::ExitCode;

@@ -8,7 +8,7 @@ const ROWS: [&[&str]; 14] = [
     &["main"],
     &["cli"],
     &["daemon"],
-    &["dns"],
+    &["dns", "redis"],
     &["http"],
     &["http::consul", "http::native", "http::ui"],
     &["http::kv"],

@@ -242,6 +242,13 @@ impl Node {
         self.command(Command::SetTags { set, unset }).await.map(|_| ())
     }
 
+    /// Sets a tag whose name has a leading dot, for the agent. Only `View::tag` shows it.
+    #[doc(hidden)]
+    pub async fn set_reserved_tag(&self, name: &str, value: String) -> Result<(), Error> {
+        let set = vec![(name.to_owned(), value)];
+        self.command(Command::SetTags { set, unset: Vec::new() }).await.map(|_| ())
+    }
+
     /// During a partition, whether this side may own things that must have only one owner,
     /// according to the setting `split_policy`. [`Node::watch`] reports each change.
     pub async fn owning(&self) -> Result<Ownership, Stopped> {

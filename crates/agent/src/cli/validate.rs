@@ -76,7 +76,7 @@ impl Report {
         self.errors.extend(failures.iter().map(ToString::to_string));
         self.warnings.extend(loaded.doubts());
         self.notes.push(format!("{}: settings of an agent", file.display()));
-        let refused = [Guard::new(&loaded, loaded.settings.http).err(), keyring_fault(&loaded)];
+        let refused = [Guard::new(&loaded, &loaded.settings).err(), keyring_fault(&loaded)];
         self.errors.extend(refused.iter().flatten().map(ToString::to_string));
         let Some(path) = &loaded.settings.services else { return };
         let files = self.list(path);

@@ -20,12 +20,15 @@ pub(crate) struct Agent {
     /// Address for HTTP [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) http: Option<String>,
-    /// File of tokens for HTTP, with lines `read TOKEN` and `write TOKEN`; required beyond loopback.
+    /// File of tokens for HTTP and Redis, with lines `read TOKEN` and `write TOKEN`; required beyond loopback.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_tokens: Option<String>,
     /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) dns: Option<String>,
+    /// Address at which the store speaks the protocol of Redis [default: off].
+    #[arg(long, value_name = "IP:PORT")]
+    pub(crate) redis: Option<String>,
     /// A node to join through, retried forever; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,

@@ -8,6 +8,7 @@ pub(crate) mod handlers;
 mod sources;
 pub(crate) mod strong;
 mod table;
+pub(crate) mod tokens;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +41,7 @@ pub(crate) struct Settings {
     /// Without a port, that of `bind` applies.
     pub(crate) advertise: Option<(IpAddr, Option<u16>)>,
     pub(crate) http: SocketAddr,
-    /// Tokens for HTTP. Without them, only programs on this host may use it.
+    /// Tokens for HTTP and Redis. Without them, only programs on this host may use either.
     pub(crate) http_tokens: Option<PathBuf>,
     /// Names under which clients reach HTTP.
     pub(crate) http_hosts: Vec<String>,
@@ -51,6 +52,8 @@ pub(crate) struct Settings {
     /// Networks that may ask DNS besides this host.
     pub(crate) dns_clients: Vec<IpNet>,
     pub(crate) dns_answers: DnsAnswers,
+    /// The address at which the store speaks the protocol of Redis.
+    pub(crate) redis: Option<SocketAddr>,
     pub(crate) join: Vec<String>,
     pub(crate) profile: String,
     pub(crate) data_dir: Option<PathBuf>,
@@ -248,6 +251,7 @@ impl Loaded {
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
+        self.settings.redis = old.settings.redis;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
         self.settings.gossip.cluster = old.settings.gossip.cluster;
@@ -267,6 +271,7 @@ impl Settings {
             dns: Some(SocketAddr::from(([127, 0, 0, 1], DNS_PORT_DEFAULT))),
             dns_clients: Vec::new(),
             dns_answers: DnsAnswers::default(),
+            redis: None,
             join: Vec::new(),
             profile: "lan".to_owned(),
             data_dir: None,

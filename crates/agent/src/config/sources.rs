@@ -22,6 +22,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("http", &flags.http),
         ("http_tokens", &flags.http_tokens),
         ("dns", &flags.dns),
+        ("redis", &flags.redis),
         ("profile", &flags.profile),
         ("data_dir", &flags.data_dir),
         ("cluster", &flags.cluster),

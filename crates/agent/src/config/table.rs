@@ -109,6 +109,9 @@ fn own_settings() -> Vec<Setting> {
         setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
             s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
         }),
+        setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| {
+            s.redis.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
+        }),
         setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
         setting("join", Some("--join"), JOIN_EXPECTED, read_join, |s| s.join.join(",")),
         setting(
@@ -156,6 +159,10 @@ const ADVERTISE_EXPECTED: &str =
 const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
+const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
+    true => "IP:PORT such as 127.0.0.1:6379, or off",
+    false => "off, or a build with the store: run `make build`, then use target/release/tidings",
+};
 const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits and dashes";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
@@ -190,6 +197,12 @@ fn read_http_hosts(settings: &mut Settings, text: &str) -> Option<()> {
     let is_name =
         |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
     settings.http_hosts = names.map(|n| is_name(n).then(|| n.to_owned())).collect::<Option<_>>()?;
+    Some(())
+}
+
+fn read_redis(settings: &mut Settings, text: &str) -> Option<()> {
+    let addr = listens(text).filter(|_| cfg!(feature = "store"));
+    settings.redis = if text == "off" { None } else { Some(addr?) };
     Some(())
 }
 

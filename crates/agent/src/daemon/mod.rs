@@ -96,7 +96,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let wanted = loaded.settings.http;
-    let guard = Guard::new(&loaded, wanted)?;
+    let guard = Guard::new(&loaded, &loaded.settings)?;
     let services = service_files(&loaded.settings, checks::read_files)?;
     let data_dir = loaded.settings.data_dir.clone();
     let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
@@ -106,6 +106,8 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let http = listener.local_addr().unwrap_or(wanted);
     #[cfg(feature = "dns")]
     let dns = Dns::bind(&loaded)?;
+    #[cfg(feature = "store")]
+    let redis = loaded.settings.redis.map(listen_for_redis).transpose()?;
     let node = tokio::select! {
         node = start(&loaded.settings) => node?,
         () = signals.end() => return Ok(()),
@@ -129,6 +131,11 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     if let Some(dns) = dns {
         tracing::info!(dns = %dns.addr(), "answering DNS queries");
         dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
+    }
+    #[cfg(feature = "store")]
+    if let Some(listener) = redis {
+        let started = crate::redis::start(listener, node.clone(), app.tokens.subscribe()).await;
+        started.map_err(|error| Failure::Failed(format!("redis: {error}")))?;
     }
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
@@ -308,7 +315,7 @@ async fn reload_settings(
     handlers: &mut Handlers,
     log: &Log,
 ) -> Result<Reloaded, Failure> {
-    let guard = Guard::new(&newer, running.settings.http)?;
+    let guard = Guard::new(&newer, &running.settings)?;
     let services =
         service_files(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
     handlers.prepare(&newer.settings.handlers)?;
@@ -373,6 +380,13 @@ fn note_reload(result: &Result<Reloaded, Failure>) {
         }
         Err(Failure::PipeClosed) => {}
     }
+}
+
+#[cfg(feature = "store")]
+fn listen_for_redis(addr: std::net::SocketAddr) -> Result<tokio::net::TcpListener, Failure> {
+    http::listen(addr).map_err(|error| {
+        Failure::Failed(format!("redis {addr}: {}", bind_reason(&error, "Redis", "--redis")))
+    })
 }
 
 /// `other` is the program that has the same default port, and `flag` sets another one.

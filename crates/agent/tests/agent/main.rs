@@ -51,6 +51,7 @@ mod overview;
 mod plan;
 mod queries;
 mod receipts;
+mod redis;
 mod registration;
 mod releases;
 #[cfg(target_os = "linux")]

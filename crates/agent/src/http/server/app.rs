@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use tidings::Node;
 use tidings::services::Catalog;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::answers::Answers;
 use super::guard::Guard;
@@ -19,6 +19,7 @@ use super::{feed, keys, listing};
 use crate::api::writers::Writers;
 use crate::checks::Registrar;
 use crate::config::Settings;
+use crate::config::tokens::Tokens;
 use crate::journal::Journal;
 use crate::os;
 
@@ -30,6 +31,8 @@ pub(crate) struct App {
     pub(crate) answers: Answers,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) guard: Mutex<Guard>,
+    /// Those of the guard, for the open connections of the Redis port.
+    pub(crate) tokens: watch::Sender<Option<Tokens>>,
     pub(crate) journal: Journal,
     pub(crate) samples: Samples,
     /// Signalled when a leave over HTTP is done.
@@ -83,6 +86,7 @@ impl App {
             registrar,
             node,
             about,
+            tokens: watch::Sender::new(guard.tokens()),
             guard: Mutex::new(guard),
             journal,
             samples: Samples::default(),
@@ -127,6 +131,7 @@ impl App {
     pub(crate) fn replace_guard(&self, guard: Guard) -> bool {
         let mut current = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
         let differ = !guard.has_tokens_of(&current);
+        self.tokens.send_replace(guard.tokens());
         *current = guard;
         differ
     }

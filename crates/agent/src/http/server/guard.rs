@@ -4,11 +4,7 @@
 //! pages whose own name points to this address (DNS rebinding). The checks of `Sec-Fetch-Site` and `Origin`
 //! stop all others. Other hosts, and other users of this host, need tokens.
 
-use std::fmt;
-use std::fs::File;
-use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::net::IpAddr;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -22,7 +18,8 @@ use tokio::time::Instant;
 use super::body::body_until;
 use super::query::Query;
 use super::{ApiError, App};
-use crate::config::{Loaded, existing_path};
+use crate::config::tokens::{Access, Tokens};
+use crate::config::{Loaded, Settings};
 use crate::failure::Failure;
 
 /// Orchestrators probe two of these without a token. The dashboard's files contain no data.
@@ -34,8 +31,6 @@ pub(crate) const TRANSACTIONS: &str = "/v1/txn";
 /// The body of a refused request is read if it is this short and arrives in time.
 const REFUSED_BYTES_MAX: u64 = 64 * 1024;
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
-const TOKEN_BYTES_MIN: usize = 12;
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The rules of a running agent. A reload replaces them.
 #[derive(Debug)]
@@ -47,21 +42,14 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// `http` is the address that the agent listens on.
-    pub(crate) fn new(loaded: &Loaded, http: SocketAddr) -> Result<Guard, Failure> {
-        let settings = &loaded.settings;
-        let tokens = match &settings.http_tokens {
-            None if !http.ip().to_canonical().is_loopback() => {
-                let expected = "--http-tokens FILE as well, because other hosts can reach this \
-                    address, or a loopback address";
-                return Err(loaded.refuse("http", &http.to_string(), expected));
-            }
-            None => None,
-            Some(path) => Some(Tokens::read(path).map_err(|expected| {
-                loaded.refuse("http_tokens", &existing_path(path), &expected)
-            })?),
-        };
-        Ok(Guard { hosts: settings.http_hosts.clone(), tokens })
+    /// `running` has the addresses that the agent listens on.
+    pub(crate) fn new(loaded: &Loaded, running: &Settings) -> Result<Guard, Failure> {
+        let tokens = Tokens::load(loaded, running)?;
+        Ok(Guard { hosts: loaded.settings.http_hosts.clone(), tokens })
+    }
+
+    pub(crate) fn tokens(&self) -> Option<Tokens> {
+        self.tokens.clone()
     }
 
     /// Whether the same tokens open both.
@@ -208,93 +196,6 @@ fn presented(request: &Parts) -> Vec<Vec<u8>> {
     let query = Query::parse(request.uri.query().unwrap_or(""));
     let in_query = query.bytes("token").map(<[u8]>::to_vec);
     bearer.chain(consul).chain(in_query).filter(|token| !token.is_empty()).collect()
-}
-
-/// What a token allows. To write includes to read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Access {
-    Read,
-    Write,
-}
-
-impl fmt::Display for Access {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Access::Read => "read",
-            Access::Write => "write",
-        })
-    }
-}
-
-/// Hashes of tokens: they compare in constant time, and the tokens themselves are not kept.
-#[derive(PartialEq)]
-struct Tokens(Vec<(blake3::Hash, Access)>);
-
-impl fmt::Debug for Tokens {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} tokens", self.0.len())
-    }
-}
-
-impl Tokens {
-    /// An error says what was expected, and never what is in the file.
-    fn read(path: &Path) -> Result<Tokens, String> {
-        let unreadable = |error| format!("a readable file of tokens ({error})");
-        // Opening a named pipe would wait for a writer.
-        if !std::fs::metadata(path).map_err(unreadable)?.is_file() {
-            return Err("a regular file of tokens".to_owned());
-        }
-        let file = File::open(path).map_err(unreadable)?;
-        let mode = file.metadata().map_err(unreadable)?.permissions().mode() & 0o777;
-        if mode & 0o007 != 0 {
-            return Err(format!(
-                "a file that others cannot read: mode 0600 or 0640, in Kubernetes defaultMode 0400, \
-                 and not 0{mode:03o}"
-            ));
-        }
-        Tokens::parse(&crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)?)
-    }
-
-    fn parse(text: &str) -> Result<Tokens, String> {
-        let mut tokens: Vec<(blake3::Hash, Access)> = Vec::new();
-        for (line, text) in (1..).zip(text.lines()) {
-            let mut words = text.split_whitespace();
-            let access = match words.next() {
-                None => continue,
-                Some(comment) if comment.starts_with('#') => continue,
-                Some(word) if word.eq_ignore_ascii_case("read") => Some(Access::Read),
-                Some(word) if word.eq_ignore_ascii_case("write") => Some(Access::Write),
-                Some(_) => None,
-            };
-            let token = words.next().filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));
-            match (access, token, words.next()) {
-                (Some(access), Some(token), None) => {
-                    if token.len() < TOKEN_BYTES_MIN {
-                        return Err(format!(
-                            "a random token of at least {TOKEN_BYTES_MIN} characters in line {line}"
-                        ));
-                    }
-                    let hash = blake3::hash(token.as_bytes());
-                    if tokens.iter().any(|(known, _)| *known == hash) {
-                        return Err(format!("a unique token in line {line}"));
-                    }
-                    tokens.push((hash, access));
-                }
-                _ => return Err(format!("\"read TOKEN\" or \"write TOKEN\" in line {line}")),
-            }
-        }
-        if tokens.is_empty() {
-            return Err("at least one line \"read TOKEN\" or \"write TOKEN\"".to_owned());
-        }
-        Ok(Tokens(tokens))
-    }
-
-    /// The most that any of these tokens allows.
-    fn grant(&self, presented: &[Vec<u8>]) -> Option<Access> {
-        let hashes: Vec<blake3::Hash> = presented.iter().map(|token| blake3::hash(token)).collect();
-        let known = self.0.iter().filter(|(token, _)| hashes.contains(token));
-        known.map(|(_, access)| *access).max()
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,94 @@
+//! The patterns of `SCAN MATCH`: `*`, `?`, `[a-c]`, `[^a]` and `\`, on bytes.
+
+/// Takes at most the product of both lengths in steps.
+pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+    // Where to go on if the last star has to take one byte more.
+    let mut retry: Option<(&[u8], &[u8])> = None;
+    loop {
+        if let [b'*', rest @ ..] = pattern {
+            (pattern, retry) = (rest, Some((rest, text)));
+            continue;
+        }
+        let [byte, after @ ..] = text else { return pattern.is_empty() };
+        match (step(pattern, *byte), retry) {
+            (Some(rest), _) => (pattern, text) = (rest, after),
+            (None, Some((rest, [_, later @ ..]))) => {
+                (pattern, text, retry) = (rest, later, Some((rest, later)));
+            }
+            (None, _) => return false,
+        }
+    }
+}
+
+/// The rest of the pattern, if its first element takes this byte.
+fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+    let (takes, rest) = match pattern {
+        [] => return None,
+        [b'?', rest @ ..] => (true, rest),
+        [b'[', b'^', class @ ..] => {
+            let (has, rest) = class_has(class, byte);
+            (!has, rest)
+        }
+        [b'[', class @ ..] => class_has(class, byte),
+        [b'\\', plain, rest @ ..] | [plain, rest @ ..] => (*plain == byte, rest),
+    };
+    takes.then_some(rest)
+}
+
+/// Also returns what follows the class. The end of the pattern closes it, as in Redis.
+fn class_has(mut class: &[u8], byte: u8) -> (bool, &[u8]) {
+    let mut has = false;
+    loop {
+        let (from, to, rest) = match class {
+            [] => return (has, class),
+            [b']', rest @ ..] => return (has, rest),
+            [b'\\', plain, rest @ ..] => (plain, plain, rest),
+            [from, b'-', to, rest @ ..] => (from, to, rest),
+            [plain, rest @ ..] => (plain, plain, rest),
+        };
+        has |= (from.min(to)..=from.max(to)).contains(&&byte);
+        class = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Tries every length for every star.
+    fn slowly(pattern: &[u8], text: &[u8]) -> bool {
+        match (pattern, text) {
+            ([b'*', rest @ ..], _) => (0..=text.len()).any(|taken| slowly(rest, &text[taken..])),
+            (_, []) => pattern.is_empty(),
+            (_, [byte, after @ ..]) => step(pattern, *byte).is_some_and(|it| slowly(it, after)),
+        }
+    }
+
+    #[test]
+    fn each_element_means_what_it_does_in_redis() {
+        for (pattern, yes, no) in [
+            ("s:*", "s:", "s"),
+            ("?b", "ab", "b"),
+            ("[c-a]x", "bx", "dx"),
+            ("[^ab]", "c", "a"),
+            (r"\*[\]]", "*]", "a]"),
+            ("[ab", "b", "["),
+        ] {
+            let takes = |text: &str| matches(pattern.as_bytes(), text.as_bytes());
+            assert!(takes(yes) && !takes(no), "{pattern}");
+        }
+        assert!(!matches(&b"*a".repeat(500), &[&[b'a'; 1000][..], b"b"].concat()));
+    }
+
+    #[test]
+    fn going_back_only_to_the_last_star_loses_no_match() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut draw = |from: &[u8]| -> Vec<u8> {
+            (0..rng.usize(..7)).map(|_| *rng.choice(from).unwrap()).collect()
+        };
+        for _ in 0..20_000 {
+            let (pattern, text) = (draw(b"aab***?[]^-\\"), draw(b"aab*"));
+            assert_eq!(matches(&pattern, &text), slowly(&pattern, &text), "{pattern:?} {text:?}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Serves the partitioned store in the protocol of Redis, as `docs/reference/redis.md` describes.
+//!
+//! `connection` reads `requests` and writes `replies`. `pipeline` finds each command in `table`,
+//! and keeps its operations in a `window`. All of it runs on the thread of the store, so a request
+//! passes between no threads.
+
+mod arguments;
+mod budget;
+mod cluster;
+mod connection;
+mod errors;
+mod glob;
+mod inline;
+mod keys;
+mod pipeline;
+mod refusals;
+mod replies;
+mod requests;
+mod scan;
+mod session;
+mod several;
+mod shape;
+mod table;
+mod window;
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tidings::Node;
+use tidings::store::Store;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use self::budget::Budget;
+use self::session::Session;
+use crate::config::tokens::Tokens;
+use crate::connections::Connections;
+use crate::os;
+
+/// Connections at once, if the limit of open files allows it. One more closes the connection that
+/// is idle for longest.
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// What all connections share.
+struct Server {
+    node: Node,
+    store: Store,
+    /// `None`: the port is on loopback, and needs no token.
+    tokens: watch::Receiver<Option<Tokens>>,
+    budget: Budget,
+    started: Instant,
+}
+
+/// Serves the port until the node stops.
+pub(crate) async fn start(
+    listener: TcpListener,
+    node: Node,
+    tokens: watch::Receiver<Option<Tokens>>,
+) -> Result<(), Box<dyn Error>> {
+    let addr = listener.local_addr()?;
+    node.set_reserved_tag(cluster::TAG, addr.to_string()).await?;
+    let store = node.store();
+    let runtime = store.runtime();
+    let listener = {
+        let _inside = runtime.enter();
+        TcpListener::from_std(listener.into_std()?)?
+    };
+    let server = Server { node, store, tokens, budget: Budget::default(), started: Instant::now() };
+    // HTTP may take three quarters of the files, and the store needs some too.
+    let limit = (os::raise_file_limit() / 8).clamp(1, CONNECTIONS_MAX);
+    runtime.spawn(accept(listener, Arc::new(server), limit));
+    tracing::info!(redis = %addr, "answering the Redis protocol");
+    Ok(())
+}
+
+async fn accept(listener: TcpListener, server: Arc<Server>, limit: usize) {
+    let mut connections = Connections::new("redis", limit);
+    for id in 1.. {
+        let (stream, _) = connections.accept(&listener).await;
+        // These fail only for a connection that has ended already.
+        let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
+            continue;
+        };
+        let local = SocketAddr::new(local.ip().to_canonical(), local.port());
+        let session = Session::new(Arc::clone(&server), id, local);
+        connections.add(|activity| connection::serve(stream, session, activity)).await;
+    }
+}

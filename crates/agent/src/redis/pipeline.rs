@@ -1,0 +1,129 @@
+//! Runs the commands of a connection, and keeps their replies in order.
+//!
+//! Commands on one key each run side by side, unless the key is the same. Any other command waits
+//! for all before it, and runs alone.
+
+use tidings_store::Bytes;
+use tidings_store::io::{Command, Operation, Reply};
+
+use super::arguments::keyword;
+use super::errors::{self, Outcome};
+use super::keys::{self, Call};
+use super::replies::Replies;
+use super::session::Session;
+use super::shape::Shape;
+use super::table::{self, Each, Run};
+use super::window::Window;
+use super::{cluster, refusals, scan, several};
+
+pub(super) struct Pipeline {
+    pub(super) session: Session,
+    pub(super) replies: Replies,
+    window: Window<Shape>,
+    /// Between a refused `MULTI` and its `EXEC`. Clients send a whole transaction before they read
+    /// the refusal, and its commands must not run one by one.
+    is_in_transaction: bool,
+}
+
+impl Pipeline {
+    pub(super) fn new(session: Session) -> Pipeline {
+        let (replies, window) = (Replies::default(), Window::new());
+        Pipeline { session, replies, window, is_in_transaction: false }
+    }
+
+    /// The reply may be written only by [`Pipeline::finish`].
+    pub(super) async fn run(&mut self, words: &[Bytes]) {
+        if let Err(text) = self.dispatch(&words[0], &words[1..]).await {
+            self.refuse(&text).await;
+        }
+    }
+
+    pub(super) async fn refuse(&mut self, text: &str) {
+        self.finish().await;
+        self.replies.error(text);
+    }
+
+    /// Waits until all commands have their replies.
+    pub(super) async fn finish(&mut self) {
+        while self.finish_oldest().await {}
+    }
+
+    async fn finish_oldest(&mut self) -> bool {
+        let Some((shape, result)) = self.window.next(&mut self.session).await else { return false };
+        let result = result.map_err(errors::of_store);
+        if let Err(text) = result.and_then(|done| shape.write(&done, &mut self.replies)) {
+            self.replies.error(&text);
+        }
+        true
+    }
+
+    async fn dispatch(&mut self, name: &[u8], arguments: &[Bytes]) -> Outcome {
+        let spec = table::find(name);
+        let Some(spec) = spec.filter(|spec| !self.is_in_transaction || spec.name == "quit") else {
+            self.finish().await;
+            return self.outside_table(name, arguments);
+        };
+        if !spec.takes(arguments.len() + 1) {
+            return Err(errors::arity(spec.name));
+        }
+        self.session.require(spec.access)?;
+        if let Some(call) = single(spec.run, arguments) {
+            let (operation, shape) = call?;
+            while !self.window.admits(&self.session, &arguments[0]) {
+                self.finish_oldest().await;
+            }
+            self.window.start(&self.session, &arguments[0], operation, shape);
+            return Ok(());
+        }
+        self.finish().await;
+        let Pipeline { session, replies, .. } = self;
+        // The boxes keep the state of rare commands out of every connection.
+        match spec.run {
+            Run::Key(_) => unreachable!("it has started above"),
+            Run::Session(run) => run(session, arguments, replies),
+            Run::Keys(each) => Box::pin(several::each_key(session, each, arguments, replies)).await,
+            Run::Getex => Box::pin(several::getex(session, arguments, replies)).await,
+            Run::Scan => Box::pin(scan::run(session, arguments, replies)).await,
+            Run::Cluster => Box::pin(cluster::run(session, arguments, replies)).await,
+            Run::Dbsize => {
+                let reply = session.server.store.send(Command::Count).await;
+                let Reply::Count(keys) = reply.map_err(errors::of_store)? else {
+                    unreachable!("a count gets `Reply::Count`")
+                };
+                replies.integer(keys.try_into().unwrap_or(i64::MAX));
+                Ok(())
+            }
+        }
+    }
+
+    /// Answers an unsupported command, or any command of a transaction.
+    fn outside_table(&mut self, name: &[u8], arguments: &[Bytes]) -> Outcome {
+        let name_in_transaction = keyword(name, &["multi", "exec", "discard"]);
+        let was_inside = self.is_in_transaction;
+        self.is_in_transaction = name_in_transaction.map_or(was_inside, |name| name == "multi");
+        Err(match (name_in_transaction, was_inside) {
+            (Some("multi"), _) => {
+                let refusal = errors::unsupported("multi", refusals::TRANSACTIONS);
+                format!("{refusal}. No command runs until EXEC or DISCARD")
+            }
+            (Some("discard"), true) => {
+                self.replies.ok();
+                return Ok(());
+            }
+            (Some(_), true) => "EXECABORT Transaction discarded because of previous errors.".into(),
+            (Some(name), false) => format!("ERR {} without MULTI", name.to_ascii_uppercase()),
+            (None, true) => "ERR not run, because MULTI is not supported: send DISCARD".into(),
+            (None, false) => refusals::of(name, arguments),
+        })
+    }
+}
+
+/// The operation of a command that needs only one.
+fn single(run: Run, arguments: &[Bytes]) -> Option<Call> {
+    match (run, arguments) {
+        (Run::Key(call), [_, rest @ ..]) => Some(call(rest)),
+        (Run::Keys(Each::Delete), [_]) => Some(Ok((Operation::Delete, Shape::Number))),
+        (Run::Keys(Each::Exists), [_]) => Some(keys::read(Shape::Exists)),
+        _ => None,
+    }
+}

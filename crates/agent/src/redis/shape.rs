@@ -1,0 +1,119 @@
+//! Turns the result of an operation into the reply of its command.
+
+use tidings_store::Bytes;
+use tidings_store::io::Done;
+use tidings_store::record::Value;
+
+use super::errors::{Outcome, WRONG_TYPE};
+use super::replies::Replies;
+
+/// `MGET` and `HMGET` fail if their values are longer together.
+const VALUES_BYTES_MAX: usize = 16 << 20;
+
+pub(super) enum Shape {
+    Ok,
+    /// What the operation yields.
+    Number,
+    String,
+    Exists,
+    Type,
+    Lifetime {
+        unit_ms: u64,
+    },
+    Members,
+    IsMember(Bytes),
+    Cardinality,
+    Field(Bytes),
+    Fields(Vec<Bytes>),
+    AllFields,
+}
+
+impl Shape {
+    /// After an error, it has written nothing.
+    pub(super) fn write(&self, done: &Done, replies: &mut Replies) -> Outcome {
+        let value = done.entry.as_ref().map(|entry| &entry.value);
+        match self {
+            Shape::Ok => replies.ok(),
+            Shape::Number => replies.integer(done.number),
+            Shape::String => replies.optional(string(value)?),
+            Shape::Exists => replies.integer(value.is_some().into()),
+            Shape::Type => replies.status(value.map_or("none", type_of)),
+            Shape::Lifetime { unit_ms } => {
+                let rounded = |ms: u64| (ms.saturating_add(unit_ms / 2) / unit_ms) as i64;
+                replies
+                    .integer(done.entry.as_ref().map_or(-2, |it| it.left_ms.map_or(-1, rounded)));
+            }
+            Shape::Members => {
+                let members = members(value)?;
+                replies.set(members.len());
+                members.iter().for_each(|member| replies.bulk(member));
+            }
+            Shape::IsMember(member) => {
+                replies.integer(members(value)?.binary_search(member).is_ok().into());
+            }
+            Shape::Cardinality => replies.integer(members(value)?.len() as i64),
+            Shape::Field(name) => replies.optional(field(fields(value)?, name)),
+            Shape::Fields(names) => {
+                let fields = fields(value)?;
+                let values: Vec<_> = names.iter().map(|name| field(fields, name)).collect();
+                check_values(values.iter().flatten().map(|value| value.len()).sum())?;
+                replies.array(values.len());
+                values.into_iter().for_each(|value| replies.optional(value));
+            }
+            Shape::AllFields => {
+                let fields = fields(value)?;
+                replies.map(fields.len());
+                for (name, value) in fields {
+                    replies.bulk(name);
+                    replies.bulk(value);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn type_of(value: &Value) -> &'static str {
+    match value {
+        Value::Bytes(_) => "string",
+        Value::Set(_) => "set",
+        Value::Hash(_) => "hash",
+    }
+}
+
+pub(super) fn check_values(bytes: usize) -> Outcome {
+    if bytes > VALUES_BYTES_MAX {
+        return Err(format!(
+            "ERR the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
+        ));
+    }
+    Ok(())
+}
+
+fn string(value: Option<&Value>) -> Outcome<Option<&Bytes>> {
+    match value {
+        None => Ok(None),
+        Some(Value::Bytes(bytes)) => Ok(Some(bytes)),
+        Some(_) => Err(WRONG_TYPE.to_owned()),
+    }
+}
+
+fn members(value: Option<&Value>) -> Outcome<&[Bytes]> {
+    match value {
+        None => Ok(&[]),
+        Some(Value::Set(members)) => Ok(members),
+        Some(_) => Err(WRONG_TYPE.to_owned()),
+    }
+}
+
+fn fields(value: Option<&Value>) -> Outcome<&[(Bytes, Bytes)]> {
+    match value {
+        None => Ok(&[]),
+        Some(Value::Hash(fields)) => Ok(fields),
+        Some(_) => Err(WRONG_TYPE.to_owned()),
+    }
+}
+
+fn field<'a>(fields: &'a [(Bytes, Bytes)], name: &Bytes) -> Option<&'a Bytes> {
+    fields.binary_search_by(|(other, _)| other.cmp(name)).ok().map(|at| &fields[at].1)
+}

@@ -1,0 +1,54 @@
+//! The operations that a connection has under way. They end in the order in which they began.
+
+use std::collections::VecDeque;
+
+use tidings::store::Pending;
+use tidings_store::Bytes;
+use tidings_store::io::{Command, Done, Error, Operation, Reply};
+
+use super::session::Session;
+
+/// A connection with so many operations under way waits for the oldest.
+pub(super) const WIDTH: usize = 64;
+
+/// `T` is what the caller needs to know when an operation has ended.
+pub(super) struct Window<T>(VecDeque<Started<T>>);
+
+struct Started<T> {
+    key: Bytes,
+    writes: bool,
+    reply: Pending,
+    note: T,
+}
+
+impl<T> Window<T> {
+    pub(super) fn new() -> Window<T> {
+        Window(VecDeque::new())
+    }
+
+    /// The store orders no concurrent operations, so one on the same key has to end first.
+    pub(super) fn admits(&self, session: &Session, key: &Bytes) -> bool {
+        let width = if session.server.budget.is_spent() { 1 } else { WIDTH };
+        self.0.len() < width && self.0.iter().all(|started| started.key != *key)
+    }
+
+    pub(super) fn start(&mut self, session: &Session, key: &Bytes, operation: Operation, note: T) {
+        let writes = !matches!(operation, Operation::Get);
+        let command = Command::Key { key: key.clone(), operation, level: session.level };
+        let reply = session.server.store.send(command);
+        self.0.push_back(Started { key: key.clone(), writes, reply, note });
+    }
+
+    /// Waits for the oldest operation, if there is one.
+    pub(super) async fn next(&mut self, session: &mut Session) -> Option<(T, Result<Done, Error>)> {
+        let Started { writes, reply, note, .. } = self.0.pop_front()?;
+        let result = reply.await.map(|reply| match reply {
+            Reply::Done(done) => done,
+            _ => unreachable!("a command on a key gets `Reply::Done`"),
+        });
+        if writes {
+            session.note_write(&result);
+        }
+        Some((note, result))
+    }
+}

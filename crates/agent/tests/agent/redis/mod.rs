@@ -1,0 +1,236 @@
+//! The Redis port: pipelines, refusals, quorums, tokens and bad input. `clients/redis` compares
+//! the commands with Valkey.
+
+mod client;
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use self::client::{Client, port_of};
+use crate::support::{Agent, eventually, one_line_failure, run};
+
+const PORT: [&str; 2] = ["--redis", "127.0.0.1:0"];
+
+fn command(agent: &Agent, words: &[&str]) -> bool {
+    let address = format!("http://{}", agent.http);
+    run(&[&["--http-addr", &address], words].concat()).status.success()
+}
+
+/// Three members of a store, and an agent that only passes requests on.
+fn cluster(folder: &std::path::Path) -> [Agent; 4] {
+    let member = |name: &str, more: &[&str]| {
+        let data = folder.join(name);
+        let flags = ["--store", "--voter", "--data-dir", data.to_str().unwrap()];
+        Agent::start(name, &[&flags, &PORT[..], more].concat())
+    };
+    let a = member("a", &[]);
+    let join = ["--join", a.gossip.as_str()];
+    let (b, c) = (member("b", &join), member("c", &join));
+    let gateway = Agent::start("gateway", &[join, PORT].concat());
+    eventually("a log", || command(&a, &["consensus", "init", "a", "b", "c"]).then_some(()));
+    eventually("a ring of three", || {
+        let is_committed = command(&a, &["ring", "commit"]);
+        (is_committed && Client::of(&gateway).ask("QUORUM").starts_with("*[n :3")).then_some(())
+    });
+    [a, b, c, gateway]
+}
+
+#[test]
+fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
+    let folder = tempfile::tempdir().unwrap();
+    let [a, mut b, mut c, gateway] = cluster(folder.path());
+    let mut client = Client::of(&gateway);
+    client.wait_for("QUORUM W 3", "+OK");
+    client.wait_for("SET ready 1", "+OK");
+    let mut client = Client::of(&gateway);
+    pipelines_keep_the_order_of_each_key(&mut client);
+    a_refused_transaction_runs_nothing(&mut client);
+    a_scan_finds_each_key_once(&mut client);
+    large_replies_wait_for_their_reader(&mut client);
+
+    let primaries = |client: &mut Client| {
+        let slots = client.ask("CLUSTER SLOTS");
+        let has = |agent| slots.contains(&format!("*[{} ", port_of(agent).replace(':', " :")));
+        [&a, &gateway].map(has)
+    };
+    eventually("three primaries", || (client.ask("CLUSTER INFO").contains("size:3")).then_some(()));
+    assert_eq!(primaries(&mut client), [true, false]);
+    assert!(!a.get("/v1/tidings/members").json().to_string().contains(".redis"));
+
+    b.kill();
+    client.expect(&[
+        ("SET k one", "+OK"),
+        ("GET k", "one"),
+        ("WAIT 2 1", ":1"),
+        ("WAIT 2 0", "-ERR"),
+    ]);
+    c.kill();
+    let refusal = client.ask("INCR n");
+    assert!(refusal.starts_with("-NOQUORUM no quorum, and nothing was changed"), "{refusal}");
+    assert!(refusal.contains("b does not") && refusal.contains("c does not"), "{refusal}");
+    client.expect(&[
+        ("SET other 1", "-UNCERTAIN no quorum, so the write may or may not take effect"),
+        ("DEL x y", "-UNCERTAIN other keys may have changed"),
+        ("QUORUM R 4", "-ERR R '4': expected 1 to 3"),
+        ("QUORUM R 1", "+OK"),
+        ("GET k", "one"),
+        ("QUORUM SLOPPY", "+OK"),
+        ("QUORUM", "*[n :3 r :2 w :2 quorum sloppy]"),
+        ("SET k two", "+OK"),
+    ]);
+    eventually("one primary", || client.ask("CLUSTER NODES").contains(" 0-16383\n").then_some(()));
+    assert_eq!(primaries(&mut client), [true, false]);
+}
+
+fn pipelines_keep_the_order_of_each_key(client: &mut Client) {
+    let steps = (0..30).flat_map(|n| {
+        [
+            (format!("SET key{} {n}", n % 7), "+OK".to_owned()),
+            ("INCR n".to_owned(), format!(":{}", n + 1)),
+            (format!("GET key{}", n % 7), n.to_string()),
+        ]
+    });
+    let steps: Vec<_> = steps.collect();
+    client.expect(&steps.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect::<Vec<_>>());
+    client.expect(&[
+        ("MSET x 1 y 2 x 3", "+OK"),
+        ("SADD s b a", ":2"),
+        ("MGET x s y", "*[3 $-1 2]"),
+        ("GETEX s EX 100", "-WRONGTYPE"),
+        ("TTL s", ":-1"),
+        ("DEL x y x", ":2"),
+    ]);
+}
+
+fn a_refused_transaction_runs_nothing(client: &mut Client) {
+    client.expect(&[
+        ("MULTI", "-ERR MULTI is not supported: keys have different owners"),
+        ("SET t 1", "-ERR not run"),
+        ("EXEC", "-EXECABORT"),
+        ("MULTI", "-ERR"),
+        ("INCR t", "-ERR not run"),
+        ("DISCARD", "+OK"),
+        ("SET t 1 EX 10 NX", "-ERR SET NX is not supported"),
+        ("EXPIRE n 10 GT", "-ERR EXPIRE GT is not supported"),
+        ("LPUSH t 1", "-ERR LPUSH is not supported"),
+        ("EXISTS t", ":0"),
+        ("TTL n", ":-1"),
+    ]);
+}
+
+fn a_scan_finds_each_key_once(client: &mut Client) {
+    // One slot holds more keys than a page.
+    let keys: BTreeSet<_> =
+        (0..20).flat_map(|n| [format!("s:{n}"), format!("s:{{t}}{n}")]).collect();
+    let pairs: String = keys.iter().map(|key| format!(" {key} v")).collect();
+    assert_eq!(client.ask(&format!("MSET{pairs}")), "+OK");
+    let (mut found, mut cursor, mut calls) = (Vec::new(), "0".to_owned(), 0);
+    while calls == 0 || cursor != "0" {
+        let reply =
+            client.ask(&format!("SCAN {cursor} MATCH s:* COUNT 8")).replace(['*', '[', ']'], "");
+        let mut words = reply.split_whitespace().map(str::to_owned);
+        cursor = words.next().unwrap();
+        found.extend(words);
+        calls += 1;
+        assert!(calls < 12, "{reply}");
+    }
+    found.sort();
+    assert_eq!(found, Vec::from_iter(keys));
+}
+
+fn large_replies_wait_for_their_reader(client: &mut Client) {
+    let value = "v".repeat(512 * 1024);
+    assert_eq!(client.ask(&format!("HSET big f {}", &value[..500_000])), ":1");
+    let refusal = client.ask(&format!("HMGET big{}", " f".repeat(40)));
+    assert!(refusal.starts_with("-ERR the values have more than"), "{refusal}");
+    assert_eq!(client.ask(&format!("SET big {value}")), "+OK");
+    client.send("GET big\r\n".repeat(3));
+    assert!((0..3).all(|_| client.reply() == value));
+}
+
+#[test]
+fn bad_requests_get_an_error_and_run_nothing() {
+    let agent = Agent::start("a", &PORT);
+    let mut client = Client::of(&agent);
+    client.expect(&[("GET k", "-ERR the store has no layout yet"), ("ECHO 'a b'", "a b")]);
+    client.send("*2\r\n$4\r\nECHO\r\n$600000\r\n");
+    assert_eq!(client.reply(), "-ERR an argument of 600000 bytes: expected at most 524288");
+    client.send("QUIT\r\n".repeat(100_000) + "\r\n");
+    client.expect(&[("PING", "+PONG"), ("QUIT", "+OK")]);
+    assert!(client.has_ended());
+
+    let mut client = Client::of(&agent);
+    client.send("*1\r\n".repeat(10_000));
+    assert_eq!(client.reply(), "-ERR Protocol error: expected '$', got '*'");
+    assert!(client.has_ended());
+
+    for method in ["POST", "GET", "SET"] {
+        let mut client = Client::of(&agent);
+        client.send(format!("{method} / HTTP/1.1\r\nHost: localhost\r\n\r\nPING\r\n"));
+        assert!(client.has_ended(), "{method}");
+    }
+}
+
+#[test]
+fn a_client_may_send_before_it_reads_but_not_without_limit() {
+    let agent = Agent::start("a", &PORT);
+    let mut client = Client::of(&agent);
+    let text = "x".repeat(1 << 18);
+    let echo = format!("*2\r\n$4\r\nECHO\r\n${}\r\n{text}\r\n", text.len());
+    (0..48).for_each(|_| client.send(&echo));
+    assert!((0..48).all(|_| client.reply() == text));
+
+    let stream = client.0.get_mut();
+    stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
+    let sent = (0..400).take_while(|_| stream.write_all(echo.as_bytes()).is_ok()).count();
+    assert!(sent < 400, "the agent has taken 100 MiB that it cannot answer");
+    assert_eq!(Client::of(&agent).ask("PING"), "+PONG");
+}
+
+#[test]
+fn tokens_guard_the_port_and_a_reload_revokes_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("tokens");
+    std::fs::write(&file, "read the-read-token\nwrite the-write-token\n").unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)).unwrap();
+    let agent = Agent::start("a", &[PORT, ["--http-tokens", file.to_str().unwrap()]].concat());
+    let (mut reader, mut writer) = (Client::of(&agent), Client::of(&agent));
+    reader.send("*2\r\n$4\r\nAUTH\r\n$5000\r\n");
+    assert!(reader.reply().starts_with("-NOAUTH"));
+    reader.send("x".repeat(5000) + "\r\n");
+    reader.expect(&[
+        ("PING", "-NOAUTH"),
+        ("GET k", "-NOAUTH"),
+        ("CLUSTER NODES", "-NOAUTH"),
+        ("HELLO 3", "-NOAUTH"),
+        ("HELLO 3 AUTH default wrong", "-WRONGPASS"),
+        ("AUTH the-read-token", "+OK"),
+        ("AUTH wrong", "-WRONGPASS"),
+        ("GET k", "-ERR the store has no layout"),
+        ("SET k v", "-NOPERM"),
+        ("GETEX k PERSIST", "-NOPERM"),
+        ("DEL k l", "-NOPERM"),
+    ]);
+    assert!(writer.ask("HELLO 3 AUTH anyone the-write-token").starts_with("%[server tidings"));
+    writer.expect(&[("SET k v", "-ERR the store has no layout"), ("CLIENT GETNAME", "_")]);
+
+    std::fs::write(&file, "read the-write-token\n").unwrap();
+    agent.signal("HUP");
+    reader.wait_for("PING", "-NOAUTH Authentication required.");
+    writer.expect(&[("PING", "+PONG"), ("SET k v", "-NOPERM")]);
+}
+
+#[test]
+fn the_port_is_off_by_default_and_needs_tokens_beyond_loopback() {
+    assert!(!Agent::start("a", &[]).log().contains("redis"));
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("agent.toml");
+    std::fs::write(&file, "redis = \"0.0.0.0:6379\"\n").unwrap();
+    let output = run(&["validate", file.to_str().unwrap()]);
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(!output.status.success() && text.contains("--http-tokens FILE as well"), "{text}");
+    let refusal = one_line_failure(&run(&["agent", "--redis", "6379"]), 2);
+    assert!(refusal.contains("IP:PORT such as 127.0.0.1:6379"), "{refusal}");
+}
