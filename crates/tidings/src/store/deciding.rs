@@ -72,8 +72,8 @@ impl Decider {
         else {
             return Err(RingError::Unavailable("the members of the ring cannot be asked".into()));
         };
-        let reports = members.iter().filter_map(|(_, report)| report.as_ref().ok());
-        if ring.epoch != base || reports.into_iter().any(|report| report.epoch > base) {
+        let mut reports = members.iter().filter_map(|(_, report)| report.as_ref().ok());
+        if ring.epoch != base || reports.any(|report| report.epoch > base) {
             return Err(RingError::Changed);
         }
         let is_given_up = |id: StoreId| ring.has_abandoned(id) || next.has_abandoned(id);

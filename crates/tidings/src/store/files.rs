@@ -1,4 +1,5 @@
 //! Opens the files of the store, and runs its commits beside the driver, which goes on reading.
+#![cfg_attr(not(any(feature = "disk", feature = "testing")), allow(unused))]
 
 use std::io;
 use std::path::Path;
@@ -23,7 +24,6 @@ pub(super) struct Commits {
 /// Waits for the thread when it is dropped, so that the files are free afterwards.
 struct Joined(Option<std::thread::JoinHandle<()>>);
 
-#[cfg_attr(not(any(feature = "disk", feature = "testing")), allow(unused, unreachable_code))]
 pub(super) fn open(
     host: &Host,
     data_dir: &Path,

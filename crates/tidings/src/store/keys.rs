@@ -241,7 +241,7 @@ impl Scan {
     /// The next key with its entry; `None` at the end. After an error, and after its future was
     /// dropped, the next call goes on at the same place.
     pub async fn next(&mut self) -> Result<Option<(Vec<u8>, Entry)>, Error> {
-        while self.page.len() == 0 && self.next < Position::END {
+        while self.page.as_slice().is_empty() && self.next < Position::END {
             let scan = Command::Scan { from: self.next, limit: PAGE_KEYS, level: self.store.level };
             match self.store.send(scan).await? {
                 Reply::Page { entries, next } => {

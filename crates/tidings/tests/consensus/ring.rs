@@ -68,6 +68,12 @@ async fn members_join_and_leave_with_their_keys() {
     assert_eq!(fates(&plan)[2..], [("c", Fate::Stays, 1024, 768), ("d", Fate::Joins, 0, 768)]);
     assert_eq!((plan.moves, cluster.commit(&plan).await), (768, Ok(2)));
     assert_eq!(cluster.commit(&plan).await, Err(RingError::Changed));
+    let ring = cluster.node("a").ring();
+    for _ in (0..9000).take_while(|_| cluster.epoch("a") < 3) {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    let early = ring.plan(Change::new().copies(2)).await.unwrap();
+    assert_eq!(ring.commit(&early).await, Err(RingError::Switching));
     cluster.check_keys("x").await;
     cluster.until_settled().await;
 

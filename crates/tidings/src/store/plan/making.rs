@@ -72,22 +72,11 @@ impl Offers<'_> {
         let mut members: BTreeMap<&str, _> =
             present.chain(self.0).map(|it| (&*it.name, it)).collect();
         members.retain(|name, _| removed.iter().all(|removed| removed != name));
-        let mut names = BTreeMap::new();
-        for (name, member) in &members {
-            if let Some(other) = names.insert(member.id, name) {
-                return Err(RingError::Invalid(format!(
-                    "{other:?} and {name:?} have copies of one store: delete store/ on one of them"
-                )));
-            }
+        if members.is_empty() && removed.is_empty() {
+            let text = "no live node offers a store: start agents with --store";
+            return Err(RingError::Invalid(text.to_owned()));
         }
-        match members.is_empty() {
-            true if removed.is_empty() => {
-                Err("no live node offers a store: start agents with --store")
-            }
-            true => Err("no member would be left: expected at least one"),
-            false => Ok(members.into_values().cloned().collect()),
-        }
-        .map_err(|text| RingError::Invalid(text.to_owned()))
+        Ok(members.into_values().cloned().collect())
     }
 
     /// The members of a layout that nobody expects back: they are down, and no members any more.
