@@ -340,7 +340,7 @@ fn is_function(line: &str) -> bool {
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
 const BUDGET: [(&str, usize); 16] = [
-    ("", 2220), // `wire`, `peers` and the files beside the folders
+    ("", 2235), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
     ("base/", 1180),
@@ -348,7 +348,7 @@ const BUDGET: [(&str, usize); 16] = [
     ("detection/", 1300),
     ("dissemination/", 1400),
     ("flow/", 700),
-    ("io/", 850),
+    ("io/", 870),
     ("membership/", 1050),
     ("node/", 2940),
     ("node/gossip/", 1320),

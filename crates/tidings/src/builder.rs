@@ -217,7 +217,7 @@ impl Builder {
     async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
         let (config, bind, advertise) = self.checked()?;
         let keyring = self.read_keyring(bind, &config.cluster)?;
-        let host = self.host(bind)?;
+        let (host, leaving) = (self.host(bind)?, Departure::default());
         let (bound, fresh_id) = (host.bind(bind)?, NodeId(random(&host)?));
         let (disk, recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
@@ -227,8 +227,7 @@ impl Builder {
         let ((registry, wakeup), (id_out, id)) = (Registry::new(), watch::channel(identity.id));
         let (indexes_out, indexes) = watch::channel(Indexes { members: 1, entries: 1, events: 1 });
         let ((ready, starting), (ended_out, ended)) = (oneshot::channel(), watch::channel(None));
-        let (synced_out, synced) = watch::channel(false);
-        let (leaving, services) = (Departure::default(), Follower::default());
+        let ((synced_out, synced), services) = (watch::channel(false), Follower::default());
         let (links, addr) = (services.links(), address.shown.subscribe());
         let (questions_out, questions) = mpsc::channel(questions::WAITING_MAX);
         let mut driver = Driver::new(Parts {
@@ -255,8 +254,7 @@ impl Builder {
             services,
         })
         .map_err(StartError::Refused)?;
-        driver.expect(self.keyspaces.clone());
-        driver.join();
+        driver.expect(self.keyspaces.clone()).join();
         let publisher = self.publisher(links, leaving.subscribe(), &driver_requests, &id);
         let node = Node::from_shared(Shared {
             name: self.name.clone(),

@@ -191,7 +191,6 @@ struct Waiting {
 impl Driver {
     pub(crate) fn new(parts: Parts) -> Result<Driver, CommandError> {
         let (clock, host, bound) = (Clock::new(parts.host.clone()), parts.host, parts.bound);
-        let now = clock.now();
         let snapshot = Snapshot { pairs: parts.pairs, members: None };
         let core = tidings_proto::Node::new(
             parts.config,
@@ -199,7 +198,7 @@ impl Driver {
             parts.seed,
             snapshot,
             FactStore::default(),
-            now,
+            clock.now(),
         )?;
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
@@ -278,10 +277,11 @@ impl Driver {
     }
 
     /// Declares keyspaces once this node is synced, unless they are declared already.
-    pub(crate) fn expect(&mut self, keyspaces: Vec<(String, Policy)>) {
+    pub(crate) fn expect(&mut self, keyspaces: Vec<(String, Policy)>) -> &mut Driver {
         for (keyspace, policy) in keyspaces {
             self.submit(Command::Expect { keyspace, policy }, None);
         }
+        self
     }
 
     /// Runs until the node is stopped or all handles are dropped, then frees all resources.

@@ -100,6 +100,21 @@ fn of_consensus(alarm: &str) -> &'static str {
             "upgrade that agent and give it `--strong`. Read and delete the key with `tidings kv \
              get` and `delete`, with `--gossip-only`"
         }
+        _ => store_remedy(alarm),
+    }
+}
+
+fn store_remedy(alarm: &str) -> &'static str {
+    match alarm {
+        "store_disk" => "free space or repair the disk; the agent tries again every second",
+        "store_damaged" => "replace the disk if it happens again",
+        "store_outdated" => {
+            "nothing after a restore or a return to the ring; otherwise find out why the disk \
+             went back"
+        }
+        "store_foreign_ring" => {
+            "if the files belong to another cluster, stop the agent and move `store/` away"
+        }
         _ => "",
     }
 }
