@@ -56,7 +56,7 @@ impl Hints {
         self.0.entry(owner).and_modify(|missed| missed.has_overflowed = false);
     }
 
-    pub(super) fn keep(&mut self, is_member: impl Fn(StoreId) -> bool) {
-        self.0.retain(|&id, _| is_member(id));
+    pub(crate) fn forget(&mut self, owner: StoreId) {
+        self.0.remove(&owner);
     }
 }

@@ -129,7 +129,6 @@ impl Node {
         for (partition, standing) in Partition::all().zip(&mut self.standings) {
             standing.is_owned = ring.owns(self.id, partition);
         }
-        self.hints.keep(|id| ring.members().any(|member| member.id == id));
         self.outputs.push(Output::Adopted(Arc::clone(&ring)));
         self.ring = Some(ring);
         self.tasks.rouse();

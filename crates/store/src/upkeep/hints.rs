@@ -18,7 +18,10 @@ pub(crate) async fn run(task: Task) {
         let owners = task.node().hints.owners();
         for id in owners {
             let ring = task.node().ring.clone().expect("hints come from calls, which need a ring");
-            let Some(to) = ring.members().find(|member| member.id == id) else { continue };
+            let Some(to) = ring.members().find(|member| member.id == id) else {
+                task.node().hints.forget(id);
+                continue;
+            };
             while !is_down(&task.node(), to) && send_batch(&task, &ring, to).await {
                 task.pause(BREATH).await;
             }
