@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results build package test-package test-crates bench-service
+.PHONY: demo demo-locks bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -162,6 +162,9 @@ soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 10
 
 soak-store: $(if $(TIDINGS_BIN),,build) ## ten minutes of faults for five agents with a store (needs root); SECONDS=60 for less
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/store-faults $(if $(SECONDS),--seconds $(SECONDS))
+
+results-store:              ## what hints, read repair and Merkle repair each contribute
+	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page
 
 results: build              ## regenerates docs/results for all papers and questions
 	./target/release/tidings sim results --out docs/results

@@ -1,12 +1,17 @@
 //! Whole clusters of stores in virtual time.
-#![allow(dead_code)]
 
 mod clients;
+mod failures;
+mod faults;
+mod format;
 mod history;
+mod hostile;
 mod plain;
 mod random;
+mod repair;
 mod rules;
 mod scenario;
+mod sizes;
 mod world;
 
 use tidings_store::Bytes;

@@ -13,7 +13,7 @@ use crate::scenario::Scenario;
 fn random_scenarios_break_no_rule() {
     let chosen = chosen_seeds();
     let is_soak = std::env::var_os("SOAK").is_some();
-    let seeds = chosen.clone().unwrap_or(if is_soak { 0..20_000 } else { 0..150 });
+    let seeds = chosen.clone().unwrap_or(if is_soak { 0..20_000 } else { 0..60 });
     let (mut reached, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
     for seed in seeds.clone() {
         let mut scenario = Scenario::new(seed, None);

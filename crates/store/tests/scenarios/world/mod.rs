@@ -2,6 +2,7 @@
 
 mod disk;
 mod operator;
+pub(crate) mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,6 +73,8 @@ pub(crate) struct Network {
     pub(crate) late: f64,
     /// The longest further time until gossip or the log has reached a node.
     pub(crate) lag: Duration,
+    /// The log does not reach this machine, so it learns of rings only from other stores.
+    pub(crate) uninformed: Option<usize>,
 }
 
 enum Event {
@@ -85,6 +88,13 @@ enum Event {
 
 pub(crate) const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
+}
+
+impl Machine {
+    /// Whether the running commit has a key that begins so.
+    pub(crate) fn is_writing(&self, prefix: &[u8]) -> bool {
+        self.commit.iter().flatten().any(|(key, _)| key.starts_with(prefix))
+    }
 }
 
 impl World {
@@ -196,11 +206,21 @@ impl World {
 
     /// Returns the id under which the reply will be in `replies`.
     pub(crate) fn submit(&mut self, node: usize, command: Command) -> u64 {
-        self.last_number += 1;
-        let id = self.last_number;
-        self.unanswered.insert(id);
-        self.input(node, Input::Command { id, command });
+        let id = self.last_number + 1;
+        self.submit_all(node, [command]);
         id
+    }
+
+    /// In one turn, so they share packets and commits.
+    pub(crate) fn submit_all(&mut self, node: usize, commands: impl IntoIterator<Item = Command>) {
+        let now = self.clocks(node);
+        let store = self.machines[node].store.as_mut().expect("the node runs");
+        for command in commands {
+            self.last_number += 1;
+            self.unanswered.insert(self.last_number);
+            store.handle(now, Input::Command { id: self.last_number, command });
+        }
+        self.take_outputs(node);
     }
 
     pub(crate) fn input(&mut self, node: usize, input: Input<'_>) {
@@ -263,6 +283,7 @@ impl World {
                 let rtt = Some(self.upto(ms(3)));
                 self.input(node, Input::Peer { name: &name, is_alive, rtt });
             }
+            Event::Ring(_) if self.network.uninformed == Some(node) => {}
             Event::Ring(ring) => self.input(node, Input::Ring(ring)),
             Event::Proposal(ring) => self.decide(ring),
             Event::Committed { life } => {

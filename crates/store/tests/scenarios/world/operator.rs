@@ -16,10 +16,14 @@ impl World {
     /// A world whose first machines are members, with three copies, and ready.
     pub(crate) fn cluster(seed: u64, config: Config, members: usize, spares: usize) -> World {
         let mut world = World::new(seed, config, members + spares);
-        let layout = world.layout(&Vec::from_iter(0..members), 3);
-        world.decide(Arc::new(Ring::first(1, layout)));
-        world.run(ms(500));
+        world.form(&Vec::from_iter(0..members), 3);
         world
+    }
+
+    /// Decides the first ring.
+    pub(crate) fn form(&mut self, nodes: &[usize], copies: usize) {
+        self.decide(Arc::new(Ring::first(1, self.layout(nodes, copies))));
+        self.run(ms(500));
     }
 
     /// Each partition gets random owners, but a node has the same rank for it in every layout. So a
