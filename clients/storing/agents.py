@@ -99,16 +99,13 @@ class Agents:
         wait(f"a plan has {members} members", is_complete)
 
     def commit(self, *flags: str) -> None:
-        """Returns once the change has begun. The command is repeated if it ends without one."""
-        attempts: list[Process] = []
+        """Returns once the change has begun. A command that changes nothing is repeated."""
+        command = f"{TIDINGS} ring commit --no-wait {' '.join(flags)}"
 
         def has_begun() -> bool:
             if self.status().get("epoch", 0) > self.epoch:
                 return True
-            if not attempts or attempts[-1].process.poll() is not None:
-                command = [str(TIDINGS), "ring", "commit", *flags]
-                attempts.append(self.hosts[0].start("commit", command))
+            self.hosts[0].attempt(command)
             return False
 
         wait("the ring changes", has_begun, pause=0.5)
-        attempts[-1].stop()  # it would show the progress until the end
