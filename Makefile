@@ -1,5 +1,5 @@
 # `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
+.PHONY: demo demo-locks demo-store bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -19,6 +19,11 @@ demo-locks:                 ## three voters and three contenders: a lock outlive
 	@echo "The first build with consensus takes some minutes on two cores."
 	$(CARGO) build --locked --no-default-features -p tidings-agent --features consensus,tokio/rt-multi-thread,tokio/test-util
 	./target/debug/tidings demo --locks
+
+demo-store:                 ## four members of the store: one is killed, writes go on, and it catches up
+	@echo "The first build with the store takes some minutes on two cores."
+	$(CARGO) build --locked --no-default-features -p tidings-agent --features store,tokio/rt-multi-thread,tokio/test-util
+	./target/debug/tidings demo --store
 
 build:                      ## the optimised binary with all commands: target/release/tidings
 	$(CARGO) build --release --locked -p tidings-agent

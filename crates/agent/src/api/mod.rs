@@ -20,11 +20,15 @@ pub(crate) mod query;
 pub(crate) mod receipt;
 pub(crate) mod reload;
 pub(crate) mod remedies;
+#[cfg(feature = "store")]
+pub(crate) mod ring;
 pub(crate) mod search;
 pub(crate) mod security;
 pub(crate) mod services;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+#[cfg(feature = "store")]
+pub(crate) mod store;
 pub(crate) mod watch;
 pub(crate) mod writers;
 

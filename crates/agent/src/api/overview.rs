@@ -24,6 +24,8 @@ pub(crate) struct Overview {
     pub(crate) keyspaces: Vec<String>,
     pub(crate) consensus: Option<Consensus>,
     pub(crate) strong_prefixes: Vec<String>,
+    /// Whether this agent knows a ring of the partitioned store.
+    pub(crate) ring: bool,
     /// The newest first.
     pub(crate) alarms: Vec<Alarm>,
     pub(crate) warnings: Vec<String>,

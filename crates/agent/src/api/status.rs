@@ -27,6 +27,9 @@ pub(crate) struct Status {
     /// Missing if this agent knows no Raft log, and has neither `voter` nor `strong`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consensus: Option<Consensus>,
+    /// Missing if this agent knows no ring, and offers no store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) store: Option<Store>,
     pub(crate) pid: u32,
     pub(crate) uptime_ms: u64,
     pub(crate) resident_bytes: u64,
@@ -89,6 +92,30 @@ pub(crate) struct Consensus {
     pub(crate) has_leader: Option<bool>,
     pub(crate) voters: Vec<String>,
     /// The voters that gossip does not list as alive.
+    pub(crate) absent: Vec<String>,
+}
+
+impl Consensus {
+    /// An agent that is no voter goes by which voters are alive.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.has_leader.unwrap_or(2 * self.absent.len() < self.voters.len())
+    }
+}
+
+/// What this agent knows about the partitioned store without asking its members.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Store {
+    /// The epoch of the ring; `null` before the first layout.
+    pub(crate) epoch: Option<u64>,
+    /// Whether this agent has the setting `store`.
+    pub(crate) offers: bool,
+    /// Whether the ring names this agent.
+    pub(crate) member: bool,
+    pub(crate) members: usize,
+    /// The step of a change that is under way.
+    pub(crate) step: Option<String>,
+    /// The members that gossip does not list as alive.
     pub(crate) absent: Vec<String>,
 }
 

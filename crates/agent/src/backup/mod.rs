@@ -6,6 +6,8 @@ pub(crate) mod file;
 pub(crate) mod logical;
 pub(crate) mod record;
 pub(crate) mod restore;
+#[cfg(feature = "store")]
+pub(crate) mod store;
 #[cfg(feature = "consensus")]
 pub(crate) mod strong;
 #[cfg(test)]

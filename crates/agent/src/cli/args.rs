@@ -91,6 +91,21 @@ pub(crate) enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         _flags: Vec<OsString>,
     },
+    /// Read, write and back up the keys of the partitioned store.
+    #[cfg(feature = "store")]
+    #[command(subcommand)]
+    Store(super::store::Store),
+    /// Show and change which members own the keys of the store.
+    #[cfg(feature = "store")]
+    #[command(subcommand)]
+    Ring(super::ring::Ring),
+    /// `store` and `ring` in a build without them: prints how to get them.
+    #[cfg(not(feature = "store"))]
+    #[command(name = "store", alias = "ring", hide = true, disable_help_flag = true)]
+    WithoutStore {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
     /// Compute sums, means, extremes and quantiles over all members.
     #[command(subcommand)]
     Aggregate(aggregate::Aggregate),

@@ -27,6 +27,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "tags",
             "keys",
             "consensus",
+            "ring",
             "kubernetes-reporter",
         ],
     ),
@@ -34,7 +35,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
         "Data",
         "tidings kv put greeting hello",
-        &["kv", "lock", "keyspace", "flag", "snapshot", "event", "aggregate", "trace"],
+        &["kv", "store", "lock", "keyspace", "flag", "snapshot", "event", "aggregate", "trace"],
     ),
     ("Study", "tidings plan --nodes 1000", &["plan", "advise", "sim"]),
 ];

@@ -33,9 +33,13 @@ mod progress;
 mod query;
 mod receipt;
 mod reload;
+#[cfg(feature = "store")]
+mod ring;
 mod rtt;
 mod services;
 mod status;
+#[cfg(feature = "store")]
+mod store;
 mod tags;
 mod validate;
 mod why;
@@ -84,10 +88,13 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),
         #[cfg(not(feature = "consensus"))]
-        Command::WithoutConsensus { .. } => Err(Failure::Misuse(
-            "`consensus` is not in this build: run `make build`, then use target/release/tidings"
-                .to_owned(),
-        )),
+        Command::WithoutConsensus { .. } => Err(not_built("`consensus` is")),
+        #[cfg(feature = "store")]
+        Command::Ring(command) => ring::run(&agent?, command),
+        #[cfg(feature = "store")]
+        Command::Store(command) => store::run(&agent?, command),
+        #[cfg(not(feature = "store"))]
+        Command::WithoutStore { .. } => Err(not_built("`store` and `ring` are")),
         Command::Aggregate(command) => aggregate::run(&agent?, command),
         Command::Flag(command) => flag::run(&agent?, command),
         Command::Tags(flags) => tags::run(&agent?, &flags),
@@ -105,12 +112,14 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         #[cfg(feature = "lab")]
         Command::Sim(command) => lab::sim::run(command),
         #[cfg(not(feature = "lab"))]
-        Command::WithoutLab { .. } => Err(Failure::Misuse(
-            "`sim`, `plan` and `advise` are not in this build: run `make build`, then use \
-             target/release/tidings"
-                .to_owned(),
-        )),
+        Command::WithoutLab { .. } => Err(not_built("`sim`, `plan` and `advise` are")),
     }
+}
+
+#[cfg(not(all(feature = "store", feature = "lab")))]
+fn not_built(commands_are: &str) -> Failure {
+    let advice = "run `make build`, then use target/release/tidings";
+    Failure::Misuse(format!("{commands_are} not in this build: {advice}"))
 }
 
 /// Runs a future to its end on this thread.

@@ -27,6 +27,13 @@ impl Progress {
         }
     }
 
+    /// Shows a bar before the text. `done` goes from 0 to 1.
+    #[cfg(feature = "store")]
+    pub(super) fn bar(&mut self, done: f64, text: std::fmt::Arguments<'_>) {
+        let percent = (100.0 * done).clamp(0.0, 100.0) as usize;
+        self.show(format_args!("[{:-<25}] {percent:3} %  {text}", "#".repeat(percent / 4)));
+    }
+
     /// Shows a text and the elapsed time until `work` is done.
     pub(super) async fn during<T>(&mut self, text: &str, work: impl Future<Output = T>) -> T {
         let (began, mut work) = (Instant::now(), std::pin::pin!(work));

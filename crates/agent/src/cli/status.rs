@@ -9,7 +9,7 @@ use super::{
 };
 use crate::api::overview::{History, States, Zone};
 use crate::api::status::{
-    Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Tombstones,
+    Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Store, Tombstones,
 };
 use crate::failure::Failure;
 
@@ -103,6 +103,7 @@ fn screen(status: &Status) -> String {
         lines.extend(status.zones.iter().map(|it| ("zone", zone(it))));
     }
     lines.extend(status.consensus.as_ref().map(|it| ("consensus", consensus(it))));
+    lines.extend(status.store.as_ref().map(|it| ("store", store(it))));
     lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));
     for alarm in &status.alarms {
         lines.push(("alarm", format!("{:.0} {}", timestamp(alarm.at_ms), alarm.text)));
@@ -135,7 +136,8 @@ fn protocol(protocol: Option<&Protocol>) -> String {
     }
 }
 
-fn consensus(Consensus { log, role, has_leader, voters, absent }: &Consensus) -> String {
+fn consensus(consensus: &Consensus) -> String {
+    let Consensus { log, role, voters, absent, .. } = consensus;
     if log.is_none() {
         return "no log yet: `tidings consensus init` founds it".to_owned();
     }
@@ -143,8 +145,28 @@ fn consensus(Consensus { log, role, has_leader, voters, absent }: &Consensus) ->
     if !absent.is_empty() {
         line += &format!("  not alive: {}", list(absent));
     }
-    if !has_leader.unwrap_or(2 * absent.len() < voters.len()) {
+    if !consensus.has_quorum() {
         line += "  NO QUORUM: see `tidings consensus status`";
+    }
+    line
+}
+
+fn store(Store { epoch, offers, member, members, step, absent }: &Store) -> String {
+    let Some(epoch) = epoch else {
+        return "no layout yet: `tidings ring commit` makes it".to_owned();
+    };
+    let role = match (member, offers) {
+        (true, true) => "member",
+        (true, false) => "MEMBER WITHOUT --store",
+        (false, true) => "no member until `tidings ring commit`",
+        (false, false) => "client",
+    };
+    let mut line = format!("{role}  epoch {epoch}  {}", counted(members, "member"));
+    if let Some(step) = step {
+        line += &format!("  a change is {step}");
+    }
+    if !absent.is_empty() {
+        line += &format!("  not alive: {}: see `tidings ring status`", list(absent));
     }
     line
 }

@@ -47,6 +47,9 @@ pub(crate) struct Agent {
     /// Keep the keys under PREFIX in the Raft log, or all with /; may be repeated. Give it to every agent.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) strong: Vec<String>,
+    /// Offer this agent's disk to the partitioned store; needs --data-dir.
+    #[arg(long)]
+    pub(crate) store: bool,
     /// A tag of this node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) tag: Vec<String>,

@@ -6,6 +6,7 @@ pub(crate) mod dns;
 pub(crate) mod flags;
 pub(crate) mod handlers;
 mod sources;
+mod store;
 pub(crate) mod strong;
 mod table;
 pub(crate) mod tokens;
@@ -61,6 +62,10 @@ pub(crate) struct Settings {
     pub(crate) voter: bool,
     /// The prefixes whose keys are never served from gossip, in order; `/` is all keys.
     pub(crate) strong: Vec<String>,
+    /// Whether this agent offers its disk to the partitioned store.
+    pub(crate) store: bool,
+    /// Its share of the store in relation to the other members.
+    pub(crate) store_weight: u64,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) log_level: LevelFilter,
     /// The file of keys that encrypt all packets.
@@ -146,6 +151,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     }
     failures.extend(restrict_to_loopback(&mut loaded).err());
     failures.extend(strong::check(&loaded).err());
+    failures.extend(store::check(&loaded).err());
     loaded
 }
 
@@ -247,6 +253,8 @@ impl Loaded {
         (self.settings.advertise, self.settings.http) = (old.settings.advertise, old.settings.http);
         self.settings.data_dir = old.settings.data_dir;
         (self.settings.voter, self.settings.strong) = (old.settings.voter, old.settings.strong);
+        self.settings.store = old.settings.store;
+        self.settings.store_weight = old.settings.store_weight;
         self.settings.datacenter = old.settings.datacenter;
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
@@ -277,6 +285,8 @@ impl Settings {
             data_dir: None,
             voter: false,
             strong: Vec::new(),
+            store: false,
+            store_weight: 1,
             tags: BTreeMap::new(),
             log_level: LevelFilter::INFO,
             keyring: None,

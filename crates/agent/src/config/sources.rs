@@ -37,6 +37,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("plaintext", flags.plaintext),
         ("seed_majority", flags.seed_majority),
         ("voter", flags.voter),
+        ("store", flags.store),
     ];
     let switches = switches.map(|(key, on)| (key, on.then(|| true.to_string())));
     let lists = [("join", &flags.join), ("strong", &flags.strong)];

@@ -9,6 +9,7 @@ use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, profile};
 
+use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, existing_path, is_key};
 use crate::text;
@@ -63,13 +64,10 @@ pub(super) fn is_live(key: &str) -> bool {
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
     let mut table = own_settings();
-    table.extend(super::dns::ROWS.map(|(key, expected, read, show)| Setting {
-        key,
-        flag: None,
-        expected,
-        read: Read::Own(read),
-        show: Show::Own(show),
-    }));
+    table.extend(
+        super::dns::ROWS
+            .map(|(key, expected, read, show)| setting(key, None, expected, read, show)),
+    );
     table.extend(SETTINGS.iter().map(|gossip| Setting {
         key: gossip.key,
         flag: None,
@@ -80,14 +78,17 @@ pub(super) fn settings() -> Vec<Setting> {
     table
 }
 
+fn setting(
+    key: &'static str,
+    flag: Option<&'static str>,
+    expected: &'static str,
+    read: fn(&mut Settings, &str) -> Option<()>,
+    show: fn(&Settings) -> String,
+) -> Setting {
+    Setting { key, flag, expected, read: Read::Own(read), show: Show::Own(show) }
+}
+
 fn own_settings() -> Vec<Setting> {
-    let setting = |key, flag, expected, read, show| Setting {
-        key,
-        flag,
-        expected,
-        read: Read::Own(read),
-        show: Show::Own(show),
-    };
     vec![
         setting("name", Some("--name"), NAME_EXPECTED, read_name, |s| s.name.clone()),
         setting("bind", Some("--bind"), ADDRESS_EXPECTED, read_bind, |s| s.bind.to_string()),
@@ -129,6 +130,8 @@ fn own_settings() -> Vec<Setting> {
         }),
         setting("voter", Some("--voter"), BOOLEAN_EXPECTED, read_voter, |s| s.voter.to_string()),
         setting("strong", Some("--strong"), PREFIX_EXPECTED, read_strong, |s| s.strong.join(",")),
+        setting("store", Some("--store"), BOOLEAN_EXPECTED, read_store, |s| s.store.to_string()),
+        setting("store_weight", None, WEIGHT_EXPECTED, read_weight, |s| s.store_weight.to_string()),
         setting("cluster", Some("--cluster"), "1 to 128 bytes", read_cluster, |s| {
             s.gossip.cluster.clone()
         }),

@@ -237,6 +237,10 @@ async fn start(settings: &Settings) -> Result<Node, Failure> {
     for prefix in &settings.strong {
         builder = builder.strong(prefix.as_str());
     }
+    #[cfg(feature = "store")]
+    if settings.store {
+        builder = builder.store().store_weight(settings.store_weight);
+    }
     for (key, value) in &settings.tags {
         builder = builder.tag(key.clone(), value.clone());
     }

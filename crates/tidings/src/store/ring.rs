@@ -45,9 +45,7 @@ impl Ring {
         let unavailable = |error: &dyn fmt::Display| RingError::Unavailable(error.to_string());
         // A node that has not joined would plan a second ring.
         self.node.joined_within(JOIN_WAIT).await.map_err(|error| unavailable(&error))?;
-        let offers =
-            self.node.query(|view, _| view.members().filter_map(|it| offer_of(&it)).collect());
-        let offers: Vec<_> = offers.await.map_err(|error| unavailable(&error))?;
+        let offers = self.offers().await.map_err(|error| unavailable(&error))?;
         let (shared, current) = (self.node.shared(), self.current());
         let id = u64::from_le_bytes(shared.host.random().map_err(|error| unavailable(&error))?);
         let work = move || Plan::new(current.as_deref(), id, &offers, &change);
@@ -87,6 +85,12 @@ impl Ring {
     #[doc(hidden)]
     pub fn current(&self) -> Option<Arc<tidings_store::ring::Ring>> {
         self.node.shared().store.ring()
+    }
+
+    /// The stores that live nodes offer. This exists for the agent too.
+    #[doc(hidden)]
+    pub async fn offers(&self) -> Result<Vec<tidings_store::ring::Member>, crate::Stopped> {
+        self.node.query(|view, _| view.members().filter_map(|it| offer_of(&it)).collect()).await
     }
 }
 

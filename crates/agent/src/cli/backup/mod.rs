@@ -11,11 +11,13 @@ use std::sync::Arc;
 
 use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
 
+use crate::api::status::Status;
 use crate::backup::capture::Capture;
 use crate::backup::file::Reader;
 use crate::backup::record::{Record, Selection};
 use crate::cli::client::{Client, segment, segment_of_bytes};
-use crate::failure::Failure;
+use crate::cli::{block_on, read_json};
+use crate::failure::{Failure, print_error};
 
 pub(super) use self::restore::import;
 pub(super) use self::save::export;
@@ -24,7 +26,7 @@ const ROUTE: &str = "/v1/tidings/snapshot";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Snapshot {
-    /// Save keys, flags and the policies of keyspaces to a file.
+    /// Save keys, flags and the policies of keyspaces to a file, without the partitioned store.
     Save {
         /// The file, which is replaced only by a complete snapshot; "-" is standard output.
         file: PathBuf,
@@ -92,7 +94,11 @@ pub(crate) struct Source {
 pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
     match command {
         Snapshot::Save { file, part, source } => {
-            save::save(agent, &file, &part.selection()?, &source)
+            save::save(agent, &file, &part.selection()?, &source)?;
+            if source.has_store(agent) {
+                print_error("the snapshot leaves out the store: `tidings store backup` saves that");
+            }
+            Ok(())
         }
         Snapshot::Restore { file, part, dry_run } => {
             restore::restore(agent, &file, &part.selection()?, dry_run)
@@ -132,6 +138,15 @@ impl Source {
         let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
         let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;
         Ok(Box::new(capture.records().map(Ok)))
+    }
+
+    /// This is only for a hint after a complete snapshot, so an agent that does not answer has none.
+    fn has_store(&self, agent: &Client) -> bool {
+        if let Some(dir) = &self.data_dir {
+            return dir.join("store").is_dir();
+        }
+        let status = block_on(agent.get("/v1/tidings/status")).and_then(|it| read_json(&it));
+        status.is_ok_and(|status: Status| status.store.is_some_and(|store| store.epoch.is_some()))
     }
 
     fn download(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {

@@ -3,6 +3,8 @@
 mod cluster;
 #[cfg(feature = "consensus")]
 mod locks;
+#[cfg(feature = "store")]
+mod store;
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -28,6 +30,9 @@ pub(crate) struct Flags {
     /// Show a lock that passes from one holder to the next while voters and holders are killed.
     #[arg(long, conflicts_with = "nodes")]
     locks: bool,
+    /// Show the partitioned store while one of its members is killed and returns.
+    #[arg(long, conflicts_with_all = ["nodes", "locks"])]
+    store: bool,
     /// Exit after the last step, even on a terminal.
     #[arg(long)]
     exit: bool,
@@ -36,6 +41,14 @@ pub(crate) struct Flags {
 /// Runs the demonstration. If a signal interrupts it, it stops the agents, and fails unless all
 /// steps are done.
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
+    if flags.store {
+        #[cfg(feature = "store")]
+        return demonstrate(store::AGENTS, flags.exit, store::show);
+        #[cfg(not(feature = "store"))]
+        return Err(Failure::Misuse(
+            "--store: the store is not in this build: run `make demo-store`".to_owned(),
+        ));
+    }
     match flags.locks {
         false => demonstrate(usize::from(flags.nodes), flags.exit, show),
         // Its voters are dead at the end, so there is nothing left to try.

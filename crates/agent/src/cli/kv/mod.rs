@@ -337,7 +337,7 @@ fn gossip_path(space: &Space, key: &OsStr) -> Result<String, Failure> {
 }
 
 /// The value to write.
-fn read(value: Option<OsString>, file: Option<PathBuf>) -> Result<Vec<u8>, Failure> {
+pub(super) fn read(value: Option<OsString>, file: Option<PathBuf>) -> Result<Vec<u8>, Failure> {
     let value = match (value, file) {
         (_, Some(file)) => read_file(&file)?,
         (Some(value), None) if value == "-" => read_stdin()?,

@@ -167,7 +167,7 @@ async fn request<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
 }
 
 /// `force=false` must not force anything.
-fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {
+pub(super) fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {
     match query.text(name).map(|value| text::word(&value)).as_deref() {
         None | Some("false" | "0") => Ok(false),
         Some("" | "true" | "1") => Ok(true),

@@ -47,6 +47,10 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
         page.gauge("tidings_consensus_founded", help, f64::from(founded));
         page.consensus(app.node.consensus().counters());
     }
+    #[cfg(feature = "store")]
+    for (kind, name, help, value) in super::store::metrics(&app) {
+        page.sample(kind, &name, help, value as f64);
+    }
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     Ok((kind, page.0).into_response())
 }

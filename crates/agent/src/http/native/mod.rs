@@ -19,10 +19,14 @@ mod ready;
 mod receipt;
 mod reload;
 mod reports;
+#[cfg(feature = "store")]
+mod ring;
 mod rtt;
 mod services;
 mod snapshot;
 mod status;
+#[cfg(feature = "store")]
+mod store;
 mod tags;
 mod watch;
 
@@ -48,6 +52,8 @@ pub(super) fn routes() -> Router<Arc<App>> {
     let routes = Router::new();
     #[cfg(feature = "consensus")]
     let routes = routes.merge(consensus::routes());
+    #[cfg(feature = "store")]
+    let routes = routes.merge(ring::routes()).merge(store::routes());
     routes
         .route("/v1/tidings/status", get(status::status))
         .route("/v1/tidings/overview", get(overview::overview))

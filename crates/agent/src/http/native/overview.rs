@@ -43,6 +43,8 @@ pub(super) async fn overview(
         consensus: super::consensus::summary(&app),
         #[cfg(feature = "consensus")]
         strong_prefixes: super::consensus::open_prefixes(&app),
+        #[cfg(feature = "store")]
+        ring: app.node.ring().current().is_some(),
         alarms: alarms(&app).rev().collect(),
         warnings: app.registrar.warnings(),
         ..of_node

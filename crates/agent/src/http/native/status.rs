@@ -47,6 +47,8 @@ pub(super) async fn status(
         protocol: Some(protocol(&app.node.members())),
         #[cfg(feature = "consensus")]
         consensus: super::consensus::summary(&app),
+        #[cfg(feature = "store")]
+        store: super::ring::summary(&app),
         pid: std::process::id(),
         uptime_ms: app.about.started.elapsed().as_millis() as u64,
         datagrams_per_s: api::Rates { sent, received },

@@ -60,6 +60,8 @@ pub(crate) struct AgentInfo {
     pub(crate) data_dir: Option<String>,
     #[cfg(feature = "consensus")]
     pub(crate) is_voter: bool,
+    #[cfg(feature = "store")]
+    pub(crate) offers_store: bool,
     pub(crate) started: Instant,
     pub(crate) started_ms: u64,
 }
@@ -147,6 +149,8 @@ impl AgentInfo {
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             #[cfg(feature = "consensus")]
             is_voter: settings.voter,
+            #[cfg(feature = "store")]
+            offers_store: settings.store,
             started: Instant::now(),
             started_ms: os::unix_ms(),
         }

@@ -63,6 +63,16 @@ impl Query {
         self.0.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned())
     }
 
+    /// Refuses parameters other than these and those of every route.
+    #[cfg(feature = "store")]
+    pub(crate) fn allow_only(&self, own: &[&str]) -> Result<(), ApiError> {
+        let known = [own, &["pretty", "token"]].concat();
+        let Some(name) = self.names().find(|name| !known.contains(&name.as_str())) else {
+            return Ok(());
+        };
+        Err(ApiError::bad(format!("unknown parameter {name:?}: expected {}", known.join(", "))))
+    }
+
     /// The key in the path, or else that in `?key=`: browsers cannot put `.` and `..` in a path.
     /// In a listing, an empty path is the prefix of all keys.
     pub(crate) fn key(&self, in_path: Vec<u8>) -> Vec<u8> {

@@ -1,0 +1,118 @@
+//! `tidings ring`: shows who owns the keys of the store, and changes that.
+
+pub(super) mod screen;
+mod waiting;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+use hyper::body::Bytes;
+
+use super::client::{Client, segment, segment_of_bytes};
+use super::flags::Json;
+use super::progress::Progress;
+use super::{block_on, plain, print_json, print_line, read_json};
+use crate::api::ring::{Plan, Status};
+use crate::failure::Failure;
+
+const ROUTE: &str = "/v1/tidings/ring";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Ring {
+    /// Show what `commit` would do: add all live agents with --store, and replace wiped ones.
+    Plan {
+        #[command(flatten)]
+        change: Change,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// Make the first layout or change it, and wait until the keys have moved.
+    Commit {
+        #[command(flatten)]
+        change: Change,
+        /// Return as soon as the change has begun.
+        #[arg(long)]
+        no_wait: bool,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// Show the members and their keys. Exits with 1 if a partition has no quorum.
+    Status {
+        /// First wait until the change that is under way has ended.
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        output: Json,
+    },
+    /// List the members that own a key.
+    Owners {
+        key: OsString,
+        #[command(flatten)]
+        output: Json,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Change {
+    /// Remove this member, whether or not it runs; may be repeated.
+    #[arg(long, value_name = "NODE")]
+    remove: Vec<String>,
+    /// Owners of each key [default: as before, at first 3].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    copies: Option<u8>,
+    /// Go on although too many owners are gone. Writes that only they have are lost.
+    #[arg(long)]
+    force: bool,
+}
+
+pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
+    match command {
+        Ring::Plan { change, output } => {
+            let json = block_on(agent.get(&format!("{ROUTE}/plan?{}", change.query())))?;
+            show(&json, &output, screen::plan)
+        }
+        Ring::Commit { change, no_wait, output } => commit(agent, &change, no_wait, &output),
+        Ring::Status { wait, output } => {
+            if wait {
+                block_on(waiting::until_settled(agent, None, &output))?;
+            }
+            let json = block_on(agent.get(ROUTE))?;
+            let printed = show(&json, &output, screen::status);
+            // A reader that closes the output early must not hide a lost quorum.
+            let why = read_json::<Status>(&json)?.why_no_quorum();
+            why.map_or(printed, |why| Err(Failure::Failed(plain(&why))))
+        }
+        Ring::Owners { key, output } => {
+            let path = format!("{ROUTE}/owners/{}", segment_of_bytes(key.as_bytes()));
+            show(&block_on(agent.get(&path))?, &output, screen::owners)
+        }
+    }
+}
+
+fn commit(agent: &Client, change: &Change, no_wait: bool, output: &Json) -> Result<(), Failure> {
+    let (patient, path) = (agent.patient(), format!("{ROUTE}/commit?{}", change.query()));
+    let json = block_on(Progress::new().during("committing", patient.put(&path, Bytes::new())))?;
+    show(&json, output, screen::plan)?;
+    if no_wait {
+        return Ok(());
+    }
+    let plan: Plan = read_json(&json)?;
+    block_on(waiting::until_settled(agent, Some(&plan), output))
+        .map_err(|failure| failure.after("the change goes on, but cannot be followed"))
+}
+
+fn show<T: serde::de::DeserializeOwned>(
+    json: &[u8],
+    output: &Json,
+    screen: fn(&T) -> String,
+) -> Result<(), Failure> {
+    if output.json { print_json(json) } else { print_line(&screen(&read_json(json)?)) }
+}
+
+impl Change {
+    fn query(&self) -> String {
+        let removed = self.remove.iter().map(|name| format!("&remove={}", segment(name)));
+        let copies = self.copies.map(|copies| format!("&copies={copies}"));
+        format!("force={}{}", self.force, removed.chain(copies).collect::<String>())
+    }
+}
