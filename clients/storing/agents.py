@@ -27,11 +27,15 @@ class Agents:
         call([TIDINGS, "keygen", self.keyring], capture_output=True)
         for host in self.hosts[:5]:
             self.start(host)
-        init = f"{TIDINGS} consensus init n1 n2 n3"
-        wait("the log exists", lambda: self.hosts[0].attempt(init)[0], pause=1)
         self.wait_for_plan(5)
+        wait("the log exists", self.found_log, pause=1)
         self.commit()
         wait("all members are ready", lambda: self.is_ready(self.status()))
+
+    def found_log(self) -> bool:
+        """On a slow machine, the command can give up although the log is then made."""
+        succeeded, text = self.hosts[0].attempt(f"{TIDINGS} consensus init n1 n2 n3")
+        return succeeded or "the cluster has the log" in text
 
     def start(self, host: Host) -> None:
         command = [str(TIDINGS), "agent", f"--name={host.name}", f"--bind={host.address}:7946"]
