@@ -19,6 +19,8 @@ NUMBERS = [b"0", b"1", b"-5", b"1000", b"x", b"+1", b"9223372036854775807", b"-9
 BAD_TIMES = [b"0", b"-1", b"soon", b"9223372036854775807"]
 SECONDS = [b"1000", b"5000", b"90000"] * 3 + BAD_TIMES
 MILLISECONDS = [b"2000000", b"7000000"] * 4 + BAD_TIMES
+# Valkey checks a name only up to its first zero byte, so none has one.
+NAMES = [b"", b"worker-1", b"two words", b"\xff"]
 PATTERNS = [b"*", b"*[0-2]", b"*:[^1]", b"*:?", b"*\\:3", b"*{*", b"nothing"]
 # Each letter after the name stands for an argument; see `Commands.argument`.
 FORMS = """
@@ -27,7 +29,7 @@ FORMS = """
     MSET k v k n, EXPIRE k s, PEXPIRE k m, TTL k, TTL k, PTTL k, PERSIST k, TYPE k, INCR k, DECR k,
     INCRBY k n, DECRBY k n, SADD k v, SADD k v v v, SREM k v v v v, SMEMBERS k, SISMEMBER k v,
     SCARD k, HSET k v v, HSET k v v v n, HGET k v, HMGET k v v v, HDEL k v v v v, HGETALL k, PING,
-    ECHO v, SELECT 0, CLIENT SETNAME v, CLIENT GETNAME, EXEC, DISCARD, NOSUCH k
+    ECHO v, SELECT 0, CLIENT SETNAME c, CLIENT GETNAME, EXEC, DISCARD, NOSUCH k
 """
 # A longer or shorter form of these is another command, with a listed difference.
 FIXED = [b"SELECT", b"CLIENT", b"EXEC", b"DISCARD"]
@@ -101,14 +103,17 @@ class Commands:
             ]
             return choice(options)
         kinds = {"k": self.keys, "v": VALUES, "n": NUMBERS, "s": SECONDS, "m": MILLISECONDS}
+        kinds["c"] = NAMES
         return [choice(kinds.get(letter, [letter.encode()]))]
 
 
 def agree(command: Command, ours: Reply, theirs: Reply, seconds: float) -> bool:
     """`seconds` is the age of the oldest deadline, by which lifetimes can differ at most."""
     name = command[0].upper()
-    if ours[0] != theirs[0] or ours[0] == b"-":
-        return ours == theirs
+    if ours[0] != theirs[0]:
+        return False
+    if ours[0] == b"-":
+        return bool(ours[1].decode() == theirs[1].decode(errors="replace"))
     if name in [b"TTL", b"PTTL"] and min(int(ours[1]), int(theirs[1])) >= 0:
         return abs(int(ours[1]) - int(theirs[1])) <= (seconds + 1) * (1 if name == b"TTL" else 1000)
     if name == b"SMEMBERS":
