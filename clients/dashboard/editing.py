@@ -4,7 +4,7 @@ import base64
 import json
 
 from locking.hosts import wait
-from support import Agent
+from support import Agent, request
 
 from .tab import CONTROL, Tab
 from .user import ROW, User, create, follow, go_to
@@ -22,6 +22,7 @@ def test(user: User) -> None:
     with_a_mouse(user, tab, agent, "strong/greeting")
     with_a_keyboard(tab, agent)
     other_values(tab, agent)
+    a_key_that_is_gone(tab, agent)
     many_keys(tab, agent)
     tab.finish("status of 404 .*/(kv|trace)/")
 
@@ -120,6 +121,21 @@ def other_values(tab: Tab, agent: Agent) -> None:
     tab.click("button", "Delete it")
     tab.sees("Deleted.")
     tab.require(stored(agent, "binary%FF") is None, "the key was not deleted")
+
+
+def a_key_that_is_gone(tab: Tab, agent: Agent) -> None:
+    path = "/v1/tidings/kv/kv/brief"
+    agent.put(f"{path}?flags=42&ttl=1h", "old")
+    tab.open("/#/key?keyspace=kv&key=brief")
+    holds(tab, "old")
+    tab.fill("#value", "new")
+    request(agent.http, "DELETE", path)
+    tab.sees("This key has expired or was deleted since you began to edit it.")
+    tab.click("button", "Overwrite")
+    tab.sees("Saved.")
+    entry = json.loads(agent.get(path)[1])[0]
+    kept = (entry["Flags"], entry.get("LifetimeMs")) == (42, 3_600_000)
+    tab.require(kept, "the key has lost its flags or its lifetime")
 
 
 def many_keys(tab: Tab, agent: Agent) -> None:

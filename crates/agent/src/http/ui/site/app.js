@@ -33,9 +33,9 @@ const VIEWS = new Map(Object.entries({
   locks: { all: Locks },
 }));
 const Unknown = () => html`<${Empty}>There is no such view. <a href="#/">Go to the overview.</a><//>`;
-const Unnameable = ({ name, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
+const Unnameable = ({ view, name, parameters: { keyspace } }) => html`<${Card} title=${name ?? keyspace} wide>
   <${Empty}>Browsers cannot ask for this name. The command shows it.<//>
-  <${Command} line=${name ? command("why", [name]) : command("kv list", [], { keyspace })} />
+  <${Command} line=${name ? command("why", [name], { service: view === "services" || null }) : command("kv list", [], { keyspace })} />
 <//>`;
 
 function Page() {
@@ -107,7 +107,7 @@ function View({ route: { view, name, parameters }, cluster, isOld, hidden }) {
     if (document.activeElement === document.body) main.current.focus({ preventScroll: true });
   }, [place]);
   return html`<main ref=${main} tabindex="-1" class=${isOld ? "old" : null} hidden=${hidden}>
-    <${Shown} key=${place} cluster=${cluster} name=${name} parameters=${parameters}
+    <${Shown} key=${place} cluster=${cluster} view=${view} name=${name} parameters=${parameters}
       search=${parameters.search ?? ""} />
   </main>`;
 }

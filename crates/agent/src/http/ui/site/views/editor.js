@@ -12,7 +12,7 @@ export async function attempt(report, change) {
   try {
     report({ done: await change() });
   } catch (error) {
-    const isUnknown = error.cause || error.status >= 500;
+    const isUnknown = error.cause || (error.status >= 500 && !error.message.includes("nothing happened"));
     const advice = error.status === 403 ? " Enter another one with “Change token”." : "";
     const verdict = isUnknown ? "The change may or may not have been made" : "Nothing was changed";
     report({ error: `${verdict}: ${error.message.replace(/\.?$/, ".")}${advice}` });
@@ -20,21 +20,23 @@ export async function attempt(report, change) {
 }
 
 export function Editor({ entry, change }) {
-  const [draft, setDraft] = useState(null); // {text, version}: the version that the edit began with
+  const [draft, setDraft] = useState(null); // {text, began}: the entry that the edit began with
   const [doomed, setDoomed] = useState(null); // the entry that the user is asked about
   const [outcome, setOutcome] = useState({});
-  const bytes = fromBase64(entry?.Value ?? "");
-  const { text, lineEnd, obstacle } = editable(entry, bytes);
-  const isOutdated = draft !== null && draft.version !== versionOf(entry) && !outcome.isBusy;
+  // If the key has expired or was deleted meanwhile, it comes back with the properties that it had.
+  const model = entry ?? draft?.began;
+  const bytes = fromBase64(model?.Value ?? "");
+  const { text, lineEnd, obstacle } = editable(model, bytes);
+  const isOutdated = draft !== null && versionOf(draft.began) !== versionOf(entry) && !outcome.isBusy;
   const run = (action) => outcome.isBusy || attempt(setOutcome, action);
   function edit({ target }) {
-    setDraft({ text: target.value, version: draft ? draft.version : versionOf(entry) });
+    setDraft({ text: target.value, began: draft ? draft.began : entry });
     setOutcome({});
   }
   function save(event) {
     event.preventDefault();
     run(async () => {
-      await change("PUT", entry, utf8((draft?.text ?? text).replaceAll("\n", lineEnd)));
+      await change("PUT", entry, utf8((draft?.text ?? text).replaceAll("\n", lineEnd)), model);
       setDraft((now) => (now === draft ? null : now));
       return "Saved.";
     });
@@ -55,7 +57,9 @@ export function Editor({ entry, change }) {
         ? html`<textarea id="value" aria-label="Value" spellcheck=${false} onInput=${edit} value=${draft?.text ?? text}
             rows=${Math.min(20, 2 + (draft?.text ?? text).split("\n").length)} />`
         : html`<${Output} of=${shown(bytes)} /><p class="hint">${obstacle}</p>`}
-      ${isOutdated && html`<p class="warn" role="alert">Somebody has changed this key since you began to edit it.</p>`}
+      ${isOutdated && html`<p class="warn" role="alert">
+        ${entry ? "Somebody has changed this key" : "This key has expired or was deleted"} since you began to edit it.
+      </p>`}
       <div class="buttons">
         ${canEdit && html`<button key="save" aria-disabled=${outcome.isBusy}>${isOutdated ? "Overwrite" : "Save"}</button>`}
         ${draft && quiet("Discard", () => setDraft(null))}
@@ -73,8 +77,11 @@ function editable(entry, bytes) {
   const lineEnd = whole?.includes("\r\n") ? "\r\n" : "\n";
   const text = whole?.replaceAll(lineEnd, "\n") ?? "";
   const isText = whole === text.replaceAll("\n", lineEnd) && !/[\0\r]/.test(text);
+  const advice = entry?.Flags || entry?.LifetimeMs
+    ? "Change it with a PUT over HTTP, and repeat its “flags” and “ttl” there."
+    : "Change it with “tidings kv put KEY -”.";
   const obstacle = entry?.Kind ? "This value merges. Change it with “tidings kv update”."
-    : !isText ? "This value is not plain text. Change it with “tidings kv put KEY -”."
+    : !isText ? `${whole === null || whole.includes("\0") ? "This value is not plain text." : "This value has mixed line ends."} ${advice}`
     : typeof entry?.Flags === "number" && !Number.isSafeInteger(entry.Flags) ? "This browser cannot keep the flags of the key."
     : null;
   return { text, lineEnd, obstacle };

@@ -29,10 +29,10 @@ function placeOf(cluster, keyspace, key, key64) {
   const route = isStrong ? "kv" : `tidings/kv/${encoded(keyspace)}`;
   const read = async () => (await request(url(route), { also: 404 })).data?.[0];
   // Changes the key only if it is still `seen`. Without consensus, that holds only for this agent.
-  async function change(method, seen, body) {
+  // A write gives the key the flags and the lifetime of `kept`.
+  async function change(method, seen, body, kept) {
     const outdated = new Error(seen ? "Somebody has changed this key in the meantime." : "This key exists already.");
     if (!isStrong && versionOf(await read()) !== versionOf(seen)) throw outdated;
-    const kept = method === "PUT" && seen;
     const parameters = {
       cas: isStrong ? (seen?.ModifyIndex ?? 0) : null,
       flags: kept?.Flags ? JSON.stringify(kept.Flags) : null,
@@ -48,7 +48,7 @@ function StoredKey({ cluster, place, search }) {
   const { keyspace, key, bytes, isStrong } = place;
   const found = usePoll(place.url(place.route), { also: 404 });
   const entry = found.data?.[0];
-  const change = (method, seen, body) => place.change(method, seen, body).finally(found.again);
+  const change = (...how) => place.change(...how).finally(found.again);
   return html`
     <${Toolbar}>
       <${Folders} keyspace=${keyspace} name=${key} />

@@ -24,7 +24,7 @@ function steps({ members, services, addr }, failed, service) {
   return [
     failed && [`See why ${failed.name} is considered failed:`, command("why", [failed.name])],
     service?.warning + service?.critical &&
-      [`See why ${service.name} is not healthy:`, command("why", [service.name])],
+      [`See why ${service.name} is not healthy:`, command("why", [service.name], { service: true })],
     isAlone && /^(127\.|\[::1\])/.test(addr) && ["Start a second node on this host:",
       `tidings agent --name n2 --bind 127.0.0.1:0 --http 127.0.0.1:0 --join ${quoted(addr)}`],
     !services.total && ["Register a service:", `${curl} -X PUT ${url("agent/service/register")} -d '${web}'`],

@@ -18,9 +18,12 @@ const OUTCOMES = new Map(Object.entries({
   "vouched for": ["good", "Other members still reached it"],
   "not confirmed": ["good", "Nobody confirmed the accusation"],
   verdict: ["bad", "This agent declared it failed"],
+  left: ["calm", "It left the cluster"],
+  replaced: ["calm", "A new process took its name"],
   reported: ["bad", "Another member declared it failed"],
   unconfirmed: ["bad", "This agent declared it failed, with too few accusers to be sure"],
 }));
+const CAUSES = new Map(Object.entries({ silence: "it did not answer", refused: "its port was closed" }));
 const outcomeOf = ({ outcome }) => OUTCOMES.get(outcome) ?? ["warn", outcome];
 
 export function Node({ cluster, name, search }) {
@@ -94,12 +97,13 @@ function steps(suspicion) {
   const { at_ms, accusers, ended_ms, incarnation, refuted_incarnation } = suspicion;
   const after = (ms) => html`<span class="when">${ms != null && `+${duration(Math.max(0, ms - at_ms))}`}</span>`;
   const [tone, end] = outcomeOf(suspicion);
+  const refutation = suspicion.outcome === "refuted" ? " with" : ". Later it refuted that with";
   return html`<ol class="steps">
     ${accusers.map((by) => html`<li>
-      ${after(by.at_ms)}<span><${NodeLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${by.how}.</span>
+      ${after(by.at_ms)}<span><${NodeLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${CAUSES.get(by.how) ?? by.how}.</span>
     </li>`)}
     <li>${after(ended_ms)}<span class=${tone}>
-      ${end}${refuted_incarnation != null && ` with incarnation ${refuted_incarnation}`}.
+      ${end}${refuted_incarnation != null && `${refutation} incarnation ${refuted_incarnation}`}.
     </span></li>
   </ol>`;
 }

@@ -27,7 +27,7 @@ export function Service({ cluster, name, parameters, search }) {
     <//>
     <${Card} title="Instances" total=${found.total} wide>
       <${Answer} of=${found} show=${show} />
-      <${Command} line=${command("why", [name], { history: true })} />
+      <${Command} line=${command("why", [name], { service: true, history: true, search: search || null })} />
     <//>`;
 }
 
