@@ -41,16 +41,20 @@ def views(crowd: Crowd) -> list[View]:
     """The viewers take the first ten."""
     last, needle = crowd.members[-1].name, key(crowd.keys - 1)
     return [
-        View("overview", "/", ["asia-1"]),
+        View("overview", "/", ["asia-1", "passing"]),
         View("services", "/#/services", ["web", "service-00"]),
         View("a service on half of the members", "/#/services/web", ["n0004", ":8080"]),
         View("nodes", "/#/nodes", ["n0001"]),
         View("a node", "/#/nodes/n0005", ["service-02"]),
         View("a folder with half of the keys", "/#/keys?keyspace=kv&prefix=users/", ["000002"]),
-        View("a key, with its spread", f"/#/key?keyspace=kv&key={TRACED_KEY}", [last]),
+        View(
+            "a key, with its spread",
+            f"/#/key?keyspace=kv&key={TRACED_KEY}",
+            [last, "the last write."],
+        ),
         View("conflicts", "/#/conflicts", [f"disputed/{CONFLICTS - 1}"]),
         View("flags", "/#/flags", ["flag-00"]),
-        View("locks", "/#/locks", ["locks/job-000", "n0003"]),
+        View("locks", "/#/locks", ["locks/job-000", "The leader is"]),
         View("the top folder", "/#/keys?keyspace=kv&prefix=", ["users/", "apps/"]),
         View("a search of all keys", f"/#/keys?keyspace=kv&search={needle[-6:]}", [needle]),
         View("a search of all nodes", f"/#/nodes?search={last}", [crowd.members[-1].gossip]),
@@ -65,7 +69,7 @@ def opened(chromium: browser.Browser, crowd: Crowd, view: View) -> Iterator[Tab]
     tab.open(view.path)
     tab.until(f"{view.name} shows {view.texts}", lambda: tab.ask("window.shown"))
     yield tab
-    tab.finish()
+    tab.finish("status of 504 .*/trace/")  # the view names the members that answer too late
 
 
 def load_ms(chromium: browser.Browser, crowd: Crowd, view: View) -> float:

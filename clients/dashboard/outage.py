@@ -35,6 +35,17 @@ def test(user: User) -> None:
     tab.open("/#/key?keyspace=kv&key=app/release")
     tour.ask_until(tab, "4 of 5 members have the last write.", "elk has it")
     tab.finish(NO_TOKEN, "status of 504 .*/trace/")
+    rollout_goes_on(user, cluster)
+
+
+def rollout_goes_on(user: User, cluster: Cluster) -> None:
+    """No member of the stage has failed, and an agent that was cut off must stop nothing."""
+    tab = user.visit(cluster.elk.http, "/#/flags", READ_TOKEN)
+    tab.sees("checkout-limit", within=ROW)
+    tab.require(tab.says("checkout-limit rolling out"), "the cut-off agent has stopped the rollout")
+    tab.open("/#/nodes/ant")
+    tab.sees("elk accused it", "with too few accusers to be sure", within=ROW)
+    tab.finish(NO_TOKEN)
 
 
 def fill(cluster: Cluster) -> None:
@@ -132,14 +143,14 @@ def on_the_island(user: User, cluster: Cluster) -> None:
     tab.sees("web 1 of 5 passing", within=ROW)
     go_to(tab, "Nodes")
     follow(tab, "ant")
-    tab.sees("elk accused it", "with too few accusers to be sure", within=ROW)
+    tab.sees("elk accused it", "This agent declared it failed", within=ROW)
     go_to(tab, "Keys")
     tab.sees("motd", within=ROW)
     tab.sees("strong keys are not listed", within="main [role=alert]")
     follow(tab, "app/")
     tab.sees("colour", "owner", within="main", without="release")
     go_to(tab, "Flags")
-    tab.sees("checkout-limit rolling out", "This agent has 5.", within=ROW)
+    tab.sees("checkout-limit", "This agent has 5.", within=ROW)
     go_to(tab, "Locks")
     tab.sees("There is no leader", without="held by")
     user.look(tab, "island-locks")
