@@ -352,7 +352,7 @@ const BUDGET: [(&str, usize); 16] = [
     ("node/gossip/", 1320),
     ("node/lifecycle/", 1020),
     ("node/replica/", 5180),
-    ("node/swim/", 3525),
+    ("node/swim/", 3535),
     ("state/", 3460),
 ];
 

@@ -189,13 +189,16 @@ fn a_stop_on_one_side_of_a_split_wins_over_a_larger_share_on_the_other() {
 
 #[test]
 fn an_isolated_node_stops_nothing() {
-    let mut world = joined(6, WorldConfig::default(), 10, &Config::local());
-    done(&mut world, 0, set("1"));
-    done(&mut world, 0, stage("2", 10_000, None));
-    settle(&mut world, SETTLED);
-    world.split_off(9..10);
-    world.run_for(Duration::from_secs(20));
-    assert_eq!(value(&world, 9).as_deref(), Some("2"), "what it alone believes is no verdict");
+    for nodes in [5, 10] {
+        let mut world = joined(6, WorldConfig::default(), nodes, &Config::local());
+        done(&mut world, 0, set("1"));
+        done(&mut world, 0, stage("2", 10_000, None));
+        settle(&mut world, SETTLED);
+        world.split_off(nodes - 1..nodes);
+        world.run_for(Duration::from_secs(120)); // until it has given up every member
+        let own = value(&world, nodes - 1);
+        assert_eq!(own.as_deref(), Some("2"), "what it alone believes is no verdict");
+    }
 }
 
 #[test]

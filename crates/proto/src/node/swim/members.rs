@@ -343,7 +343,7 @@ impl SwimCx<'_> {
         if let Some(change) = change {
             self.member_event(change, slot);
         }
-        if change == Some(MemberChange::Failed) {
+        if change == Some(MemberChange::Failed) && !self.may_be_cut_off() {
             let facts = Arc::clone(self.swim.table.facts(slot));
             self.swim.notices.push(MemberNotice::Failed(facts));
         }

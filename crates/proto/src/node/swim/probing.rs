@@ -79,12 +79,21 @@ impl SwimCx<'_> {
         }
     }
 
+    fn has_unconfirmed_failure(&self) -> bool {
+        self.swim.table.lost().iter().any(|&slot| self.swim.table.is_unconfirmed(slot))
+    }
+
+    /// Whether verdicts need few accusers only because this node has given up the other members.
+    pub(super) fn may_be_cut_off(&self) -> bool {
+        self.timeouts().required < self.env.config.accusers_required
+            && self.has_unconfirmed_failure()
+    }
+
     /// If this node alone considers a member failed, it compares fingerprints with a random live
     /// peer, which may vouch for that member.
     fn check_unconfirmed_failures(&mut self) {
         let live = self.swim.table.live();
-        let alone = self.swim.table.lost().iter().any(|&slot| self.swim.table.is_unconfirmed(slot));
-        if alone && !live.is_empty() {
+        if self.has_unconfirmed_failure() && !live.is_empty() {
             let slot = live[self.swim.rng_probe.index(live.len())];
             self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
         }
