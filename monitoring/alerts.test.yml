@@ -179,6 +179,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidingsSlowSpread", job="tidings", severity="warning"}', value: 1}
 
+  - name: a handler fails once, another drops events, and an agent with old failures restarts
+    interval: 1m
+    input_series:
+      - {series: 'tidings_handler_failures_total{job="tidings-1", instance="a"}', values: 0x4 1x15}
+      - {series: 'tidings_handler_dropped_total{job="tidings-2", instance="a"}', values: 0+5x20}
+      - {series: 'tidings_handler_failures_total{job="tidings-3", instance="a"}', values: 7x9 0x10}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsHandlersFailing", job="tidings-1", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsHandlersFailing", job="tidings-2", severity="warning"}', value: 1}
+
   - name: a name conflict occurs once, and packets of another cluster keep arriving
     interval: 1m
     input_series:

@@ -134,6 +134,20 @@ groups:
             `tidings trace KEY` shows where a write was delayed. Look for packet loss, a lack of
             CPU, or a byte budget that is too small (`tidings status`).
 
+      # No run is repeated, so one failure or drop needs attention.
+      - alert: TidingsHandlersFailing
+        expr: |
+          count by (job) (
+            increase(tidings_handler_failures_total[15m]) > 0
+            or increase(tidings_handler_dropped_total[15m]) > 0
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} whose handlers failed or dropped work: {{ $value }}."
+          action: >-
+            Query tidings_handler_failures_total and tidings_handler_dropped_total to find them.
+            Their logs name the handler and the reason, and `tidings validate` checks its settings.
+
       # One occurrence of these alarms needs attention, so the alert stays for a while.
       - alert: TidingsAlarm
         expr: |
