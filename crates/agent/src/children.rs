@@ -9,17 +9,23 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, wait};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, wait,
+};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// How long the output is read after the end. A child outside the group can keep the pipes open.
+/// How long the output is read after the end. A child that survives can keep the pipes open.
 const PIPES_WAIT: Duration = Duration::from_millis(100);
 /// When the reaper tries again if a program is starting.
 const REAP_AGAIN: Duration = Duration::from_millis(20);
+/// How often a group is looked at after its program has exited.
+const GROUP_POLL: Duration = Duration::from_millis(100);
+/// Bytes at the end of each output that are kept.
+const TAIL_BYTES: usize = 4096;
 
 /// Shared by all starts. It keeps the reaper away until it can know their children.
 static STARTING: RwLock<()> = RwLock::new(());
@@ -33,11 +39,28 @@ pub(crate) struct OutputLimit {
     pub(crate) allowed: usize,
 }
 
-/// How a program ended, and the beginning of what it wrote.
+/// What happens to the rest of a program's group when the program exits by itself.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Background {
+    Killed,
+    /// The caller gets it in [`Finished::background`].
+    Spared,
+}
+
+/// How a program ended, and what it wrote.
 pub(crate) struct Finished {
     pub(crate) end: End,
-    pub(crate) stdout: Vec<u8>,
-    pub(crate) stderr: Vec<u8>,
+    pub(crate) stdout: Written,
+    pub(crate) stderr: Written,
+    pub(crate) background: Option<Group>,
+}
+
+/// What is kept of one output. The head and the tail overlap if it is short.
+#[derive(Default)]
+pub(crate) struct Written {
+    pub(crate) head: Vec<u8>,
+    pub(crate) tail: Vec<u8>,
+    pub(crate) total: usize,
 }
 
 pub(crate) enum End {
@@ -47,14 +70,14 @@ pub(crate) enum End {
     TimedOut,
 }
 
-/// Runs a program in a process group of its own. The group is killed when the program ends, when it
-/// exceeds a limit, and when the future is dropped. A child that has left the group survives, but
-/// delays nothing.
+/// Runs a program in a process group of its own. The group is killed when the program exceeds a
+/// limit, and when the future is dropped. A child that has left the group survives.
 pub(crate) async fn run(
     mut command: Command,
     input: &[u8],
     [stdout, stderr]: [OutputLimit; 2],
     timeout: impl Future<Output = ()>,
+    background: Background,
 ) -> io::Result<Finished> {
     command.stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() });
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
@@ -63,7 +86,8 @@ pub(crate) async fn run(
         biased;
         program = Program::start(command) => program?,
         () = &mut timeout => {
-            return Ok(Finished { end: End::TimedOut, stdout: Vec::new(), stderr: Vec::new() });
+            let (stdout, stderr) = (Written::default(), Written::default());
+            return Ok(Finished { end: End::TimedOut, stdout, stderr, background: None });
         }
     };
     let child = &mut program.child;
@@ -78,12 +102,14 @@ pub(crate) async fn run(
         end = stderr.flood() => end,
         end = feed(stdin, input) => end,
     };
-    program.group = None;
+    let is_spared = |end: &End| background == Background::Spared && matches!(end, End::Exited(_));
+    let group = program.group.take().filter(|_| is_spared(&end));
     // What the program wrote last can still be in the pipes.
     let rest = async { tokio::join!(stdout.read(), stderr.read(), program.wait()) };
     let _ = tokio::time::timeout(PIPES_WAIT, rest).await;
     let end = stdout.flooded().or(stderr.flooded()).unwrap_or(end);
-    Ok(Finished { end, stdout: stdout.kept, stderr: stderr.kept })
+    let background = group.filter(|_| is_spared(&end));
+    Ok(Finished { end, stdout: stdout.written, stderr: stderr.written, background })
 }
 
 /// Blocks until no program is starting. Those whose [`run`] was dropped are then killed.
@@ -122,13 +148,12 @@ async fn feed(stdin: Option<ChildStdin>, input: &[u8]) -> End {
 struct Output<R> {
     pipe: Option<R>,
     limit: OutputLimit,
-    kept: Vec<u8>,
-    total: usize,
+    written: Written,
 }
 
 impl<R: AsyncRead + Unpin> Output<R> {
     fn new(pipe: Option<R>, limit: OutputLimit) -> Output<R> {
-        Output { pipe, limit, kept: Vec::new(), total: 0 }
+        Output { pipe, limit, written: Written::default() }
     }
 
     /// Completes only if the program writes too much.
@@ -141,25 +166,38 @@ impl<R: AsyncRead + Unpin> Output<R> {
     }
 
     fn flooded(&self) -> Option<End> {
-        (self.total > self.limit.allowed).then_some(End::Flooded(self.limit.allowed))
+        (self.written.total > self.limit.allowed).then_some(End::Flooded(self.limit.allowed))
     }
 
     /// Reads to the end, or until the limit is exceeded.
     async fn read(&mut self) {
         let Some(pipe) = &mut self.pipe else { return };
         let mut part = [0; 4096];
-        while self.total <= self.limit.allowed
+        let Written { head, tail, total } = &mut self.written;
+        while *total <= self.limit.allowed
             && let Ok(bytes @ 1..) = pipe.read(&mut part).await
         {
-            let room = self.limit.kept.saturating_sub(self.kept.len());
-            self.kept.extend_from_slice(&part[..bytes.min(room)]);
-            self.total += bytes;
+            let room = self.limit.kept.saturating_sub(head.len());
+            head.extend_from_slice(&part[..bytes.min(room)]);
+            tail.extend_from_slice(&part[..bytes]);
+            tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
+            *total += bytes;
         }
     }
 }
 
 /// A process group that is killed when this is dropped.
-struct Group(Pid);
+pub(crate) struct Group(Pid);
+
+impl Group {
+    /// Completes when all processes have ended or left the group.
+    pub(crate) async fn emptied(self) {
+        while test_kill_process_group(self.0).is_ok() {
+            tokio::time::sleep(GROUP_POLL).await;
+        }
+        std::mem::forget(self); // another group may get the id now
+    }
+}
 
 impl Drop for Group {
     fn drop(&mut self) {

@@ -6,7 +6,7 @@ use tidings::services::Health;
 use tokio::process::Command;
 
 use super::OUTPUT_BYTES_MAX;
-use crate::children::{self, End, OutputLimit};
+use crate::children::{self, Background, End, OutputLimit};
 
 const OUTPUT: OutputLimit = OutputLimit { kept: OUTPUT_BYTES_MAX, allowed: 1024 * 1024 };
 
@@ -14,9 +14,10 @@ const OUTPUT: OutputLimit = OutputLimit { kept: OUTPUT_BYTES_MAX, allowed: 1024 
 pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
     let mut command = Command::new(&args[0]);
     command.args(&args[1..]);
-    let finished = children::run(command, &[], [OUTPUT; 2], std::future::pending()).await?;
-    let mut text = String::from_utf8_lossy(&finished.stdout).into_owned();
-    text += &String::from_utf8_lossy(&finished.stderr);
+    let never = std::future::pending();
+    let finished = children::run(command, &[], [OUTPUT; 2], never, Background::Killed).await?;
+    let mut text = String::from_utf8_lossy(&finished.stdout.head).into_owned();
+    text += &String::from_utf8_lossy(&finished.stderr.head);
     let End::Exited(status) = finished.end else {
         return Ok((Health::Critical, format!("killed: it wrote more than 1 MiB. {text}")));
     };

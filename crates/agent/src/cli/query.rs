@@ -36,7 +36,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
     /// How long to wait for the slowest member.
-    #[arg(long, value_name = "DURATION", value_parser = timeout, default_value = "10s")]
+    #[arg(long, value_name = "DURATION", value_parser = positive_timeout, default_value = "10s")]
     timeout: Duration,
     /// Print JSON.
     #[arg(long)]
@@ -72,6 +72,11 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         false => "",
     };
     Err(Failure::Failed(format!("{missing} of {asked} did not answer{advice}")))
+}
+
+fn positive_timeout(text: &str) -> Result<Duration, &'static str> {
+    let positive = timeout(text).ok().filter(|timeout| !timeout.is_zero());
+    positive.ok_or("expected more than zero and up to 10m, such as 5s")
 }
 
 fn path(flags: &Flags) -> String {

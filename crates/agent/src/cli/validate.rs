@@ -12,6 +12,9 @@ use crate::failure::{Failure, print_error};
 use crate::http::Guard;
 use crate::{checks, text};
 
+const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
+    write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";
+
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     /// A settings file, a service file, a configuration file of Consul, or a directory of them.
@@ -41,7 +44,13 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let (mut settings, mut others) = (Vec::new(), Vec::new());
     for path in flags.paths.iter().map(text::path) {
         for file in report.list(&path) {
-            if is_settings_file(&file) { settings.push(file) } else { others.push(file) }
+            let is_of_serf = has_serf_handlers(&file);
+            report.errors.extend(is_of_serf.then(|| format!("{}: {SERF_ADVICE}", file.display())));
+            if is_settings_file(&file) {
+                settings.push(file);
+            } else if !is_of_serf {
+                others.push(file);
+            }
         }
     }
     settings.iter().for_each(|file| report.check_settings(file));
@@ -187,6 +196,11 @@ fn is_settings_file(file: &Path) -> bool {
         "tags" => value.is_array(),
         _ => false,
     })
+}
+
+fn has_serf_handlers(file: &Path) -> bool {
+    let Ok(Value::Object(document)) = checks::read_document(file) else { return false };
+    document.keys().any(|key| text::word(key) == "event_handlers")
 }
 
 /// Whether the fields of a service are at the top of a file. Consul has no such settings.

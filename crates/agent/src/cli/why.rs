@@ -6,7 +6,7 @@ use hyper::{Method, StatusCode};
 use super::client::{Client, refused, segment};
 use super::{block_on, counted, plain, print_json, print_line, read_json, timestamp};
 use crate::api::members::{Details, Offer, PastSuspicion, Why};
-use crate::api::services::{CheckResult, Instance};
+use crate::api::services::{CheckResult, Instance, ServiceSummary};
 use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
@@ -14,6 +14,9 @@ pub(crate) struct Flags {
     /// Name or id of a member, or name of a service.
     #[arg(value_name = "MEMBER|SERVICE")]
     node: String,
+    /// Explain the service, also if a member has the same name.
+    #[arg(long)]
+    service: bool,
     /// For a service: show all checks, each with its last results.
     #[arg(long)]
     history: bool,
@@ -29,6 +32,10 @@ pub(crate) struct Flags {
 const ROUND_TRIPS_SHOWN: usize = 10;
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
+    if flags.service {
+        let unknown = || Failure::Failed(format!("no service is named {:?}", flags.node));
+        return service(agent, flags)?.then_some(()).ok_or_else(unknown);
+    }
     // A member and a service can have the same name. The flags for services decide then.
     let found = match flags.history || flags.search.is_some() {
         true => service(agent, flags)? || member(agent, flags)?,
@@ -47,7 +54,18 @@ fn member(agent: &Client, flags: &Flags) -> Result<bool, Failure> {
     }
     let why: Why = read_json(&json)?;
     let lines = [vec![describe(&why)], describe_details(&why.details)].concat();
-    print_line(&lines.join("\n")).map(|()| true)
+    print_line(&lines.join("\n"))?;
+    if is_service(agent, &flags.node)? {
+        print_line("a service has this name too: add --service to see it")?;
+    }
+    Ok(true)
+}
+
+/// Reads the list of services, because the route of one service waits for other agents.
+fn is_service(agent: &Client, name: &str) -> Result<bool, Failure> {
+    let path = format!("/v1/tidings/services?search={}", segment(name));
+    let Some(json) = find(agent, &path)? else { return Ok(false) };
+    Ok(read_json::<Vec<ServiceSummary>>(&json)?.iter().any(|service| service.name == name))
 }
 
 /// Returns false if there is no such service.
@@ -77,10 +95,14 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
     for Instance { node, alive, id, status, checks, error, .. } in instances {
         let reason = if *alive { "" } else { ": its node has failed" };
         lines.push(format!("{} on {} is {status}{reason}", plain(id), plain(node)));
-        for check in checks.iter().filter(|check| history || check.status != "passing") {
-            let output = plain(check.output.trim());
-            let output = if output.is_empty() { "no output".to_owned() } else { output };
-            lines.push(format!("  {} is {}: {output}", plain(&check.name), check.status));
+        // The checks of a failed node do not run, and their output is out of reach.
+        for check in checks.iter().filter(|it| (history && *alive) || it.status != "passing") {
+            let output = match plain(check.output.trim()) {
+                output if !output.is_empty() => format!(": {output}"),
+                _ if *alive => ": no output".to_owned(),
+                _ => String::new(),
+            };
+            lines.push(format!("  {} is {}{output}", plain(&check.name), check.status));
             for CheckResult { at_ms, status, output } in check.history.iter().flatten() {
                 let line = format!("    {:.3}  {status:<8}  {}", timestamp(*at_ms), output.trim());
                 lines.push(plain(line.trim_end()));

@@ -2,8 +2,6 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::Duration;
 
 use tidings::MemberChange;
@@ -12,7 +10,7 @@ use tidings_proto::limits::EVENT_NAME_BYTES_MAX;
 use tidings_settings::duration;
 use toml::de::{DeTable, DeValue};
 
-use super::{Loaded, Origin, refuse};
+use super::{Loaded, Origin, program, refuse};
 use crate::failure::Failure;
 use crate::text;
 
@@ -113,16 +111,44 @@ impl Loaded {
         rows
     }
 
-    /// Warns of handlers whose program cannot run now. It may still be installed later.
-    pub(crate) fn missing_programs(&self) -> impl Iterator<Item = String> {
-        let programs = self.settings.handlers.iter().map(|handler| &handler.run[0]).enumerate();
-        programs.filter(|(_, program)| !can_run(program)).map(|(at, program)| {
-            let expected = match program.contains(char::is_whitespace) {
-                true => RUN_EXPECTED,
-                false => "the path of an executable file, or the name of one in PATH",
-            };
-            refuse(&self.origin(&full_key(at, "run")), "run", program, expected).to_string()
-        })
+    /// Warns of handlers that cannot run as they are written.
+    pub(crate) fn handler_doubts(&self) -> impl Iterator<Item = String> {
+        let doubts = move |at| self.program_doubt(at).into_iter().chain(self.taken_queries(at));
+        (0..self.settings.handlers.len()).flat_map(doubts)
+    }
+
+    /// This is no error, because the program may still be installed or corrected.
+    fn program_doubt(&self, at: usize) -> Option<String> {
+        let (name, origin) =
+            (&self.settings.handlers[at].run[0], self.origin(&full_key(at, "run")));
+        if program::find(name).is_some() {
+            return program::script_fault(name).map(|it| format!("{origin}: run = {name:?}: {it}"));
+        }
+        let expected = match name.contains(char::is_whitespace) {
+            true => RUN_EXPECTED,
+            false => "the path of an executable file, or the name of one in PATH",
+        };
+        Some(refuse(&origin, "run", name, expected).to_string())
+    }
+
+    /// The queries of a handler that an earlier one answers.
+    fn taken_queries(&self, at: usize) -> Vec<String> {
+        let (earlier, on) = (&self.settings.handlers[..at], &self.settings.handlers[at].on);
+        // Several handlers for `*` make sense, although only the first gets queries.
+        let is_for_all = triggers("*").is_ok_and(|all| all == *on);
+        let origin = |at| self.origin(&full_key(at, "on"));
+        let taken = |query: &Trigger| {
+            let first = earlier.iter().position(|handler| handler.on.contains(query))?;
+            Some(format!(
+                "{}: on = {:?} never runs, because the handler at {} answers first: remove one, \
+                 or give each its own query name",
+                origin(at),
+                query.to_string(),
+                origin(first)
+            ))
+        };
+        let queries = on.iter().filter(|it| !is_for_all && matches!(it, Trigger::Query(_)));
+        queries.filter_map(taken).collect()
     }
 }
 
@@ -225,7 +251,11 @@ fn triggers(word: &str) -> Result<Vec<Trigger>, &'static str> {
         (1..=EVENT_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
     };
     match (text::word(kind).as_str(), name) {
+        _ if word.contains('=') => Err("only the part before the =; the program belongs in run"),
         ("query" | "event" | "user", Some("*")) => triggers(kind),
+        ("query" | "event" | "user", Some(name)) if name.contains('*') => {
+            Err("a whole name, not a pattern: list each name, or leave the name out to get all")
+        }
         ("query", Some(PING)) => Err("another name, because every agent answers ping itself"),
         ("query", Some(name)) if check_name(name).is_err() => {
             Err("a name of 1 to 128 bytes without spaces after query:")
@@ -282,17 +312,6 @@ fn shown(value: &DeValue<'_>) -> String {
     }
 }
 
-fn can_run(program: &str) -> bool {
-    let is_executable = |path: &Path| {
-        path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    if program.contains('/') {
-        return is_executable(Path::new(program));
-    }
-    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(program)))
-}
-
 /// The name of a key in `tidings config show`, where the first handler has the number 1.
 fn full_key(at: usize, key: &str) -> String {
     format!("handlers.{}.{key}", at + 1)
@@ -336,6 +355,12 @@ mod tests {
         }
         for bad in ["query:", "query:a b", "query:ping", "event:", "member-join:a", "join", "*:a"] {
             assert_eq!(shown_triggers(bad), None, "{bad}");
+        }
+        for of_serf in ["user:deploy=deploy.sh", "query:load=uptime -p", "member-join=a.sh"] {
+            assert!(triggers(of_serf).unwrap_err().contains("belongs in run"), "{of_serf}");
+        }
+        for pattern in ["event:deploy-*", "query:*.load", "user:.*"] {
+            assert!(triggers(pattern).unwrap_err().contains("not a pattern"), "{pattern}");
         }
     }
 

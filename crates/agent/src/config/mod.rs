@@ -5,6 +5,7 @@ pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod flags;
 pub(crate) mod handlers;
+pub(crate) mod program;
 mod sources;
 pub(crate) mod strong;
 mod table;
@@ -183,15 +184,15 @@ impl Loaded {
         rows
     }
 
-    /// Warns of missing programs, and of stray spaces in names. The spaces stay, because a cluster
-    /// may have run under such a name.
+    /// Warns of handlers that cannot run, and of stray spaces in names. The spaces stay, because a
+    /// cluster may have run under such a name.
     pub(crate) fn doubts(&self) -> Vec<String> {
         let names = [("name", &self.settings.name), ("cluster", &self.settings.gossip.cluster)];
         let stray = names.into_iter().filter(|(_, name)| text::trim(name) != *name);
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        stray.map(doubt).chain(self.missing_programs()).collect()
+        stray.map(doubt).chain(self.handler_doubts()).collect()
     }
 
     fn origin(&self, key: &str) -> Origin {

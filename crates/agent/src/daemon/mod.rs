@@ -331,7 +331,7 @@ async fn reload_settings(
     }
     handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();
-    warnings.extend(newer.missing_programs().inspect(|missing| tracing::warn!("{missing}")));
+    warnings.extend(newer.handler_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
     running.apply_reloadable(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })
 }

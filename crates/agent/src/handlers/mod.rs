@@ -59,6 +59,7 @@ impl Handlers {
         let work = move || {
             runtime.block_on(dispatcher.run(received));
             children::wait_for_starts();
+            drop(runtime); // kills what earlier runs have left in the background
             drop(running);
         };
         std::thread::Builder::new().name("handlers".to_owned()).spawn(work).map_err(failed)?;

@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering;
 use tidings::queries::ANSWER_BYTES_MAX;
 use tidings_settings::duration;
 use tokio::process::Command;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::job::Job;
 use super::{FAILURES, RUNS, input};
-use crate::children::{self, End, Finished, OutputLimit};
+use crate::children::{self, Background, End, Finished, Group, OutputLimit, Written};
 use crate::config::handlers::Handler;
+use crate::config::program;
 
 /// `variables` describe the agent.
 pub(super) async fn run(handler: &Handler, job: Job, variables: Vec<(String, String)>) {
@@ -38,33 +40,69 @@ async fn execute(
         command.env_remove(name);
     }
     command.args(&handler.run[1..]).envs(variables).envs(input::job_variables(job));
-    let logged = OutputLimit { kept: LOGGED_BYTES_MAX, allowed: handler.output_bytes };
-    let answer =
-        OutputLimit { kept: ANSWER_BYTES_MAX, allowed: logged.allowed.min(ANSWER_BYTES_MAX) };
-    let limits = [if matches!(job, Job::Query(_)) { answer } else { logged }, logged];
-    let (stdin, timeout) = (input::standard_input(job), tokio::time::sleep(handler.timeout));
-    let finished = children::run(command, &stdin, limits, timeout).await;
-    let Finished { end, stdout, stderr } =
-        finished.map_err(|error| input::escaped(&format!("cannot run {error}")))?;
+    let is_query = matches!(job, Job::Query(_));
+    let kept = [if is_query { ANSWER_BYTES_MAX } else { LOGGED_BYTES_MAX }, LOGGED_BYTES_MAX];
+    let limits = kept.map(|kept| OutputLimit { kept, allowed: handler.output_bytes });
+    let (stdin, deadline) = (input::standard_input(job), Instant::now() + handler.timeout);
+    let running = children::run(command, &stdin, limits, sleep_until(deadline), Background::Spared);
+    let Finished { end, stdout, stderr, background } = match running.await {
+        Ok(finished) => finished,
+        Err(error) => {
+            return Err(explained(handler, input::escaped(&format!("cannot run {error}"))).await);
+        }
+    };
+    if let Some(group) = background {
+        tokio::spawn(kill_at(deadline, group, handler.run[0].clone()));
+    }
     tracing::debug!(
-        stdout = excerpt(&stdout, LOGGED_BYTES_MAX),
-        stderr = excerpt(&stderr, LOGGED_BYTES_MAX),
+        stdout = excerpt(&stdout.head, LOGGED_BYTES_MAX),
+        stderr = excerpt(&stderr.head, LOGGED_BYTES_MAX),
         "handler {:?} ran for {}",
         handler.run[0],
         job.describe()
     );
-    let reason = match end {
-        End::Exited(status) if status.success() => return Ok(stdout),
-        End::Exited(status) => status.to_string(),
-        End::TimedOut => format!("killed after its timeout of {}", duration::show(handler.timeout)),
-        End::Flooded(bytes) => return Err(format!("killed: it wrote more than {bytes} bytes")),
-    };
-    // A program usually says last why it gives up.
-    let said = if stderr.trim_ascii().is_empty() { stdout } else { stderr };
-    match said.trim_ascii().rsplit(|&byte| byte == b'\n').next().unwrap_or_default() {
-        [] => Err(reason),
-        last_line => Err(format!("{reason}: {}", excerpt(last_line, REASON_BYTES_MAX))),
+    let said = last_line(&stderr).or_else(|| last_line(&stdout));
+    let said = said.map_or(String::new(), |line| format!(": {line}"));
+    Err(match end {
+        End::Exited(status) if !status.success() => {
+            explained(handler, format!("{status}{said}")).await
+        }
+        End::Exited(_) if is_query && stdout.total > ANSWER_BYTES_MAX => {
+            format!("answer of {} bytes: expected at most {ANSWER_BYTES_MAX}", stdout.total)
+        }
+        End::Exited(_) => return Ok(stdout.head),
+        End::TimedOut => {
+            format!("killed after its timeout of {}{said}", duration::show(handler.timeout))
+        }
+        End::Flooded(bytes) => format!("killed: it wrote more than {bytes} bytes"),
+    })
+}
+
+/// What a program leaves in the background gets the rest of its time. A daemon needs some to leave
+/// the group.
+async fn kill_at(deadline: Instant, group: Group, program: String) {
+    if timeout_at(deadline, group.emptied()).await.is_err() {
+        tracing::warn!("handler {program:?} left processes behind: killed them at its timeout");
     }
+}
+
+/// Adds the mistake in the handler's script to the reason for a failure, if it has one.
+async fn explained(handler: &Handler, reason: String) -> String {
+    let name = handler.run[0].clone();
+    let fault = tokio::task::spawn_blocking(move || program::script_fault(&name));
+    match tokio::time::timeout(handler.timeout, fault).await {
+        Ok(Ok(Some(fault))) => format!("{reason}; {fault}"),
+        _ => reason,
+    }
+}
+
+/// A program usually says last why it gives up. A long line loses its beginning.
+fn last_line(output: &Written) -> Option<String> {
+    let text = String::from_utf8_lossy(&output.tail);
+    let line = text.trim().rsplit(['\n', '\r']).next().filter(|line| !line.is_empty())?;
+    let from = line.len().saturating_sub(REASON_BYTES_MAX);
+    let end = (from..line.len()).find_map(|at| line.get(at..))?;
+    Some(format!("{}{}", if from > 0 { "..." } else { "" }, input::escaped(end)))
 }
 
 fn excerpt(output: &[u8], bytes_max: usize) -> String {

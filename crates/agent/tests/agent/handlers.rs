@@ -1,6 +1,7 @@
 //! Handlers: their settings, what their programs get, and their limits.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -223,6 +224,9 @@ fn the_asker_gets_the_output_or_the_reason_for_a_failure() {
         handler("query:fail", "echo first >&2; echo no disk >&2; exit 3", ""),
         handler("query:hang", "sleep 600", "timeout = '100ms'"),
         handler("query:flood", "yes", ""),
+        handler("query:big", "head -c 500000 /dev/zero && echo > finished", ""),
+        handler("query:chatty", "seq 9000 >&2; echo at last >&2; echo >&2; exit 1", ""),
+        handler("query:wide", "seq -s ü 9000; exit 1", ""),
         handler("query:long", "printf 12345", "output_bytes = 4"),
         handler("query:fits", "printf abcd", "output_bytes = 4"),
         "[[handlers]]\non = 'query:missing'\nrun = './missing'\n".to_owned(),
@@ -237,7 +241,10 @@ fn the_asker_gets_the_output_or_the_reason_for_a_failure() {
         ("fits", true, "abcd"),
         ("fail", false, "exit status: 3: no disk"),
         ("hang", false, "killed after its timeout of 100ms"),
-        ("flood", false, "killed: it wrote more than 65536 bytes"),
+        ("flood", false, "killed: it wrote more than 1048576 bytes"),
+        ("big", false, "answer of 500000 bytes: expected at most 65536"),
+        ("chatty", false, "exit status: 1: at last"),
+        ("wide", false, "ü8999ü9000"),
         ("long", false, "killed: it wrote more than 4 bytes"),
         ("missing", false, "cannot run ./missing: No such file"),
     ] {
@@ -245,7 +252,8 @@ fn the_asker_gets_the_output_or_the_reason_for_a_failure() {
         has(&printed, expected);
         assert!(answered == answers && !printed.contains("noise"), "{printed}");
     }
-    wait_for_counts(&agent, [8, 5, 0]);
+    assert_eq!(host.read("finished"), "\n");
+    wait_for_counts(&agent, [11, 8, 0]);
     wait_for_log(&agent, "failed for query \"fail\" from \"asker\": exit status: 3: no disk");
 }
 
@@ -270,11 +278,72 @@ fn a_handler_that_hangs_delays_no_other_and_ends_with_the_agent() {
     has(&agent.log(), "handler \"sh\" dropped 2: the agent stops");
 }
 
+#[test]
+fn a_daemon_may_leave_the_group_after_its_handler_has_answered() {
+    // The loops end by themselves, in case the test fails.
+    let wait = |file| format!("for i in $(seq 1200); do [ -e {file} ] && break; sleep 0.1; done");
+    let daemon = format!("echo > up; {}; echo > survived", wait("stopped"));
+    let script = format!(
+        "({}; exec setsid sh -c '{daemon}') </dev/null >/dev/null 2>&1 &\n\
+         sleep 600 & echo $! > child; echo started",
+        wait("answered")
+    );
+    let limits = "timeout = '10m'\nconcurrency = 1";
+    let script = format!("[ $TIDINGS_QUERY_NAME = next ] && exit\n{script}");
+    let host = Host::new(&handler("query", &script, limits));
+    let mut agent = host.start("a", &[]);
+    has(&ask(&agent, &["start"]).1, "started");
+    assert!(ask(&agent, &["next"]).0, "the next run does not wait for the background");
+    host.write("answered", "");
+    host.wait_for("up", "\n");
+    agent.signal("TERM");
+    assert_eq!(agent.wait(), Some(0));
+    host.wait_until_ended("child");
+    host.write("stopped", "");
+    host.wait_for("survived", "\n");
+}
+
+#[test]
+fn a_script_that_cannot_start_is_explained_by_validate_and_in_the_failure() {
+    let scripts = [
+        ("crlf", "#!/bin/sh\r\necho\r\n", "the script has CRLF line ends"),
+        ("env", "#!/usr/bin/env sh\r\necho\r\n", "the script has CRLF line ends"),
+        ("bare", "echo\n", "the script does not begin with #!"),
+    ];
+    let table = |name| format!("[[handlers]]\non = 'query:{name}'\nrun = './{name}'\n");
+    let host = Host::new(&scripts.map(|(name, ..)| table(name)).concat());
+    for (name, text, _) in scripts {
+        host.write(name, text);
+        fs::set_permissions(host.0.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let problems = String::from_utf8(host.run(&["validate", "agent.toml"]).stderr).unwrap();
+    let agent = host.start("a", &[]);
+    for (name, _, fault) in scripts {
+        has(&problems, &format!("run = \"./{name}\": {fault}"));
+        has(&ask(&agent, &[name]).1, fault);
+    }
+}
+
+#[test]
+fn validate_finds_queries_that_are_taken_and_the_handlers_of_serf() {
+    let on = ["query:a", "*", "*", "query:b, query:a", "query", "event:a", "event:a"];
+    let host = Host::new(&on.map(|on| handler(on, "true", "")).concat());
+    let problems = |file| String::from_utf8(host.run(&["validate", file]).stderr).unwrap();
+    let taken = problems("agent.toml");
+    has(&taken, "toml:14: on = \"query:a\" never runs, because the handler at agent.toml:2 ");
+    has(&taken, "toml:18: on = \"query\" never runs, because the handler at agent.toml:6 ");
+    has(&taken, "0 errors and 2 warnings");
+    host.write("serf.json", r#"{"event_handlers": ["a.sh"], "tags": {"role": "web"}}"#);
+    let of_serf = problems("serf.json");
+    has(&of_serf, "[[handlers]] table for each in the settings file (docs/guides/handlers.md");
+    has(&of_serf, "1 error and 0 warnings");
+}
+
 /// Runs handlers that leave children behind. `agent_id` finds the agent's process from the one
 /// that was started.
 fn leaves_no_process(command: Command, agent_id: fn(u32) -> u32) -> Host {
     let settings = [
-        handler("event", "sleep 600 & echo $! > child; exit 7", ""),
+        handler("event", "sleep 600 & echo $! > child; exit 7", "timeout = '5s'"),
         handler("event", "trap '' TERM; sleep 600 & sleep 600", "timeout = '200ms'"),
         handler("event", "yes >&2 & yes", ""),
     ];
@@ -283,6 +352,7 @@ fn leaves_no_process(command: Command, agent_id: fn(u32) -> u32) -> Host {
     fire(&agent, "go", "never read");
     wait_for_counts(&agent, [3, 3, 0]);
     wait_for_log(&agent, "exit status: 7");
+    wait_for_log(&agent, "left processes behind: killed them at its timeout");
     let id = agent_id(agent.process.id());
     eventually("no child is left", || children(id).is_empty().then_some(()));
     host

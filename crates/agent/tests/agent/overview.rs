@@ -182,6 +182,27 @@ fn the_past_of_a_name_outlasts_its_identity() {
 }
 
 #[test]
+fn why_explains_a_service_with_the_name_of_a_member_also_after_its_node_has_failed() {
+    let a = Agent::start("a", &[]);
+    let mut web = Agent::start("web", &["--join", &a.gossip]);
+    register(&web, "web", "web-1", "a", "passing");
+    eventually("a knows the service", || {
+        (column(&get(&a, "services"), "passing") == json!([1])).then_some(())
+    });
+    let member = print(&a, &["why", "web"]);
+    assert!(member.starts_with("web is ") && member.ends_with("add --service to see it\n"));
+    assert!(!print(&a, &["why", "a"]).contains("--service"));
+    assert!(print(&a, &["why", "web", "--service"]).starts_with("web-1 on web is "));
+    let unknown = run(&["why", "a", "--service", "--http-addr", &a.http]);
+    assert!(one_line_failure(&unknown, 1).contains("no service is named \"a\""));
+    web.kill();
+    eventually("the passing check is left out", || {
+        let printed = print(&a, &["why", "web", "--service", "--history", "--search", "web-1"]);
+        (printed == "web-1 on web is critical: its node has failed\n").then_some(())
+    });
+}
+
+#[test]
 fn services_are_searched_and_show_the_last_results_of_their_checks() {
     let a = start_with("a", SLOW_VERDICTS, &[]);
     let b = Agent::start("b", &["--join", &a.gossip]);

@@ -51,6 +51,10 @@ fn a_query_reaches_the_chosen_members_and_names_those_that_do_not_answer() {
     assert_eq!(results(&unhandled)["missing"][0]["reason"], "no_handler");
 
     c.signal("STOP");
+    for timeout in ["0s", "11m"] {
+        let refused = a.put(&format!("/v1/tidings/query/ping?timeout={timeout}"), b"");
+        assert!(refused.status == 400 && refused.text().contains("up to 10m"), "{timeout}");
+    }
     let lines = a.put("/v1/tidings/query/ping?progress&timeout=3s", b"").text();
     let lines = lines.lines().filter_map(|line| line.strip_prefix("data: "));
     let lines: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -68,7 +72,8 @@ fn a_query_that_makes_no_sense_is_refused() {
         ("ping --node a --node z", r#"node "z": expected the name of a member"#),
         ("ping --tag role", "expected KEY=VALUE"),
         ("ping --tag role=a)|(b", "expected KEY=VALUE or KEY=EXPRESSION ("),
-        ("ping --timeout 0s", "expected more than zero"),
+        ("ping --timeout 0s", "expected more than zero and up to 10m"),
+        ("ping --timeout 11m", "expected more than zero and up to 10m"),
         ("a\tb", "without spaces"),
         (&format!("ping {}", "x".repeat(16_385)), "at most 16384 bytes"),
     ] {

@@ -68,7 +68,13 @@ fn described(name: &str, parameters: &Query) -> Result<queries::Query, ApiError>
         let (tag, pattern) = tag_filter(&filter)?;
         query = query.filter(move |it| it.tag(&tag).is_some_and(|value| pattern.is_match(value)));
     }
-    Ok(receipt::timeout(parameters)?.into_iter().fold(query, queries::Query::timeout))
+    let timeout = receipt::timeout(parameters)?;
+    // The library would refuse this too, but name its own, higher limit.
+    if timeout == Some(Duration::ZERO) {
+        let text = "timeout 0s: expected more than zero and up to 10m, such as 5s";
+        return Err(ApiError::bad(text.to_owned()));
+    }
+    Ok(timeout.into_iter().fold(query, queries::Query::timeout))
 }
 
 /// Reads `KEY=EXPRESSION`. The expression has to match the whole value.
