@@ -15,6 +15,8 @@ from support import TIDINGS, request
 PATIENCE = 300  # seconds
 ZONES = ["eu-1", "eu-2", "us-1", "us-2", "asia-1"]
 SERVICES, FLAGS, LOCKS, CONFLICTS = 50, 50, 100, 200
+# Each write goes to every member. So all data that they share is written while there are this few.
+EARLY_MEMBERS = 100
 TRACED_KEY = "config/release"
 # All members share a few cores, so they probe rarely and tolerate long pauses.
 SETTINGS = """
@@ -76,8 +78,10 @@ class Member:
         )
         return done.returncode == 0
 
-    def turn_off(self, setting: str) -> None:
-        self.settings.write_text(f"{self.settings.read_text()}{setting} = false\n")
+    def switch(self, setting: str, is_on: bool) -> None:
+        line = f"{setting} = false\n"
+        rest = self.settings.read_text().replace(line, "")
+        self.settings.write_text(rest if is_on else rest + line)
         self.ask("PUT", "/v1/tidings/reload")
 
     def cpu_seconds(self) -> float:
@@ -92,12 +96,17 @@ class Crowd:
         self.watched = Member(0, None)
         self.members, self.keys = [self.watched], keys
         wait("the first agent is ready", self.watched.is_ready, 0.05)
-        while len(self.members) < members:
-            self.add_members(min(50, members - len(self.members)))
+        self.grow(min(members, EARLY_MEMBERS))
         self.add_locks()
         self.add_services()
         self.add_flags()
+        self.add_conflicts()
+        self.grow(members)
         self.add_keys()
+
+    def grow(self, members: int) -> None:
+        while len(self.members) < members:
+            self.add_members(min(50, members - len(self.members)))
 
     def add_members(self, count: int) -> None:
         new = [Member(len(self.members) + n, self.watched) for n in range(count)]
@@ -120,7 +129,7 @@ class Crowd:
         report(f"{LOCKS} locks")
 
     def add_services(self) -> None:
-        """Each member has one instance. Half of them are `web`, and one in 25 fails its check."""
+        """Each early member has one instance. Half of them are `web`, and one in 25 fails its check."""
 
         def register(member: Member) -> None:
             n = member.number
@@ -144,17 +153,27 @@ class Crowd:
             if n % 5 == 0:
                 self.watched.ask("PUT", f"{path}/stage", {"value": 7, "percent": 30})
 
-    def add_keys(self) -> None:
-        """All members get one key. The others stay where they are, because memory is too small."""
-        put = ["kv", "put", TRACED_KEY, "2.4.1", "--receipt", "all", "--timeout", "30s"]
-        wait("all members have a key", lambda: self.members[-1].run(*put))
-        self.each(lambda member: member.turn_off("anti_entropy"))
-        self.watched.turn_off("gossip")
+    def share(self, is_on: bool) -> None:
+        """Decides whether the writes of the measured agent reach the others."""
+        self.each(lambda member: member.switch("anti_entropy", is_on))
+        self.watched.switch("gossip", is_on)
+
+    def add_conflicts(self) -> None:
+        self.share(False)
         for writer in [self.watched, self.members[-1]]:  # the second has not seen the first
             for n in range(CONFLICTS):
                 writer.ask("PUT", f"/v1/kv/disputed/{n:03}", writer.name)
         path = "/v1/tidings/conflicts"
-        wait("the writes conflict", lambda: len(self.watched.ask("GET", path)) == CONFLICTS)
+        wait("the writes conflict", lambda: len(self.watched.ask("GET", path)) >= CONFLICTS)
+        self.share(True)
+        report(f"{CONFLICTS} conflicts")
+
+    def add_keys(self) -> None:
+        """All members get one key. The others stay where they are, because memory is too small."""
+        put = ["kv", "put", TRACED_KEY, "2.4.1", "--receipt", "all", "--timeout", "30s"]
+        wait("all members have a key", lambda: self.members[-1].run(*put))
+        report("all members have a key")
+        self.share(False)
         value = base64.b64encode(b"0123456789" * 10).decode()
         entries = [{"key": key(n), "flags": 0, "value": value} for n in range(self.keys)]
         if not self.watched.run("kv", "import", "-", text=json.dumps(entries)):

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from crowd import CONFLICTS, FLAGS, LOCKS, TRACED_KEY, Crowd, key, report
+from crowd import CONFLICTS, EARLY_MEMBERS, FLAGS, LOCKS, TRACED_KEY, Crowd, key, report
 from dashboard import browser
 from dashboard.tab import Tab
 
-LOADS, VIEWERS = 5, 10
+LOADS, VIEWERS = 3, 10
 LOAD_MS_MAX, CPU_PERCENT_MAX = 1000, 2
 POLL_SECONDS = 2
 # Notes the time since the navigation began, after the first frame that has all the texts.
@@ -43,7 +43,7 @@ def views(crowd: Crowd) -> list[View]:
     return [
         View("overview", "/", ["asia-1", "passing"]),
         View("services", "/#/services", ["web", "service-00"]),
-        View("a service on half of the members", "/#/services/web", ["n0004", ":8080"]),
+        View("a service with many instances", "/#/services/web", ["n0004", ":8080"]),
         View("nodes", "/#/nodes", ["n0001"]),
         View("a node", "/#/nodes/n0005", ["service-02"]),
         View("a folder with half of the keys", "/#/keys?keyspace=kv&prefix=users/", ["000002"]),
@@ -124,8 +124,8 @@ def measure(chromium: browser.Browser, crowd: Crowd, seconds: float) -> str:
 # The dashboard in a large cluster
 
 Written by `make bench-dashboard`. {alive:,} real agents and headless Chromium {version} share a
-machine with {os.cpu_count()} cores, and talk over loopback without encryption. Each agent has one
-service instance. There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.
+machine with {os.cpu_count()} cores, and talk over loopback without encryption. The first {min(alive, EARLY_MEMBERS)} agents
+have one service instance each. There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.
 
 Only the measured agent holds the {crowd.keys:,} keys of 100 bytes, because a copy for each member
 would not fit into memory. Before it gets them, its setting `gossip` is turned off, and
@@ -160,7 +160,7 @@ def main() -> None:
     parser.add_argument("--page", type=os.path.abspath, help="also writes the results there")
     parser.add_argument("--members", type=int, default=1000)
     parser.add_argument("--keys", type=int, default=100_000)
-    parser.add_argument("--seconds", type=int, default=30, help="how long the viewers stay")
+    parser.add_argument("--seconds", type=int, default=20, help="how long the viewers stay")
     options = parser.parse_args()
     if options.members < 10 or options.keys < 10 or options.seconds < 2 * POLL_SECONDS:
         parser.error(f"expected at least 10 members, 10 keys and {2 * POLL_SECONDS} seconds")
