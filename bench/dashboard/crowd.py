@@ -129,7 +129,7 @@ class Crowd:
         report(f"{LOCKS} locks")
 
     def add_services(self) -> None:
-        """Each early member has one instance. Half of them are `web`, and one in 25 fails its check."""
+        """One instance for each member so far. Half are `web`, and one in 25 fails its check."""
 
         def register(member: Member) -> None:
             n = member.number

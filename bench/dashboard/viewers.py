@@ -124,8 +124,9 @@ def measure(chromium: browser.Browser, crowd: Crowd, seconds: float) -> str:
 # The dashboard in a large cluster
 
 Written by `make bench-dashboard`. {alive:,} real agents and headless Chromium {version} share a
-machine with {os.cpu_count()} cores, and talk over loopback without encryption. The first {min(alive, EARLY_MEMBERS)} agents
-have one service instance each. There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.
+machine with {os.cpu_count()} cores, and talk over loopback without encryption.
+The first {min(alive, EARLY_MEMBERS)} agents have one service instance each.
+There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.
 
 Only the measured agent holds the {crowd.keys:,} keys of 100 bytes, because a copy for each member
 would not fit into memory. Before it gets them, its setting `gossip` is turned off, and
