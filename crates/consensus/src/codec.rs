@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_field_that_a_later_release_has_appended_is_skipped() {
-        let new = (New { name: "a".to_owned(), added: vec![1, 300] }, 7);
+        let new = (New { name: "a".to_owned(), added: vec![1, 300] }, 7_u64);
         assert_eq!(Wire::decode(&new.encode()), Ok((Old { name: "a".to_owned() }, 7_u64)));
         assert_eq!(Shape::decode(&[2, 2, 5, 9]), Ok(Shape::Circle { radius: 5 }));
     }

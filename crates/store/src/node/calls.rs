@@ -187,7 +187,7 @@ impl Node {
             return match scope.ok_or(Refusal::Invalid).and_then(|it| self.admit_write(it)) {
                 // Its outcome must reach the caller, whatever the fence is by then.
                 Ok(()) => {
-                    self.forwarded.push((Caller { partition: None, ..caller }, key, edit, level))
+                    self.forwarded.push((Caller { partition: None, ..caller }, key, edit, level));
                 }
                 Err(refusal) => self.reply(caller, Err(refusal)),
             };

@@ -51,9 +51,9 @@ fn measure(seed: u64, config: Config, outage: Outage, keys: usize, reads: usize)
     keys.iter().for_each(|key| drop(world.set(1, key, &"o".repeat(100)).unwrap()));
     world.run(ms(100));
     if outage == Outage::Restart {
-        world.crash(0)
+        world.crash(0);
     } else {
-        world.isolate(&[0])
+        world.isolate(&[0]);
     }
     for (number, key) in keys.iter().enumerate() {
         world.set(1 + number % 4, key, &new).unwrap();

@@ -245,7 +245,7 @@ impl Scan {
             let scan = Command::Scan { from: self.next, limit: PAGE_KEYS, level: self.store.level };
             match self.store.send(scan).await? {
                 Reply::Page { entries, next } => {
-                    (self.page, self.next) = (entries.into_iter(), next)
+                    (self.page, self.next) = (entries.into_iter(), next);
                 }
                 other => unreachable!("a scan is not answered by {other:?}"),
             }

@@ -172,7 +172,7 @@ fn only_the_log_can_write() {
 
 #[test]
 fn a_ring_replaces_only_the_one_that_it_names_and_outlasts_a_snapshot() {
-    let ring = |epoch| crate::model::DecidedRing { epoch, encoded: b"ring"[..].into() };
+    let ring = |epoch| DecidedRing { epoch, encoded: b"ring"[..].into() };
     let mut state = State::with(&[""]);
     for (after, epoch, has) in [(1, 2, 0), (0, 1, 1), (0, 2, 1), (1, 1, 1), (1, 5, 5)] {
         let outcome = state.next(Command::DecideRing { after, ring: ring(epoch) });
