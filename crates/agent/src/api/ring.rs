@@ -12,7 +12,7 @@ pub(crate) struct Status {
     pub(crate) partitions: usize,
     /// `copying`, `switching` or `releasing`; `null` without a change.
     pub(crate) step: Option<String>,
-    /// How much of a change is copied, from 0 to 1.
+    /// How much of a change the slowest member has copied, from 0 to 1.
     pub(crate) progress: Option<f64>,
     /// Partitions of which too few owners answer.
     pub(crate) without_quorum: usize,

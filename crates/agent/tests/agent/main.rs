@@ -63,6 +63,7 @@ mod sim_epidemic;
 mod sim_paper;
 mod sim_reconcile;
 mod sim_run;
+mod store;
 mod strong;
 mod support;
 #[cfg(target_os = "linux")]

@@ -90,7 +90,7 @@ impl Request<'_> {
             } else if node.epoch() != ring.epoch && !is_late {
                 return Ok(None);
             } else if is_late || quorum.is_hopeless(&node) {
-                return Err(Stop::Silent(quorum.silent()));
+                return Err(Stop::Silent(quorum.silent(is_late)));
             }
             until = match quorum.next_to_ask(&mut node) {
                 None => quorum.next_change(&node).min(self.deadline),
@@ -239,11 +239,13 @@ impl<'a> Quorum<'a> {
         Copies { epoch, owners, hints: answered().count() - owners }
     }
 
-    fn silent(&self) -> Vec<Silent> {
+    /// A round that ends early does not blame a member whose answer is still on its way.
+    fn silent(&self, is_late: bool) -> Vec<Silent> {
         let silent = |voice: &Voice<'_>| {
             let why = match voice.state {
                 State::Answered(Trust::Whole | Trust::Warming) | State::Unasked => return None,
                 State::Answered(Trust::Lacking) => Refusal::Unready,
+                State::Asked { .. } if !is_late && !voice.was_down => return None,
                 State::Asked { .. } => Refusal::Silent,
                 State::Refused { why, .. } => why,
             };

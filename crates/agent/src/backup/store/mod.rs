@@ -4,6 +4,9 @@
 //! bytes, its items, and a BLAKE3 hash of the hash before it and the items. So a block that is
 //! changed, missing or misplaced shows, and no more than one has to be in memory.
 
+#[cfg(test)]
+mod tests;
+
 use std::io::{self, ErrorKind, Read, Write};
 
 use tidings_consensus::codec::{self, Bytes, DecodeError, Decoded, Wire};

@@ -1,6 +1,6 @@
 //! The ring, a plan and the owners of a key, as text for a terminal.
 
-use crate::api::ring::{Member, Owner, Owners, Plan, PlannedMember, Report, Status};
+use crate::api::ring::{Member, Offer, Owner, Owners, Plan, PlannedMember, Report, Status};
 use crate::cli::{counted, plain, table};
 
 pub(in crate::cli) fn status(status: &Status) -> String {
@@ -15,11 +15,14 @@ pub(in crate::cli) fn status(status: &Status) -> String {
     let header =
         ["NAME", "ZONE", "WEIGHT", "SHARE", "KEYS", "TOMBSTONES", "MIB", "FOR OTHERS", "STATE"];
     let members = table(&header, status.members.iter().map(|it| member(it, *epoch)).collect());
-    let offers = status.offers.iter().map(|offer| {
+    // A warning names the node of a wiped member already.
+    let is_new = |offer: &&Offer| status.members.iter().all(|member| member.name != offer.name);
+    let offers = status.offers.iter().filter(is_new).map(|offer| {
         format!("{} offers a store, but is no member: `tidings ring commit` adds it", offer.name)
     });
     format!(
-        "ring    epoch {epoch}  {partitions} partitions  {} each{wanted}\nchange  {change}\n\n{members}{}",
+        "ring    epoch {epoch}  {partitions} partitions  {} each{wanted}\n\
+         change  {change}\n\n{members}{}",
         counted(copies, "owner"),
         notes(status.warnings.iter().cloned().chain(offers))
     )

@@ -53,7 +53,10 @@ pub(super) async fn until_settled(
     // A replaced member keeps its name, and a later commit may have kept a member that was leaving.
     leaving.retain(|name| status.members.iter().all(|member| member.name != *name));
     leaving.iter().try_for_each(|name| {
-        say(&format!("{name} is no member now, and may be stopped. If it runs with --store, the next commit adds it again."))
+        say(&format!(
+            "{name} is no member now, and may be stopped. If it runs with --store, the next \
+             commit adds it again."
+        ))
     })
 }
 

@@ -129,16 +129,15 @@ fn member(ring: &Ring, member: &Member, report: &Result<Report, Refusal>) -> api
     }
 }
 
-/// A member that is silent, or has not heard of this step, counts as having copied nothing.
+/// That of the slowest member, because the others mostly compare what they have already. One that
+/// is silent, or has not heard of this step, has copied nothing.
 fn progress(epoch: u64, members: &[api::Member]) -> f64 {
     let copied = |member: &api::Member| {
         let report = member.report.as_ref().filter(|report| report.epoch >= epoch);
-        report.map_or(0, |report| member.moving.saturating_sub(report.to_copy))
+        let left = report.map_or(member.moving, |report| report.to_copy.min(member.moving));
+        1.0 - left as f64 / member.moving as f64
     };
-    match members.iter().map(|member| member.moving).sum::<usize>() {
-        0 => 1.0,
-        all => members.iter().map(copied).sum::<usize>() as f64 / all as f64,
-    }
+    members.iter().filter(|member| member.moving > 0).map(copied).fold(1.0, f64::min)
 }
 
 fn answering(layout: &Layout, partition: Partition, silent: &BTreeSet<StoreId>) -> usize {
@@ -177,4 +176,69 @@ fn step_name(step: Step) -> String {
         Step::Releasing => "releasing",
     };
     name.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use tidings_store::ring::plan;
+
+    use super::*;
+
+    /// Each letter is a member.
+    fn members(names: &str) -> Vec<Member> {
+        let member = |name: char| Member {
+            id: StoreId(name.into()),
+            name: name.to_string().into(),
+            zone: "".into(),
+            weight: 1,
+        };
+        names.chars().map(member).collect()
+    }
+
+    fn first(names: &str) -> Ring {
+        Ring::first(1, plan(None, members(names), 3).unwrap())
+    }
+
+    fn changed(from: &str, to: &str) -> Ring {
+        let ring = first(from);
+        ring.changed_to(plan(Some(&ring.layout), members(to), 3).unwrap(), Vec::new()).unwrap()
+    }
+
+    fn status(ring: Ring, silent: &str, to_copy: usize) -> api::Status {
+        let answer = |member: &Member| match silent.contains(&*member.name) {
+            true => Err(Refusal::Silent),
+            false => Ok(Report { epoch: ring.epoch, to_copy, ..Report::default() }),
+        };
+        let answers = ring.members().map(|member| (member.clone(), answer(member))).collect();
+        shape(&Survey { ring: Arc::new(ring), members: answers }, members("az"))
+    }
+
+    #[test]
+    fn a_partition_lacks_a_quorum_once_two_of_its_owners_are_silent() {
+        let one = status(first("abcd"), "d", 0);
+        assert_eq!((one.without_quorum, one.progress), (0, None));
+        assert_eq!(
+            one.warnings,
+            ["d does not answer: tombstones stay until it returns or is removed"]
+        );
+        assert_eq!(Vec::from_iter(one.offers.iter().map(|it| &*it.name)), ["z"]);
+        assert_eq!(status(first("abcd"), "cd", 0).without_quorum, PARTITIONS / 2);
+        // A write needs a majority in both layouts.
+        assert_eq!(status(changed("abc", "abd"), "ac", 0).without_quorum, PARTITIONS);
+    }
+
+    #[test]
+    fn a_change_waits_for_new_owners_and_for_the_last_old_ones() {
+        let warning = |silent| status(changed("abc", "abd"), silent, 0).warnings.pop().unwrap();
+        assert!(warning("d").starts_with("d does not answer: the change waits,"));
+        assert_eq!(warning("c"), "c does not answer: the change removes it");
+        assert!(warning("ac").starts_with("c does not answer: the change waits for its data"));
+    }
+
+    #[test]
+    fn progress_is_that_of_the_slowest_member() {
+        assert_eq!(status(changed("abc", "abd"), "", PARTITIONS / 4).progress, Some(0.75));
+        assert_eq!(status(changed("abc", "abd"), "d", 0).progress, Some(0.0));
+        assert_eq!(status(changed("abc", "abd").advanced(), "", 0).progress, Some(1.0));
+    }
 }

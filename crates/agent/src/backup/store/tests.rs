@@ -1,0 +1,104 @@
+//! Checks that backups of the store survive their file, and that any damage is refused.
+
+use tidings_proto::base::rng::Rng;
+
+use super::*;
+
+const FORMAT_1: &[u8] = include_bytes!("../../../../../fuzz/corpus/store_backup/format-1");
+
+fn write(items: &[Item]) -> Vec<u8> {
+    let mut writer = Writer::new(Vec::new()).unwrap();
+    items.iter().for_each(|item| writer.push(item).unwrap());
+    writer.finish().unwrap()
+}
+
+fn read(file: &[u8]) -> Result<Vec<Item>, String> {
+    let mut reader = Reader::new(file).map_err(|error| error.to_string())?;
+    let blocks: io::Result<Vec<_>> = std::iter::from_fn(|| reader.block().transpose()).collect();
+    blocks.map(|blocks| blocks.concat()).map_err(|error| error.to_string())
+}
+
+fn bytes(rng: &mut Rng) -> Bytes {
+    (0..rng.below(12)).map(|_| rng.below(256) as u8).collect()
+}
+
+fn item(rng: &mut Rng) -> Item {
+    let value = match rng.below(3) {
+        0 => Value::Bytes(bytes(rng)),
+        1 => Value::Set((0..=rng.below(4)).map(|_| bytes(rng)).collect()),
+        _ => Value::Hash((0..=rng.below(4)).map(|_| (bytes(rng), bytes(rng))).collect()),
+    };
+    let deadline_ms = (rng.below(2) == 0).then(|| u64::MAX >> rng.below(64));
+    Item { key: bytes(rng), value, deadline_ms }
+}
+
+#[test]
+fn format_1_stays_readable() {
+    let of = |text: &[u8]| Bytes::from(text);
+    let item = |key: &[u8], value, deadline_ms| Item { key: of(key), value, deadline_ms };
+    let items = [
+        item(b"session/7", Value::Bytes(of(b"ada\xff")), Some(4_102_444_800_000)),
+        item(b"", Value::Bytes(of(b"-12")), None),
+        item(b"cart", Value::Set(vec![of(b""), of(b"tea")]), None),
+        item(b"user", Value::Hash(vec![(of(b"name"), of(b"Ada"))]), Some(1)),
+    ];
+    assert_eq!(read(FORMAT_1).unwrap(), items);
+    assert_eq!(write(&items), FORMAT_1);
+}
+
+#[test]
+fn random_items_survive_and_every_cut_or_changed_byte_is_refused() {
+    for seed in 0..30 {
+        let rng = &mut Rng::from_u64(seed);
+        let items: Vec<Item> = (0..rng.below(6)).map(|_| item(rng)).collect();
+        let file = write(&items);
+        assert_eq!(read(&file).unwrap(), items, "seed {seed}");
+        for at in 0..file.len() {
+            let mut changed = file.clone();
+            changed[at] ^= 1 + rng.below(255) as u8;
+            assert!(
+                read(&changed).is_err() && read(&file[..at]).is_err(),
+                "seed {seed}, byte {at}"
+            );
+        }
+        assert!(read(&[&file[..], b"\n"].concat()).unwrap_err().contains("more follows"));
+    }
+}
+
+#[test]
+fn a_missing_or_misplaced_block_is_refused() {
+    let rng = &mut Rng::from_u64(1);
+    let items: Vec<Item> = (0..BLOCK_ITEMS_MAX + 1).map(|_| item(rng)).collect();
+    let file = write(&items);
+    assert_eq!(read(&file).unwrap(), items);
+    let mut reader = Reader::new(&file[..]).unwrap();
+    let mut end_of_next = || reader.block().map(|_| reader.offset() as usize).unwrap();
+    let (start, middle, end) = (FIRST_LINE.len(), end_of_next(), end_of_next());
+    let (head, tail) = (&file[..start], &file[end..]);
+    let (first, second) = (&file[start..middle], &file[middle..end]);
+    for blocks in [&[first][..], &[second], &[second, first], &[first, first, second]] {
+        assert!(read(&[head, &blocks.concat(), tail].concat()).unwrap_err().contains("damaged"));
+    }
+}
+
+#[test]
+fn random_bytes_behind_a_valid_hash_are_refused_or_read_whole() {
+    let (rng, mut accepted) = (&mut Rng::from_u64(2), 0);
+    for _ in 0..3000 {
+        let mut block = [item(rng).encode(), item(rng).encode()].concat();
+        let at = rng.below(block.len() as u64) as usize;
+        block[at] = rng.below(256) as u8;
+        let file = Writer { block, items: 1, ..Writer::new(Vec::new()).unwrap() }.finish().unwrap();
+        let Ok(items) = read(&file) else { continue };
+        assert_eq!(read(&write(&items)).unwrap(), items);
+        accepted += 1;
+    }
+    assert!((100..2900).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn other_files_are_named_as_what_they_are() {
+    assert!(read(b"tidings store backup 2\n").unwrap_err().contains("later release"));
+    assert!(read(b"tidings store backup 1\r\n").unwrap_err().contains("line ends"));
+    assert!(read(b"").unwrap_err().contains("expected a file of"));
+}
