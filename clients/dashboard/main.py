@@ -13,7 +13,7 @@ from pathlib import Path
 from locking.hosts import logs, require
 from support import HERE, INSTALLED, TIDINGS, call
 
-from . import access, browser, editing, first_steps, names, outage
+from . import access, browser, editing, first_steps, names, outage, ring
 from .user import User
 
 Part = Callable[[User], None]
@@ -22,6 +22,7 @@ ON_LOOPBACK: dict[str, Part] = {
     "access": access.test,
     "editing": editing.test,
     "names": names.test,
+    "ring": ring.test,
 }
 ISOLATE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
