@@ -44,7 +44,7 @@ def rollout_goes_on(user: User, cluster: Cluster) -> None:
     tab.sees("checkout-limit", within=ROW)
     tab.require(tab.says("checkout-limit rolling out"), "the cut-off agent has stopped the rollout")
     tab.open("/#/nodes/ant")
-    tab.sees("elk accused it", "with too few accusers to be sure", within=ROW)
+    tab.sees("recovered", "elk accused it", within=ROW)
     tab.finish(NO_TOKEN)
 
 
