@@ -44,7 +44,8 @@ def rollout_goes_on(user: User, cluster: Cluster) -> None:
     tab.sees("checkout-limit", within=ROW)
     tab.require(tab.says("checkout-limit rolling out"), "the cut-off agent has stopped the rollout")
     tab.open("/#/nodes/ant")
-    tab.sees("recovered", "elk accused it", within=ROW)
+    tab.sees("recovered", within=ROW)
+    tab.sees("suspected", "elk accused it", within=ROW)
     tab.finish(NO_TOKEN)
 
 
