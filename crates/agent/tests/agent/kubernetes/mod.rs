@@ -117,7 +117,7 @@ fn a_replaced_token_is_read_and_a_refused_one_is_explained_once() {
     eventually("it tries again", || (api.state().requests.len() >= 3).then_some(()));
     fs::write(reporter.dir.path().join("token"), "\u{feff}second\r\n").unwrap();
     expect(&api, "n0", "AgentAlive");
-    let lines = reporter.logs("401");
+    let lines = reporter.logs("401 Unauthorized");
     assert!(lines.len() == 1 && lines[0].contains("ServiceAccount"), "{lines:?}");
 }
 
@@ -134,7 +134,7 @@ fn refused_writes_are_repeated_after_growing_pauses_and_retry_after() {
     for (pair, least) in times.windows(2).zip([1000, 500, 1000]) {
         assert!(pair[1] - pair[0] >= Duration::from_millis(least), "{times:?}");
     }
-    let lines = reporter.logs("403");
+    let lines = reporter.logs("403 Forbidden");
     assert!(lines.len() == 1 && lines[0].contains("no\\nway; the account needs"), "{lines:?}");
 }
 
@@ -144,8 +144,8 @@ fn nodes_that_refuse_writes_do_not_hold_up_the_others() {
     api.state().refusals.insert("n0".to_owned(), ["404 Not Found"; 100].into());
     api.state().refusals.insert("n1".to_owned(), ["500 Webhook"; 100].into());
     let reporter = Reporter::start(&api, &agents[0]);
-    assert!(reporter.logs("404")[0].contains("node=n0"));
-    reporter.logs("500");
+    assert!(reporter.logs("404 Not Found")[0].contains("node=n0"));
+    reporter.logs("500 Internal Server Error");
     api.state().put("n2", failed());
     expect(&api, "n2", "AgentAlive");
 }
