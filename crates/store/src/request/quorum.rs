@@ -211,16 +211,15 @@ impl<'a> Quorum<'a> {
         let is_expected =
             |it: &Voice<'_>| it.state == State::Answered(Trust::Whole) || it.is_awaited(node, wait);
         let is_due = |it: &Voice<'_>| matches!(it.state, State::Refused { again, .. } if again <= node.now.mono);
-        let retry = self.voices.iter().position(is_due);
         if self.are_enough(is_expected) {
             // Another epoch is soon over, and that member is among the expected ones.
-            return retry.filter(|&place| self.voices[place].is_awaited(node, wait));
+            return self.voices.iter().position(|it| is_due(it) && it.is_awaited(node, wait));
         }
         let overdue =
             |it: &&Voice<'_>| matches!(it.state, State::Asked { at } if at + wait <= node.now.mono);
         let overdue: Vec<_> = self.voices.iter().filter(overdue).collect();
         overdue.into_iter().for_each(|voice| node.peers.note_slow(&voice.member.name));
-        unasked.or(retry)
+        unasked.or_else(|| self.voices.iter().position(is_due))
     }
 
     /// The next time at which something is overdue.
