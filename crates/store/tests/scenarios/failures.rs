@@ -70,6 +70,18 @@ fn a_killed_owner_stalls_nothing_even_before_gossip_knows() {
 }
 
 #[test]
+fn owners_that_lag_by_an_epoch_are_asked_again_while_another_is_dead() {
+    for dead in 0..3 {
+        let mut world = World::cluster(1, Config::default(), 3, 0);
+        world.run(ms(1000));
+        world.crash(dead);
+        let (guest, later) = (world.guest(), world.ring().abandoning(Vec::new()));
+        world.input(guest, tidings_store::io::Input::Ring(later.into()));
+        assert_eq!(world.set(guest, "key", "value").map(|done| done.copies.owners), Ok(2));
+    }
+}
+
+#[test]
 fn a_missing_quorum_names_the_silent_owners() {
     let mut world = World::cluster(1, Config::default(), 5, 0);
     let owners = world.owners(b"key");
