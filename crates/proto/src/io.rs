@@ -931,11 +931,55 @@ pub enum Alarm {
         /// The id of that ring.
         ring: String,
     },
+    /// A peer has no valid certificate.
+    Uncertified {
+        /// The name that it states, if any.
+        name: Option<String>,
+        /// Its address.
+        from: SocketAddr,
+        /// The cause and the remedy.
+        reason: String,
+        /// Whether this node refuses it. With `signatures = warn` it does not.
+        is_refused: bool,
+    },
+    /// A peer does not accept the certificate of this node, or this node has none.
+    CertificateRefused {
+        /// The address of the peer.
+        by: SocketAddr,
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// The certificate of this node is in the last part of its life.
+    CertificateExpires {
+        /// The time that is left; zero if it has expired.
+        left: Duration,
+    },
+    /// An authority has revoked the certificates of a name. That host still has the keyring.
+    Revoked {
+        /// The name.
+        name: String,
+    },
+    /// A peer has sent something that its author has not signed, or that it may not do.
+    Rejected {
+        /// What it was, such as "a member record".
+        what: &'static str,
+        /// What was wrong with it.
+        reason: String,
+        /// The name of the peer, if it is a member.
+        sender: Option<String>,
+        /// Its address.
+        from: SocketAddr,
+    },
+    /// Packets or connections come from an address outside the allowed networks, or a member has one.
+    NetworkRefused {
+        /// The address.
+        from: SocketAddr,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 44;
+    pub const KINDS: usize = 50;
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -985,6 +1029,12 @@ impl Alarm {
             Alarm::StoreDamaged { .. } => 41,
             Alarm::StoreOutdated { .. } => 42,
             Alarm::StoreForeignRing { .. } => 43,
+            Alarm::Uncertified { .. } => 44,
+            Alarm::CertificateRefused { .. } => 45,
+            Alarm::CertificateExpires { .. } => 46,
+            Alarm::Revoked { .. } => 47,
+            Alarm::Rejected { .. } => 48,
+            Alarm::NetworkRefused { .. } => 49,
         }
     }
 }

@@ -7,8 +7,8 @@
 //! arguments, so equal inputs give equal outputs, byte for byte.
 //!
 //! Modules are layers, and a lower layer never names a higher one:
-//! `base -> wire -> membership -> peers -> detection -> dissemination -> state -> anti_entropy ->
-//! aggregation, convergence -> node -> tuner`.
+//! `base -> wire -> trust -> membership -> peers -> detection -> dissemination -> state -> signed ->
+//! anti_entropy -> aggregation, convergence -> node -> tuner`.
 //! `config`, `limits`, `flow` and the plain types of `io` stand beside `base`; every layer may use
 //! them.
 
@@ -26,7 +26,9 @@ pub mod limits;
 pub mod membership;
 pub mod node;
 pub mod peers;
+pub mod signed;
 pub mod state;
+pub mod trust;
 mod tuner;
 pub mod wire;
 

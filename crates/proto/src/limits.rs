@@ -72,6 +72,11 @@ pub const GOSSIP_BYTES_MAX: usize = 1000;
 pub const STREAM_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes after which a reply of records or entries is cut and continued in another one.
 pub const PAGE_BYTES: usize = 256 * 1024;
+/// The same for a page whose signatures the receiver checks.
+pub const SIGNED_PAGE_BYTES: usize = 64 * 1024;
+/// Signed documents, and those among them that are protected keyspaces. Further ones are refused.
+pub const DOCUMENTS_MAX: usize = 2 * MEMBERS_MAX;
+pub const PROTECTED_MAX: usize = 64;
 /// Members in the table. Further ones are refused and counted.
 pub const MEMBERS_MAX: usize = 100_000;
 /// Entries with a value. Beyond it local writes are refused, and a received entry is a hole. As

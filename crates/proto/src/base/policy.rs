@@ -18,6 +18,12 @@ pub const SERVICES: &str = ".services";
 pub const LOGS: &str = ".consensus";
 /// The keyspace that spreads the ring of the store, under its epoch. Only the library writes it.
 pub const RINGS: &str = ".ring";
+/// The keyspace of external services.
+#[doc(hidden)]
+pub const EXTERNALS: &str = "external-services";
+/// The signed keyspace in which administrators remove members, with one key for each identity.
+#[doc(hidden)]
+pub const REMOVALS: &str = ".removals";
 /// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
 pub const CORRECTIONS_TAG: &str = ".stale";
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::limits::ACCUSERS_MAX;
+use crate::membership::record::read_signatures;
 use crate::membership::record::{Accusers, Cause, Precedence, Standing};
+use crate::trust::Signature;
 use crate::wire::codec::{Decoded, Reader, put_addr, put_id, put_u16, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
@@ -184,6 +186,8 @@ pub struct Accusation {
     pub subject: u64,
     pub incarnation: u64,
     pub accusers: Vec<(u64, Cause)>,
+    /// One for each accuser, or empty if none has signed.
+    pub signatures: Vec<Option<Signature>>,
 }
 
 impl Accusation {
@@ -194,7 +198,8 @@ impl Accusation {
         for _ in 0..r.count(ACCUSERS_MAX, 9, "accusers")? {
             accusers.push((r.u64("accuser")?, Cause::read(r.u8("cause")?)?));
         }
-        Ok(Accusation { subject, incarnation, accusers })
+        let signatures = read_signatures(&mut r, accusers.len());
+        Ok(Accusation { subject, incarnation, accusers, signatures })
     }
 
     /// Whether there are no accusers. Then the sender has deleted the subject and asks it to
@@ -235,6 +240,7 @@ fn put_accusers_frame(
             put_u64(out, accuser.short());
             out.push(cause as u8);
         }
+        accusers.put_signatures(out, at_most);
     });
 }
 

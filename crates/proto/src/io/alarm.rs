@@ -57,6 +57,12 @@ impl Alarm {
         "store_damaged",
         "store_outdated",
         "store_foreign_ring",
+        "uncertified",
+        "certificate_refused",
+        "certificate_expires",
+        "revoked",
+        "rejected",
+        "network_refused",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -67,7 +73,12 @@ impl Alarm {
     /// Which address or node misbehaves, for alarms about misbehaviour.
     pub fn source(&self) -> Option<String> {
         match self {
+            Alarm::Rejected { sender: Some(name), .. }
+            | Alarm::Uncertified { name: Some(name), .. } => Some(name.clone()),
             Alarm::ForgedAccusation { from, .. }
+            | Alarm::Rejected { from, .. }
+            | Alarm::Uncertified { from, .. }
+            | Alarm::NetworkRefused { from }
             | Alarm::Flood { from }
             | Alarm::UnknownKey { from, .. }
             | Alarm::BrokenPacket { from, .. }
@@ -218,6 +229,45 @@ impl Alarm {
             }
             Alarm::StoreForeignRing { ring } => {
                 write!(f, "the cluster has a second ring, {ring}, which this node refuses")
+            }
+            _ => self.describe_signatures(f),
+        }
+    }
+
+    fn describe_signatures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let peer = |name: &Option<String>, from| match name {
+            Some(name) => format!("{name:?} at {from}"),
+            None => format!("the node at {from}"),
+        };
+        match self {
+            Alarm::Uncertified { name, from, reason, is_refused } => {
+                let verb = if *is_refused { "is" } else { "would be" };
+                write!(f, "{} {verb} refused because {reason}", peer(name, from))
+            }
+            Alarm::CertificateRefused { by, reason } => {
+                write!(f, "{by} refuses this node because {reason}")
+            }
+            Alarm::CertificateExpires { left } => {
+                match left.as_secs() {
+                    0 => f.write_str("the certificate of this node has expired")?,
+                    s @ ..7200 => write!(f, "the certificate of this node expires in {s} s")?,
+                    s @ ..172_800 => {
+                        write!(f, "the certificate of this node expires in {} hours", s / 3600)?;
+                    }
+                    s => write!(f, "the certificate of this node expires in {} days", s / 86_400)?,
+                }
+                f.write_str(": renew it with `tidings authority issue`, then run `tidings reload`")
+            }
+            Alarm::Revoked { name } => {
+                write!(f, "the certificate of {name:?} is revoked, but that host still has the ")?;
+                f.write_str("keyring: change the key (`tidings keygen`)")
+            }
+            Alarm::Rejected { what, reason, sender, from } => {
+                write!(f, "rejected {what} from {}: {reason}", peer(sender, from))
+            }
+            Alarm::NetworkRefused { from } => {
+                write!(f, "{} is outside the networks that gossip may use: ", from.ip())?;
+                f.write_str("add its network to gossip_allow if it is a member")
             }
             other => f.write_str(other.name()),
         }

@@ -195,6 +195,33 @@ pub enum CommandError {
         /// The key.
         key: Vec<u8>,
     },
+    /// The certificate of this node lacks a role.
+    Role {
+        /// The role.
+        role: &'static str,
+        /// What needs it.
+        to: &'static str,
+    },
+    /// This node cannot use its certificate.
+    Certificate {
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// The keyspace is protected, so only a publisher can change it, and only as a whole.
+    Protected {
+        /// The keyspace.
+        keyspace: String,
+    },
+    /// Only a protected keyspace can be published.
+    NotProtected {
+        /// The keyspace.
+        keyspace: String,
+    },
+    /// The name, the tags and the certificate of a node that signs are too long together.
+    SignedFactsLength {
+        /// Their length.
+        bytes: usize,
+    },
 }
 
 /// Why a node could not join through an address.
@@ -219,6 +246,8 @@ pub enum JoinFailure {
     Foreign,
     /// This identity was retired or is in use elsewhere. The driver has to draw a new one.
     IdentityTaken,
+    /// One end requires signatures, and does not accept the certificate of the other.
+    Certificate,
 }
 
 impl fmt::Display for JoinFailure {
@@ -233,6 +262,9 @@ impl fmt::Display for JoinFailure {
                 "no key in common: use the same --keyring and --cluster as the other members"
             }
             JoinFailure::NameTaken => "a live member at another address has this name",
+            JoinFailure::Certificate => {
+                "one of the two nodes lacks a certificate that the other accepts: the log names it"
+            }
             JoinFailure::Foreign => "the peer belongs to another cluster",
             JoinFailure::IdentityTaken => "this identity was retired or is in use elsewhere",
         })
@@ -320,6 +352,31 @@ impl CommandError {
             CommandError::NoReceipt { value } => put_receipts(f, value),
             CommandError::Setting(error) => write!(f, "{error}"),
             CommandError::UnknownKey { keyspace } => write!(f, "no such key in {keyspace:?}"),
+            _ => self.describe_signatures(f),
+        }
+    }
+
+    fn describe_signatures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CommandError::Role { role, to } => {
+                write!(f, "only a node whose certificate has the role {role} may {to}: ")?;
+                write!(f, "use such a node, or issue a certificate with --role {role}")
+            }
+            CommandError::Certificate { reason } => write!(f, "this node cannot sign: {reason}"),
+            CommandError::Protected { keyspace } => {
+                write!(f, "keyspace {keyspace:?} is protected: ")?;
+                f.write_str("replace all its keys with `tidings publish` at a publisher")
+            }
+            CommandError::NotProtected { keyspace } => {
+                write!(f, "keyspace {keyspace:?} is not protected at this node: ")?;
+                f.write_str("turn signatures on, and list it in protected_keyspaces")
+            }
+            CommandError::SignedFactsLength { bytes } => write!(
+                f,
+                "name, tags and certificate of {bytes} bytes together: expected at most \
+                 {FACTS_BYTES_MAX}, so shorten the tags or the certificate's list of services"
+            ),
+            other => write!(f, "{other:?}"),
         }
     }
 }

@@ -233,4 +233,14 @@ counters! {
     scrub_cycles: "Complete checks of all entries.",
     scrub_faults: "Corrupt entries found in memory.",
     scrub_repaired: "Corrupt entries that were repaired.",
+
+    // Signatures.
+    signatures_checked: "Signed records, accusations, roots and revocations that were checked.",
+    signatures_rejected: "Those that were rejected, and content that did not match its root.",
+    signatures_deferred: "Those that were left to a later sync, because their sender sent too many.",
+    documents_installed: "Versions of signed documents that this node has taken or made.",
+    documents_not_renewed: "Attempts to sign a document again with a new certificate that failed.",
+    signed_syncs: "Comparisons of signed state with a peer.",
+    drop_unsigned: "Packets and requests dropped because their sender proved no certificate.",
+    drop_network: "Packets and connections dropped because of the allow list of networks.",
 }

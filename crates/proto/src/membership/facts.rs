@@ -11,6 +11,9 @@ use crate::base::id::NodeId;
 pub use crate::limits::PROTOCOL;
 use crate::limits::{FACTS_BYTES_MAX, NAME_BYTES_MAX, TAGS_MAX};
 use crate::membership::table::name_hash;
+use crate::trust::proof::RecordProof;
+use crate::trust::verifier::Verifier;
+use crate::trust::{Flaw, Trust, is_bound};
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, put_addr, put_bytes, put_id, put_u64, put_varint,
 };
@@ -39,6 +42,8 @@ pub struct Facts {
     pub protocol: u8,
     /// Orders the members in the broadcast tree: by zone, and then by identity.
     pub place: u64,
+    /// The certificate and the signature of a member that signs. They may be wrong.
+    pub proof: Option<Arc<RecordProof>>,
 }
 
 /// The first version that understands extended entries, and services under a writer id.
@@ -142,7 +147,44 @@ impl Facts {
             tags,
             protocol: (flags >> 1) + 1,
             place: zone | (id.short() ^ id.short() >> 24) & !ZONE_OF_PLACE,
+            proof: RecordProof::find(bytes, bytes.len() - r.rest().len()).map(Arc::new),
         })
+    }
+
+    /// These facts with a new proof. The error is their length, if that exceeds the limit.
+    pub fn signed(
+        &self,
+        trust: &Trust,
+        cluster: &str,
+        incarnation: u64,
+        standing: u8,
+    ) -> Result<Facts, usize> {
+        let mut bytes = self.without_proof().to_vec();
+        RecordProof::append(&mut bytes, trust, cluster, incarnation, standing);
+        Facts::decode(&bytes).map_err(|_| bytes.len())
+    }
+
+    /// Why `require` refuses this member. This checks its signatures, unless that was done before.
+    pub fn flaw(&self, verifier: &Verifier, wall_ms: u64) -> Option<Flaw> {
+        let Some(proof) = &self.proof else { return Some(Flaw::Missing) };
+        let is_own = || proof.certificate.name() == &*self.name && is_bound(self.id, &self.name);
+        let checked = verifier.check_record(proof, &self.bytes, wall_ms);
+        checked.err().or_else(|| (!is_own()).then_some(Flaw::Forged))
+    }
+
+    /// Whether the two differ at most in the incarnation and the standing that were signed.
+    pub fn restates(&self, other: &Facts) -> bool {
+        self.proof.is_some()
+            && (self.without_proof(), &self.proof) == (other.without_proof(), &other.proof)
+    }
+
+    /// Whether this is a later identity than another one with its name.
+    pub fn succeeds(&self, old: &Facts) -> bool {
+        self.id != old.id && (self.replaces == Some(old.id) || self.accepted > old.accepted)
+    }
+
+    fn without_proof(&self) -> &[u8] {
+        &self.bytes[..self.proof.as_ref().map_or(self.bytes.len(), |proof| proof.begins)]
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::base::hash::{HashKey, domain};
 use crate::base::id::NodeId;
 use crate::limits::{ACCUSERS_MAX, FACTS_BYTES_MAX};
+use crate::trust::Signature;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_id, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
@@ -213,26 +214,38 @@ fn sum_of_incarnation(incarnation: u64) -> u64 {
 
 /// Distinct accusers with their causes, in order of arrival, at most [`ACCUSERS_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Accusers(Vec<(NodeId, Cause)>);
+pub struct Accusers(Vec<(NodeId, Cause, Option<Box<Signature>>)>);
 
 impl Accusers {
     /// Adds an accuser, or raises its cause if the new one is stronger. Returns whether anything
     /// changed.
     pub fn add(&mut self, accuser: NodeId, cause: Cause) -> bool {
-        if let Some(known) = self.0.iter_mut().find(|(id, _)| *id == accuser) {
+        self.add_signed(accuser, cause, None)
+    }
+
+    /// The same with the accuser's signature of this cause.
+    pub fn add_signed(&mut self, accuser: NodeId, cause: Cause, by: Option<Signature>) -> bool {
+        let added = (accuser, cause, by.map(Box::new));
+        if let Some(known) = self.0.iter_mut().find(|known| known.0 == accuser) {
             let stronger = cause > known.1;
-            known.1 = known.1.max(cause);
+            if stronger {
+                *known = added;
+            }
             return stronger;
         }
         if self.0.len() >= ACCUSERS_MAX {
             return false;
         }
-        self.0.push((accuser, cause));
+        self.0.push(added);
         true
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, Cause)> + '_ {
-        self.0.iter().copied()
+        self.0.iter().map(|&(accuser, cause, _)| (accuser, cause))
+    }
+
+    pub fn signed(&self) -> impl Iterator<Item = (NodeId, Cause, Option<&Signature>)> {
+        self.0.iter().map(|(accuser, cause, signature)| (*accuser, *cause, signature.as_deref()))
     }
 
     pub fn len(&self) -> usize {
@@ -245,29 +258,51 @@ impl Accusers {
 
     /// The number of accusers that found the process gone.
     pub fn refusals(&self) -> usize {
-        self.0.iter().filter(|(_, cause)| *cause != Cause::Silence).count()
+        self.iter().filter(|(_, cause)| *cause != Cause::Silence).count()
     }
 
     pub fn contains(&self, id: NodeId) -> bool {
-        self.0.iter().any(|(known, _)| *known == id)
+        self.iter().any(|(known, _)| known == id)
     }
 
     pub fn put(&self, out: &mut Vec<u8>) {
         put_varint(out, self.0.len() as u64);
-        for (id, cause) in &self.0 {
-            put_id(out, *id);
-            out.push(*cause as u8);
+        for (id, cause) in self.iter() {
+            put_id(out, id);
+            out.push(cause as u8);
         }
+        self.put_signatures(out, ACCUSERS_MAX);
+    }
+
+    /// Appends the signatures of the first accusers, after a bit for each that has one. Without
+    /// signatures it appends nothing.
+    pub fn put_signatures(&self, out: &mut Vec<u8>, accusers: usize) {
+        let signatures = || self.signed().take(accusers).map(|(.., signature)| signature);
+        let bits =
+            signatures().enumerate().map(|(at, it)| u8::from(it.is_some()) << at).sum::<u8>();
+        out.extend((bits != 0).then_some(bits));
+        signatures().flatten().for_each(|signature| out.extend_from_slice(signature));
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Decoded<Accusers> {
-        let mut accusers = Accusers::default();
+        let mut listed = Vec::new();
         for _ in 0..r.count(ACCUSERS_MAX, 17, "accusers")? {
-            let id = r.id("accuser")?;
-            accusers.add(id, Cause::read(r.u8("cause")?)?);
+            listed.push((r.id("accuser")?, Cause::read(r.u8("cause")?)?));
+        }
+        let (signatures, mut accusers) = (read_signatures(r, listed.len()), Accusers::default());
+        for (at, (id, cause)) in listed.into_iter().enumerate() {
+            accusers.add_signed(id, cause, signatures.get(at).copied().flatten());
         }
         Ok(accusers)
     }
+}
+
+/// The signature of each accuser, or none at all if no valid list follows them.
+pub fn read_signatures(r: &mut Reader<'_>, accusers: usize) -> Vec<Option<Signature>> {
+    let bits = r.u8("signed accusers").unwrap_or(0);
+    let read = |at| (bits >> at & 1 == 1).then(|| r.array("signature")).transpose();
+    let signatures: Decoded<Vec<_>> = (0..accusers).filter(|_| bits != 0).map(read).collect();
+    signatures.ok().filter(|all| all.iter().any(Option::is_some)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -12,6 +12,9 @@ impl Node {
         if matches!(self.env.phase, Phase::Left | Phase::Leaving) {
             return self.env.reply(id, Err(CommandError::Left));
         }
+        let command =
+            if self.signed.is_some() { self.on_signed_command(id, command) } else { Some(command) };
+        let Some(command) = command else { return };
         let result = match command {
             Command::Join { addrs, retry } => return self.lifecycle().join(Some(id), addrs, retry),
             Command::Leave => return self.lifecycle().leave(id),

@@ -6,6 +6,7 @@ use super::gossip::GossipCx;
 use super::lifecycle::LifecycleCx;
 use super::receipts::ReceiptsCx;
 use super::replica::ReplicaCx;
+use super::signed::SignedCx;
 use super::swim::{MemberNotice, SwimCx};
 use super::{Node, housekeeping_interval};
 use crate::base::time::Time;
@@ -23,6 +24,17 @@ impl Node {
     pub(super) fn replica(&mut self) -> ReplicaCx<'_> {
         let Node { env, gossip, swim, replica, .. } = self;
         ReplicaCx { env, gossip, swim, replica }
+    }
+
+    pub(super) fn signed(&mut self) -> Option<SignedCx<'_>> {
+        let Node { env, gossip, swim, replica, signed, .. } = self;
+        Some(SignedCx { signed: signed.as_mut()?, env, gossip, swim, replica })
+    }
+
+    pub(super) fn with_signed(&mut self, run: impl FnOnce(&mut SignedCx<'_>)) {
+        if let Some(mut signed) = self.signed() {
+            run(&mut signed);
+        }
     }
 
     pub(super) fn receipts(&mut self) -> ReceiptsCx<'_> {
@@ -63,6 +75,7 @@ impl Node {
                 .min(self.replica.next_deadline())
                 .min(self.receipts.next_deadline())
                 .min(self.aggregates.next_deadline())
+                .min(self.signed.as_ref().map_or(Time::NEVER, |signed| signed.next_deadline()))
                 .min(self.housekeeping)
                 .min(self.gossip.next_deadline()),
         }
@@ -90,6 +103,12 @@ impl Node {
             self.swim().keep_house();
             self.replica().keep_house();
             self.lifecycle().remove_unmet();
+            self.signed.iter_mut().for_each(|signed| signed.review_soon());
+            self.deliver_notices();
+        }
+        if self.signed.is_some() {
+            self.deliver_notices();
+            self.with_signed(|signed| signed.run_timers());
             self.deliver_notices();
         }
         self.gossip().run_tree();
@@ -104,14 +123,23 @@ impl Node {
         if self.replica.has_notices() || self.swim.has_notices() {
             self.deliver_pending_notices();
         }
+        if let Some(signed) = &mut self.signed
+            && self.replica.take_shadowed_change()
+        {
+            signed.mirror_soon(self.env.now.mono);
+        }
     }
 
     #[inline(never)] // keeps the check above small: it runs after every frame
     fn deliver_pending_notices(&mut self) {
         for (peer, in_sync) in self.replica.take_notices() {
             self.lifecycle().on_state_received(peer, in_sync);
+            self.signed.iter_mut().for_each(|signed| signed.pull_soon());
         }
         for notice in self.swim.take_notices() {
+            if self.signed.is_some() {
+                self.notify_signed(&notice);
+            }
             match notice {
                 MemberNotice::Added(slot) => self.receipts.on_member_added(slot),
                 MemberNotice::MayWrite(id) => self.replica().restore_writer(id),
@@ -121,5 +149,20 @@ impl Node {
                 MemberNotice::NameLost(holder) => self.lifecycle().leave_after_conflict(holder),
             }
         }
+    }
+
+    fn notify_signed(&mut self, notice: &MemberNotice) {
+        let table = self.swim.table();
+        let gone = match *notice {
+            MemberNotice::Added(slot) if table.in_use(slot) => table.id(slot),
+            MemberNotice::Down(id) => id,
+            MemberNotice::MayWrite(_) => {
+                // The member may be in `warn`, and lack what only signed state has.
+                let now = self.env.now.mono;
+                return self.signed.iter_mut().for_each(|signed| signed.mirror_soon(now));
+            }
+            _ => return,
+        };
+        self.swim().apply_removal(gone);
     }
 }

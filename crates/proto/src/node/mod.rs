@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `lifecycle` | starting, joining and leaving |
 //! | `receipts`, `aggregates` | proofs of which members applied a write; values over all members |
+//! | `signed` | signed documents and revocations, if signatures are on |
 //! | `replica` | replicated keys and user events: writes, the disk, sync, garbage collection |
 //! | `swim` | the member table, probes, suspicions, failure verdicts |
 //! | `gossip` | the sending of updates, the choice of peers, rate limits |
@@ -20,7 +21,8 @@
 //! | `commands`, `settings` | dispatches user commands and new settings |
 //! | `packets`, `probes`, `tree_packets` | dispatches the frames of datagrams |
 //! | `requests`, `serving` | dispatches the responses to requests, and the requests of peers |
-//! | `view` | read-only access for the library, HTTP and tests |
+//! | `trusting` | takes certificates, and dispatches the commands for signed state |
+//! | `view`, `signed_view` | read-only access for the library, HTTP and tests |
 
 mod aggregates;
 #[cfg(test)]
@@ -38,8 +40,11 @@ mod replica;
 mod requests;
 mod serving;
 mod settings;
+mod signed;
+mod signed_view;
 mod swim;
 mod tree_packets;
+mod trusting;
 mod view;
 
 use std::net::SocketAddr;
@@ -56,12 +61,16 @@ use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::state::disk::{self, Reserved};
 use crate::state::store::Store;
+use crate::trust::Trust;
+use crate::trust::verifier::Verifier;
 use aggregates::Aggregates;
+use env::guard::Guard;
 use env::{Env, Phase};
 use gossip::Gossip;
 use lifecycle::Lifecycle;
 use receipts::Receipts;
 use replica::Replica;
+use signed::Signed;
 use swim::Swim;
 
 pub use env::{Identity, Usage};
@@ -85,6 +94,7 @@ pub struct Node {
     gossip: Gossip,
     swim: Swim,
     replica: Replica,
+    signed: Option<Box<Signed>>,
     aggregates: Aggregates,
     receipts: Receipts,
     lifecycle: Lifecycle,
@@ -103,16 +113,44 @@ impl Node {
         facts: FactStore,
         now: Now,
     ) -> Result<Node, CommandError> {
+        Node::with_trust(config, identity, seed, recovered, facts, now, None)
+    }
+
+    /// The same for a node that signs if it has `trust`. Its id must then be bound to its name, and
+    /// the caller must prove the sender of each request and response, and of datagrams where it can.
+    #[doc(hidden)]
+    pub fn with_trust(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        recovered: Snapshot,
+        facts: FactStore,
+        now: Now,
+        trust: Option<Trust>,
+    ) -> Result<Node, CommandError> {
         let key = HashKey::for_cluster(&config.cluster);
         let mut store = Store::with_limits(key, config.durable, config.limits);
         let disk = disk::recover(&recovered.pairs, &mut store, &key, now);
         let (own, precedence) = own_record(&key, &config, &identity, disk.reserved, now)?;
-        let env = Env::new(config, key, &identity, &seed, &disk, now);
-        let config = &env.config;
+        let mut env = Env::new(config, key, &identity, &seed, &disk, now);
+        if let Some(trust) = &trust {
+            let mut verifier = Verifier::new(&env.config.cluster, trust.verify);
+            verifier.set_authorities(&trust.authorities);
+            signed::recover_revocations(&disk.signed, &mut verifier);
+            let me = (identity.id, identity.name.as_str());
+            trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
+            env.guard = Some(Box::new(Guard::new(trust.clone(), verifier, identity.addr)));
+        }
+        let signed =
+            swim::vetting::signed_facts(&env, &own, precedence.incarnation, Standing::Alive)?;
+        let own = signed.unwrap_or(own);
+        let sum = record_checksum(&key, precedence.incarnation, &own.bytes);
+        let (config, precedence) = (&env.config, Precedence { sum, ..precedence });
         let mut node = Node {
             gossip: Gossip::new(config, &seed, now.mono),
             swim: Swim::new(config, identity.id, &seed, (facts, own, precedence), now.mono),
             replica: Replica::new(config, env.writer, &seed, store, &disk, now),
+            signed: trust.as_ref().map(|_| Box::new(Signed::new(now.mono))),
             aggregates: Aggregates::new(&seed),
             receipts: Receipts::new(&seed),
             lifecycle: Lifecycle::default(),
@@ -124,6 +162,11 @@ impl Node {
         node.replica().read_modes();
         node.lifecycle().rejoin(&disk.members);
         node.swim.restore(&disk.members, recovered.members.as_deref(), now.mono);
+        if let Some((mut signed, trust)) = node.signed().zip(trust) {
+            trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
+            signed.recover(&disk.signed);
+            node.env.out.clear(); // what the disk held is no change
+        }
         Ok(node)
     }
 
@@ -142,8 +185,12 @@ impl Node {
                 self.replica().persisted(upto);
                 self.lifecycle().on_persisted();
                 self.receipts.on_persisted(now.mono);
+                self.with_signed(|signed| signed.on_disk_event());
             }
-            Input::PersistFailed { seq } => self.replica().persist_failed(seq),
+            Input::PersistFailed { seq } => {
+                self.replica().persist_failed(seq);
+                self.with_signed(|signed| signed.on_disk_event());
+            }
             Input::Tick => {}
             _ if self.env.phase == Phase::Starting => self.handle_while_starting(input),
             Input::Datagram { from, sender, bytes } => self.on_datagram(from, sender, bytes),
@@ -161,7 +208,7 @@ impl Node {
         }
         let is_urgent = !is_push || !self.receipts.is_idle() || self.env.phase != Phase::Running;
         self.replica().end_input(is_urgent);
-        if has_work || self.env.config.durable {
+        if has_work || self.env.config.durable || self.signed.is_some() {
             self.deadline = self.compute_deadline();
         }
         self.swim.note_fingerprint(now.mono);
@@ -192,6 +239,7 @@ impl Node {
     /// ends without leaving; otherwise its next start has to fetch them again.
     pub fn commit(&mut self, out: &mut Outbox) {
         std::mem::swap(&mut self.env.out, out);
+        self.with_signed(|signed| signed.store_now());
         self.replica().flush_disk(true);
         std::mem::swap(&mut self.env.out, out);
     }
@@ -232,7 +280,11 @@ impl Node {
     /// The state in memory, encoded as a data directory would hold it, but without the reserved
     /// numbers. A node without a directory continues from it under a new identity.
     pub fn encoded_state(&self, now: Now) -> Vec<(Vec<u8>, Vec<u8>)> {
-        self.replica.encoded(&self.swim, &self.env.key, now)
+        let mut pairs = self.replica.encoded(&self.swim, &self.env.key, now);
+        if let Some((signed, guard)) = self.signed.as_ref().zip(self.env.guard.as_ref()) {
+            pairs.extend(signed.encoded(&guard.verifier));
+        }
+        pairs
     }
 
     /// Flips a bit of a value in memory, to test that scrubbing finds it. Returns false if the key

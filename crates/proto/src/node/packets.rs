@@ -75,6 +75,11 @@ impl Node {
         if self.env.phase == Phase::Left {
             return Usefulness::Nothing;
         }
+        if sealed_by.is_none() && self.env.requires_signatures() {
+            let read = self.on_unproven(body, sender, from);
+            self.env.stats.drop_malformed += u64::from(read.is_err());
+            return Usefulness::Nothing;
+        }
         self.swim().on_sign_of_life(sender);
         let read = match body.first() {
             Some(&kind::HANDOVER) => self.on_tree_packet(body, sender),
@@ -84,6 +89,26 @@ impl Node {
         };
         self.env.stats.drop_malformed += u64::from(read.is_err());
         read.unwrap_or(Usefulness::Nothing)
+    }
+
+    /// Handles a datagram whose sender has proven no certificate, perhaps because it does not know this
+    /// node yet. It can only lead the two to a stream, on which they prove theirs.
+    fn on_unproven(
+        &mut self,
+        body: &[u8],
+        sender: NodeId,
+        from: SocketAddr,
+    ) -> Result<(), DecodeError> {
+        let mut frames = Frames::new(body).flatten().filter(|frame| frame.0 != kind::COORDINATE);
+        match frames.next() {
+            Some((kind::PING, body)) => self.swim().answer_stranger(&Ping::decode(body)?, from),
+            Some((kind::ACK, body)) => {
+                self.swim().on_unproven_ack(&Ack::decode(body)?, sender, from)
+            }
+            Some((kind::NOT_ME, body)) => self.swim().on_not_me(decode_answer(body)?, sender, from),
+            _ => self.env.stats.drop_unsigned += 1,
+        }
+        Ok(())
     }
 
     /// Handles an event that an older release sends along its own tree.
@@ -194,7 +219,13 @@ impl Node {
                 self.env.stats.drop_impersonated += 1;
                 Err(Dropped::Invalid)
             }
-            Ok(opened) => Ok(opened),
+            Ok(opened) => {
+                if let Some(guard) = &mut self.env.guard {
+                    let member = self.swim.slot_of(opened.0).map(|it| self.swim.table().facts(it));
+                    guard.set_sender(member.cloned(), from);
+                }
+                Ok(opened)
+            }
             Err(reason) => {
                 match reason {
                     Unreadable::Truncated => self.env.stats.drop_truncated += 1,
@@ -262,11 +293,29 @@ impl Node {
             }
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
+            kind::SIGNED_ROOT | kind::REVOCATION | kind::SIGNED_SUM => {
+                handled = self.on_signed_frame(kind, body, sender)?;
+            }
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
             _ => handled = self.on_update_frame(kind, body, via, from)?,
         }
         self.deliver_notices();
         Ok(handled)
+    }
+
+    fn on_signed_frame(
+        &mut self,
+        kind: u8,
+        body: &[u8],
+        sender: NodeId,
+    ) -> Result<Handled, DecodeError> {
+        let Some(mut signed) = self.signed() else { return Ok(Handled::Fresh) };
+        Ok(match kind {
+            kind::SIGNED_ROOT => signed.on_pushed_root(body, sender)?,
+            kind::REVOCATION if signed.on_revocation(body)? => Handled::Fresh,
+            kind::REVOCATION => Handled::Duplicate,
+            _ => signed.on_sum(body, sender).map(|()| Handled::Fresh)?,
+        })
     }
 
     /// Handles a frame that carries an update. Unknown kinds are skipped.
@@ -322,5 +371,6 @@ fn needs_member(frame: u8) -> bool {
 /// Whether a frame can bring in members or data. From an unknown sender it is dropped: it may be
 /// meant for a member of another cluster that had this address before.
 fn adds_state(frame: u8) -> bool {
-    matches!(frame, kind::MEMBER | kind::ENTRY | kind::ENTRY_DELTA | kind::EVENT)
+    use kind::{ENTRY, ENTRY_DELTA, EVENT, MEMBER, SIGNED_ROOT};
+    matches!(frame, MEMBER | ENTRY | ENTRY_DELTA | EVENT | SIGNED_ROOT)
 }

@@ -19,6 +19,7 @@ pub struct Renewal(Step);
 /// What the caller has drawn and read for the next node.
 #[derive(Debug)]
 pub struct Successor {
+    /// If the node signs, it must be bound to its name.
     pub id: NodeId,
     pub boot: u64,
     pub seed: [u8; 32],
@@ -87,7 +88,8 @@ impl Renewal {
         };
         let pairs = next.stored.unwrap_or_else(|| old.encoded_state(now));
         let (config, state) = (old.view().settings().clone(), Snapshot { pairs, members: None });
-        Node::new(config, identity, next.seed, state, next.facts, now)
+        let trust = old.view().trust().cloned();
+        Node::with_trust(config, identity, next.seed, state, next.facts, now, trust)
     }
 }
 

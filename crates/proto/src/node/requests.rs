@@ -99,6 +99,9 @@ impl Node {
                 self.replica().on_response(request, peer, asked.addr, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
+            RequestKind::Signed { name } => {
+                self.signed().map_or(Ok(()), |mut signed| signed.on_response(name, Some(body)))
+            }
             RequestKind::Repair { slot } => self.replica().on_repair_answer(slot, body),
             RequestKind::Fetch { trail, .. } => {
                 self.on_stream_frame(body, Source::Gossip(peer, trail), asked.addr)
@@ -138,6 +141,9 @@ impl Node {
             RequestKind::Handover => {
                 self.lifecycle().on_handover_response(None).expect("nothing to read");
             }
+            RequestKind::Signed { name } => self.with_signed(|signed| {
+                signed.on_response(name, None).expect("nothing to read");
+            }),
             RequestKind::Members { .. }
             | RequestKind::Push
             | RequestKind::Occupant

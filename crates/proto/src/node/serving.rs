@@ -9,6 +9,7 @@ use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
 use super::packets::Dropped;
 use super::replica::resync::{asks_for_state, is_about_state};
+use super::signed::is_for_signed;
 use super::swim::joiners::Refusal;
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
@@ -31,6 +32,10 @@ impl Node {
         self.env.stats.stream_bytes_received += bytes.len() as u64;
         if bytes.len() > STREAM_BYTES_MAX {
             self.env.stats.drop_oversized += 1;
+            return;
+        }
+        if sealed_by.is_none() && self.env.requires_signatures() {
+            self.env.stats.drop_unsigned += 1;
             return;
         }
         let member = self.swim.identify_sender(from, sealed_by, bytes, false);
@@ -103,6 +108,8 @@ impl Node {
         if question.is_some_and(is_for_replica) {
             let in_sync = self.lifecycle().in_sync();
             self.replica().serve(sender, body, in_sync, response, examined)?;
+        } else if question.is_some_and(is_for_signed) {
+            *examined += self.signed().map_or(Ok(0), |signed| signed.serve(body, response))?;
         } else {
             self.serve_membership(sender, from, body, response)?;
         }
@@ -165,7 +172,8 @@ impl Node {
 fn question_of(body: &[u8]) -> Result<Option<u8>, DecodeError> {
     let is_for_swim = |kind| matches!(kind, kind::PING | kind::JOIN | kind::MEMBER_DIGEST);
     let kinds = Frames::new(body).flatten().map(|(kind, _)| kind);
-    let mut questions = kinds.filter(|&kind| is_for_swim(kind) || is_for_replica(kind));
+    let mut questions =
+        kinds.filter(|&kind| is_for_swim(kind) || is_for_replica(kind) || is_for_signed(kind));
     match (questions.next(), questions.next()) {
         (question, None) => Ok(question),
         _ => Err(DecodeError::Invalid("second question")),

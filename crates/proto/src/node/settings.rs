@@ -18,6 +18,9 @@ impl Node {
     /// nothing.
     pub(super) fn configure(&mut self, newer: Config) -> Result<Reply, CommandError> {
         newer.check().map_err(CommandError::Setting)?;
+        if self.env.requires_signatures() {
+            super::trusting::check_detector(&newer)?;
+        }
         let differing = self.env.requested.differing(&newer);
         let fixed = differing.iter().find(|(_, takes)| *takes == TakesEffect::Restart);
         if let Some(&(setting, _)) = fixed {

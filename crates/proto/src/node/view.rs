@@ -9,13 +9,14 @@ use super::env::requests::FETCHES_MAX;
 use super::env::{Phase, Usage};
 use super::gossip::pace::PaceStatus;
 use super::gossip::relay::uses_tree;
+use super::signed::is_signed_write;
 use super::swim::Replicated;
 use super::swim::past::{Measurement, PastSuspicion};
 use super::swim::report::{Evidence, SuspicionLevel};
 use crate::aggregation::tally::Outcome;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
-use crate::base::policy::Policy;
+use crate::base::policy::{Policy, is_reserved};
 use crate::base::session::Session;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
@@ -235,6 +236,9 @@ impl<'a> View<'a> {
 
     /// A live entry or a tombstone.
     pub fn entry(&self, keyspace: &str, key: &[u8]) -> Option<EntryView> {
+        if self.is_signed(keyspace) {
+            return self.signed_entry(keyspace, key);
+        }
         self.node.replica.store().find(keyspace, key).map(entry_view)
     }
 
@@ -256,6 +260,18 @@ impl<'a> View<'a> {
 
     /// The live entries whose key starts with `prefix`, in key order.
     pub fn entries(&self, keyspace: &str, prefix: &[u8]) -> impl Iterator<Item = EntryView> + 'a {
+        let signed = self.is_signed(keyspace).then(|| self.signed_entries(keyspace, prefix));
+        let unsigned = signed.is_none().then(|| self.unsigned_entries(keyspace, prefix));
+        unsigned.into_iter().flatten().chain(signed.into_iter().flatten())
+    }
+
+    /// The same from the replica, even if readers of the keyspace see signed state.
+    #[doc(hidden)]
+    pub fn unsigned_entries(
+        &self,
+        keyspace: &str,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = EntryView> + 'a {
         let live = |kept: &&Kept| kept.entry.is_live();
         self.node.replica.store().with_prefix(keyspace, prefix).filter(live).map(entry_view)
     }
@@ -283,6 +299,9 @@ impl<'a> View<'a> {
         entry: &EntryView,
         session: &mut Session,
     ) -> Result<(), CommandError> {
+        if is_signed_write(entry.dot) {
+            return Ok(()); // no version vector has it
+        }
         let merged = entry.merged.iter().flat_map(|merged| merged.context().dots());
         let vector = self.node.replica.store().vector();
         // A writer that the vector lacks was removed from it, after all members had its writes.
@@ -340,6 +359,9 @@ impl<'a> View<'a> {
 
     /// Checks whether this node can serve reads of a keyspace now.
     pub fn may_read(&self, keyspace: &str) -> Result<(), CommandError> {
+        if self.is_signed(keyspace) && !is_reserved(keyspace) {
+            return self.why_not_synced().map_or(Ok(()), Err);
+        }
         self.node.replica.may_read(keyspace, self.node.swim.is_synced())
     }
 
@@ -365,7 +387,12 @@ impl<'a> View<'a> {
     }
 
     pub fn keyspaces(&self) -> Vec<Arc<str>> {
-        self.node.replica.store().keyspaces().cloned().collect()
+        let unsigned = self.node.replica.store().keyspaces().filter(|it| !self.is_signed(it));
+        let signed = self.node.signed.iter().flat_map(|signed| signed.keyspaces());
+        let mut all: Vec<_> =
+            unsigned.chain(signed.filter(|it| self.is_signed(it))).cloned().collect();
+        all.sort();
+        all
     }
 
     /// The number of tombstones that were not garbage-collected yet.
@@ -399,7 +426,10 @@ impl<'a> View<'a> {
 
     /// The number of live entries in a keyspace. It reads no entry.
     pub fn live_entries(&self, keyspace: &str) -> usize {
-        self.node.replica.store().live_entries(keyspace)
+        match self.is_signed(keyspace) {
+            true => self.signed_entries(keyspace, b"").count(),
+            false => self.node.replica.store().live_entries(keyspace),
+        }
     }
 
     /// Bytes of all live keys and values.
@@ -409,7 +439,9 @@ impl<'a> View<'a> {
 
     /// An index that rises with every change of the replicated state. Never 0.
     pub fn apply_index(&self) -> u64 {
-        self.node.replica.store().head() + 1
+        self.node.replica.store().head()
+            + 1
+            + self.node.signed.as_ref().map_or(0, |it| it.changes())
     }
 
     /// An index that rises with every change of the member table. Never 0.
@@ -474,7 +506,8 @@ impl<'a> View<'a> {
     /// Whether this node has synced with its cluster, or started it. Only then does it acknowledge
     /// writes.
     pub fn synced(&self) -> bool {
-        self.node.swim.is_synced() && self.node.env.phase != Phase::Starting
+        let has_signed = self.node.signed.as_ref().is_none_or(|signed| signed.is_synced());
+        self.node.swim.is_synced() && self.node.env.phase != Phase::Starting && has_signed
     }
 
     /// Why this node is not synced, if it is not.

@@ -22,6 +22,8 @@ const ORIGIN: u8 = b'V';
 const MEMBER: u8 = b'M';
 const EPOCHS: u8 = b'F';
 const FORMAT: u8 = b'P';
+/// Signed state. A node with signatures off leaves it as it is.
+const SIGNED: u8 = b'S';
 
 /// This key exists while releases before version 3 of the protocol must not open the directory.
 pub const FORMAT_KEY: &[u8] = &[FORMAT];
@@ -133,6 +135,10 @@ pub fn member_removed(id: NodeId) -> DiskChange {
 }
 
 /// The garbage collection epochs that this node knows.
+pub fn signed_change(at: &[u8], value: Option<&[u8]>) -> DiskChange {
+    ([&[SIGNED], at].concat(), value.map(|value| checked(value.to_vec())))
+}
+
 pub fn epochs_change(epochs: &Epochs) -> DiskChange {
     let mut value = Vec::new();
     epochs.store(&mut value);
@@ -158,6 +164,8 @@ pub struct Recovered {
     pub reserved: Option<Reserved>,
     pub members: Vec<Facts>,
     pub epochs: Epochs,
+    /// The pairs that were given to [`signed_change`].
+    pub signed: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether [`FORMAT_KEY`] exists.
     pub is_extended: bool,
     /// Pairs that could not be read. They stay on disk and are reported.
@@ -222,6 +230,7 @@ fn read_pair(
             store.restore_origin(origin, upto, &beyond);
         }
         EPOCHS => into.epochs = Epochs::restore(value).ok()?.with_plausible_floor(now.wall_ms),
+        SIGNED => into.signed.push((rest.to_vec(), value.to_vec())),
         FORMAT => into.is_extended = true,
         MEMBER => into.members.push(Facts::decode(value).ok()?),
         _ => return None,

@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn array<const N: usize>(&mut self, what: &'static str) -> Decoded<[u8; N]> {
+    pub fn array<const N: usize>(&mut self, what: &'static str) -> Decoded<[u8; N]> {
         Ok(self.take(N, what)?.try_into().expect("take gives what was asked for"))
     }
 

@@ -69,6 +69,16 @@ pub mod kind {
     /// Begin a lasting stream. The library handles them, not the core.
     pub const OPEN_STREAM: u8 = 49;
     pub const STREAM_VERDICT: u8 = 50;
+
+    // Signed state. Only for members that sign.
+    pub const SIGNED_ROOT: u8 = 51;
+    pub const REVOCATION: u8 = 52;
+    /// Travels next to a ping.
+    pub const SIGNED_SUM: u8 = 53;
+    pub const SIGNED_DIGEST: u8 = 54;
+    pub const SIGNED_END: u8 = 55;
+    pub const BLOB_REQUEST: u8 = 56;
+    pub const BLOB: u8 = 57;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -25,7 +25,7 @@ pub(crate) struct Journal {
     pub durable: Reserved,
     pub asked: Reserved,
     pub reservations: VecDeque<(u64, Reserved)>,
-    /// Changes of member records for the next transaction.
+    /// Changes of member records and of signed state for the next transaction.
     pub member_changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     pub unsaved: Unsaved,
     /// Whether the disk is marked as one that older releases must not open.

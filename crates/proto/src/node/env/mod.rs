@@ -1,6 +1,7 @@
 //! What all components share: settings, identity, counters, the disk journal, pending requests. It
 //! names no component.
 
+pub(crate) mod guard;
 pub(crate) mod journal;
 pub(crate) mod requests;
 mod source;
@@ -18,6 +19,7 @@ use crate::config::Config;
 use crate::io::{Alarm, CommandError, CommandId, Event, Outbox, Output, Reply, RequestId, Stats};
 use crate::state::disk;
 use crate::wire::packet;
+use guard::Guard;
 use journal::Journal;
 use requests::PendingRequest;
 
@@ -107,6 +109,8 @@ pub(crate) struct Env {
     pub journal: Journal,
     /// Spreads the timers that new settings change.
     pub timer_rng: Rng,
+    /// `None` if signatures are off.
+    pub guard: Option<Box<Guard>>,
 }
 
 impl Env {
@@ -134,6 +138,7 @@ impl Env {
             now,
             out: Outbox::default(),
             timer_rng: Rng::fork(seed, "pace"),
+            guard: None,
             journal: Journal::new(recovered),
             requested: Box::new(config.clone()),
             config,

@@ -58,6 +58,10 @@ pub(crate) enum RequestKind {
     Repair {
         slot: EntrySlot,
     },
+    /// A step of a pull of signed state, from the member whose name has this hash.
+    Signed {
+        name: u64,
+    },
 }
 
 impl RequestKind {
@@ -73,6 +77,7 @@ impl RequestKind {
             RequestKind::Members { .. }
             | RequestKind::Sync { .. }
             | RequestKind::Handover
+            | RequestKind::Signed { .. }
             | RequestKind::Fetch { .. }
             | RequestKind::Repair { .. } => BytesFor::Digest,
         }

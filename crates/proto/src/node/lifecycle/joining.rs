@@ -341,20 +341,25 @@ impl LifecycleCx<'_> {
                 return Ok(());
             }
         }
-        let failure = if reason == Refusal::Identity as u8 {
-            self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
-            JoinFailure::IdentityTaken
-        } else {
-            self.env.stats.name_conflicts += 1;
-            let alarm =
-                Alarm::NameConflict { name: me.name.to_string(), holder, loser: self.env.id };
-            self.env.alarm(alarm);
-            if attempt == SEARCH && self.swim.table().live().is_empty() {
-                self.swim.set_synced(false);
-                self.lifecycle.name_conflict.get_or_insert((self.env.now.mono, holder));
-            }
-            JoinFailure::NameTaken
-        };
+        // Nobody can know an identity that this process has made, so a member that says so lies.
+        let is_new = self.env.writer == self.env.id && attempt == SEARCH;
+        let failure =
+            if reason == Refusal::Identity as u8 && is_new && self.env.requires_signatures() {
+                JoinFailure::Broken
+            } else if reason == Refusal::Identity as u8 {
+                self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
+                JoinFailure::IdentityTaken
+            } else {
+                self.env.stats.name_conflicts += 1;
+                let alarm =
+                    Alarm::NameConflict { name: me.name.to_string(), holder, loser: self.env.id };
+                self.env.alarm(alarm);
+                if attempt == SEARCH && self.swim.table().live().is_empty() {
+                    self.swim.set_synced(false);
+                    self.lifecycle.name_conflict.get_or_insert((self.env.now.mono, holder));
+                }
+                JoinFailure::NameTaken
+            };
         self.on_join_failed(attempt, addr, failure);
         Ok(())
     }

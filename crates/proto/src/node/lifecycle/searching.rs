@@ -262,9 +262,10 @@ impl Candidate {
             SeedState::Failure(reason) => match reason {
                 JoinFailure::Refused => has_state || waited >= STARTING,
                 JoinFailure::Foreign | JoinFailure::NoAddress | JoinFailure::Unresolved => true,
-                JoinFailure::NameTaken | JoinFailure::IdentityTaken | JoinFailure::NoSharedKey => {
-                    false
-                }
+                JoinFailure::NameTaken
+                | JoinFailure::IdentityTaken
+                | JoinFailure::NoSharedKey
+                | JoinFailure::Certificate => false,
                 JoinFailure::Timeout => has_state || waited >= SILENCE,
                 JoinFailure::Broken => waited >= SILENCE,
             },

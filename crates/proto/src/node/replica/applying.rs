@@ -14,6 +14,7 @@ use crate::limits::CONFLICTS_MAX;
 use crate::node::env::Handled;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
+use crate::signed::SHADOWED;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::Entry;
 use crate::state::flag;
@@ -144,7 +145,8 @@ impl ReplicaCx<'_> {
         let (writer, next) = (self.env.writer, self.replica.writes.next_seq());
         let is_cloned = writes.any(|write| write.origin == writer && write.seq >= next)
             || context.is_some_and(|context| context.upto(writer.short()) >= next);
-        if is_cloned {
+        // Under `require`, an unsigned entry must not cost this node its identity.
+        if is_cloned && !self.env.requires_signatures() {
             self.env.out.event(Event::Alarm(Alarm::IdentityTaken { id: self.env.id }));
         }
         is_cloned
@@ -221,6 +223,12 @@ impl ReplicaCx<'_> {
 
     pub(crate) fn key_event(&mut self, slot: EntrySlot) {
         let entry = &self.replica.store.kept(slot).entry;
+        if self.env.guard.is_some() {
+            self.replica.has_shadowed_change |= SHADOWED.contains(&&*entry.keyspace);
+            if self.env.is_signed(&entry.keyspace) {
+                return;
+            }
+        }
         let event = Event::Key {
             keyspace: entry.keyspace.clone(),
             key: entry.key.clone(),

@@ -82,6 +82,8 @@ pub(crate) struct Replica {
     flags: Flags,
     /// The latest writes that lost against concurrent ones, oldest first.
     conflicts: VecDeque<Arc<Conflict>>,
+    /// Whether an entry has changed that signed state mirrors.
+    has_shadowed_change: bool,
     readers: Readers,
     pulling: Pulling,
     interests: Interests,
@@ -116,6 +118,7 @@ impl Replica {
             gc: GarbageCollection::new(disk.epochs.clone(), seed),
             flags: Flags::new(),
             conflicts: VecDeque::new(),
+            has_shadowed_change: false,
             readers: Readers::default(),
             pulling: Pulling::new(),
             interests: Interests::default(),
@@ -186,6 +189,10 @@ impl Replica {
     pub(crate) fn on_member_removed(&mut self, id: NodeId) {
         self.events.abandon(id);
         self.sync.cursors.remove(&id);
+    }
+
+    pub(crate) fn take_shadowed_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_shadowed_change)
     }
 
     pub(crate) fn has_notices(&self) -> bool {

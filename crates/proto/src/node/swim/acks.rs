@@ -72,6 +72,17 @@ impl SwimCx<'_> {
         Some(probe)
     }
 
+    /// Handles an ack whose sender has proven no certificate, because it does not know this node. If a
+    /// seed or a lost member was pinged there, a sync over a stream shows who it is.
+    pub(crate) fn on_unproven_ack(&mut self, ack: &Ack, sender: NodeId, from: SocketAddr) {
+        let searches = |it: &&mut Probe| it.purpose == Purpose::Recontact && it.addr == from;
+        let Some(probe) = self.swim.probes.get_mut(ack.seq).filter(searches) else { return };
+        let is_expected = probe.target == sender || probe.target == NodeId::default();
+        if let Some(fingerprints) = ack.fingerprints.filter(|_| is_expected) {
+            self.on_peer_rediscovered(sender, from, fingerprints);
+        }
+    }
+
     /// Handles the result of a probe over a stream. Returns the probe if the member has answered.
     pub(crate) fn on_stream_probe_response(
         &mut self,

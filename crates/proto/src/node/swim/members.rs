@@ -12,6 +12,7 @@ use crate::base::id::NodeId;
 use crate::base::policy::CORRECTIONS_TAG;
 use crate::config::Zones;
 use crate::detection::message::put_accusation;
+use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
@@ -32,8 +33,10 @@ use crate::node::env::Source;
 use crate::node::gossip::REFUTATION_FLAG;
 use crate::node::swim::flapping::is_restart;
 use crate::node::swim::verdicts::INCARNATION_JUMP;
+use crate::node::swim::vetting::signed_facts;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 use crate::state::disk;
+use crate::trust::Trust;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 
@@ -152,6 +155,17 @@ impl SwimCx<'_> {
 
     #[inline(never)]
     fn apply_fresh(&mut self, found: Option<Slot>, record: &Record<'_>, via: Source) -> Handled {
+        if self.env.guard.is_none() {
+            return self.apply_admitted(found, record, via);
+        }
+        if !self.admits(found, record, via) {
+            return Handled::Limited;
+        }
+        let accusers = self.vet_accusers(record.id, record.incarnation, record.accusers.clone());
+        self.apply_admitted(found, &Record { accusers, ..*record }, via)
+    }
+
+    fn apply_admitted(&mut self, found: Option<Slot>, record: &Record<'_>, via: Source) -> Handled {
         match found {
             Some(ME) => self.on_own_record(record),
             Some(slot) => return self.update_member(slot, record, via),
@@ -203,6 +217,10 @@ impl SwimCx<'_> {
         if record.standing == Standing::Failed {
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
+            if self.env.requires_signatures() {
+                // The sender may lie. If the member lives, it refutes.
+                self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+            }
         }
         self.gossip.on_learned(Topic::Member, via, now);
         if record.standing.is_live() {
@@ -292,7 +310,9 @@ impl SwimCx<'_> {
         let known = self.swim.table.precedence(slot);
         let alive = known.standing == Standing::Alive && precedence.standing == Standing::Alive;
         let rises = alive && precedence.incarnation > known.incarnation;
-        let plain = self.swim.table.is_live(slot) && self.swim.suspicions.get(slot).is_none();
+        let plain = self.swim.table.is_live(slot)
+            && self.swim.suspicions.get(slot).is_none()
+            && !self.env.requires_signatures();
         if !rises || !plain || self.swim.is_incarnation_jump(slot, precedence.incarnation, now.mono)
         {
             return None;
@@ -326,7 +346,9 @@ impl SwimCx<'_> {
     ) {
         let now = self.env.now.mono;
         let was = self.swim.state_before(slot);
-        let renewed = facts.is_some();
+        let is_short = facts.is_none();
+        let renewed =
+            facts.as_deref().is_some_and(|new| !new.restates(self.swim.table.facts(slot)));
         let is_live = precedence.standing.is_live();
         if let Some(facts) = facts.as_deref().filter(|_| is_live) {
             self.retire_replaced(facts);
@@ -365,7 +387,7 @@ impl SwimCx<'_> {
         if returns {
             self.on_flap(slot);
         }
-        let rebutted = alive && !renewed;
+        let rebutted = alive && is_short;
         if !rebutted {
             self.gossip.withdraw(Topic::Member, u64::from(slot) | REFUTATION_FLAG);
         }
@@ -409,12 +431,12 @@ impl SwimCx<'_> {
         self.swim.table.each_named(&self.swim.table.facts(slot).name, |other| {
             outlived |= other != slot && (other == ME || self.swim.table.is_live(other));
         });
-        if outlived {
+        if outlived && self.swim.may_be_retired(slot, self.env) {
             self.change_standing(slot, Standing::Retired);
         }
     }
 
-    fn read_facts(&mut self, record: &Record<'_>) -> Option<Arc<Facts>> {
+    pub(super) fn read_facts(&mut self, record: &Record<'_>) -> Option<Arc<Facts>> {
         if !record.has_valid_checksum(&self.env.key) {
             self.env.stats.record_checksum += 1;
             return None;
@@ -460,9 +482,30 @@ impl SwimCx<'_> {
 
     /// Updates this node's own entry in the table at its current incarnation.
     pub(crate) fn update_own_record(&mut self, standing: Standing) {
-        let sum = record_checksum(&self.env.key, self.swim.incarnation, &self.swim.me().bytes);
+        let signed = signed_facts(self.env, self.swim.me(), self.swim.incarnation, standing);
+        let signed = signed.expect("each change of the facts has checked that their proof fits");
+        let facts = signed.map(|facts| self.swim.facts.intern(facts));
+        let bytes = &facts.as_ref().unwrap_or(self.swim.me()).bytes;
+        let sum = record_checksum(&self.env.key, self.swim.incarnation, bytes);
         let precedence = Precedence::new(self.swim.incarnation, standing, sum);
-        self.swim.table.update(ME, None, precedence, self.env.now.mono, &mut self.swim.rng_probe);
+        self.swim.table.update(ME, facts, precedence, self.env.now.mono, &mut self.swim.rng_probe);
+    }
+
+    /// Signs with this certificate and in this mode from now on, and announces them if they are new.
+    pub(crate) fn change_trust(&mut self, trust: Trust) -> Result<(), CommandError> {
+        let Some(guard) = &mut self.env.guard else { return Ok(()) };
+        let old = std::mem::replace(&mut guard.trust, trust);
+        let new = &guard.trust;
+        if (&old.certificate, old.requires) == (&new.certificate, new.requires) {
+            return Ok(());
+        }
+        if let Err(error) = self.change_own_facts(|_| {}) {
+            self.env.guard.iter_mut().for_each(|guard| guard.trust = old.clone());
+            return Err(error);
+        }
+        self.announce(Standing::Alive);
+        self.member_event(MemberChange::Update, ME);
+        Ok(())
     }
 
     /// Announces that this node replaces an older identity.
@@ -488,6 +531,7 @@ impl SwimCx<'_> {
         change(&mut me);
         let Facts { protocol, id, addr, boot, accepted, replaces, .. } = me;
         let facts = own_facts(protocol, id, &me.name, addr, boot, accepted, replaces, &me.tags)?;
+        let facts = signed_facts(self.env, &facts, 0, Standing::Alive)?.unwrap_or(facts);
         if self.env.incarnations_after(self.swim.incarnation) == 0 {
             return Err(CommandError::DiskFailed);
         }
@@ -553,8 +597,7 @@ impl SwimCx<'_> {
             return;
         }
         let standing = if last == u64::MAX { Standing::Retired } else { Standing::Failed };
-        let mut accusers = Accusers::default();
-        accusers.add(self.env.id, Cause::Silence);
+        let accusers = self.own_accusation(record.id, record.incarnation, Cause::Silence);
         let precedence = Precedence::new(record.incarnation, standing, record.sum);
         put_record(out, precedence, record.facts, &accusers);
     }

@@ -12,6 +12,7 @@
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
+//! | `vetting` | signs this node's record and accusations, and checks those of others |
 //! | `flapping` | announces members less often if they restart again and again |
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
 //! | `timing` | adapts the timers to a start, a pause and new settings |
@@ -37,6 +38,7 @@ mod timing;
 mod unreachable;
 mod updates;
 mod verdicts;
+pub(crate) mod vetting;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -129,6 +131,8 @@ pub(crate) struct Swim {
     next_comparison: Time,
     /// The member that sent the last packet.
     sender: Slot,
+    /// The facts whose signature was checked last.
+    vetted: Option<Arc<Facts>>,
     /// Notices for the other components. The router delivers them.
     notices: Vec<MemberNotice>,
 }
@@ -211,6 +215,7 @@ impl Swim {
             disputed_until: Time::ZERO,
             next_comparison: Time::NEVER,
             sender: ME,
+            vetted: None,
             notices: Vec::new(),
         }
     }

@@ -34,8 +34,9 @@ impl SwimCx<'_> {
     /// live process uses it elsewhere, and those under its name that are no longer alive. This
     /// happens before the new identity is announced.
     pub(crate) fn retire_replaced(&mut self, facts: &Facts) {
+        let replaces = facts.replaces.filter(|&old| self.swim.may_replace(facts, old, self.env));
         if let Some(old) =
-            facts.replaces.filter(|&old| old != self.env.id && self.swim.table.find(old).is_none())
+            replaces.filter(|&old| old != self.env.id && self.swim.table.find(old).is_none())
         {
             self.remember_removed(old, u64::MAX);
         }
@@ -46,7 +47,11 @@ impl SwimCx<'_> {
                 over.push(slot);
             }
         });
-        let replaced = facts.replaces.filter(|&old| !self.swim.is_live_elsewhere(old, facts.addr));
+        if self.env.requires_signatures() {
+            // Any member can send the record of an earlier identity again.
+            over.retain(|&slot| facts.succeeds(self.swim.table.facts(slot)));
+        }
+        let replaced = replaces.filter(|&old| !self.swim.is_live_elsewhere(old, facts.addr));
         over.extend(replaced.and_then(|old| self.swim.table.find(old)).filter(|&slot| slot != ME));
         for slot in over {
             if self.swim.table.standing(slot) != Standing::Retired {

@@ -182,7 +182,10 @@ mod tests {
     fn accuse(node: &mut Alone, subject: Slot, incarnation: u64, accuser: Slot) {
         let accusers = vec![(node.swim.table.id(accuser).short(), Cause::Silence)];
         let subject = node.swim.table.id(subject).short();
-        node.swim().on_accusation(&Accusation { subject, incarnation, accusers }, addr(2));
+        node.swim().on_accusation(
+            &Accusation { subject, incarnation, accusers, signatures: Vec::new() },
+            addr(2),
+        );
     }
 
     fn announce(node: &mut Alone, slot: Slot, incarnation: u64, standing: Standing) {

@@ -18,8 +18,8 @@ use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
 use crate::peers;
-use crate::wire::codec::Decoded;
-use crate::wire::frame::kind;
+use crate::wire::codec::{Decoded, put_u64};
+use crate::wire::frame::{kind, put_frame};
 
 /// Probes to lost members per period and node. The limit keeps a large cluster from flooding a dead
 /// rack.
@@ -187,6 +187,12 @@ impl SwimCx<'_> {
             ping.put_short(&mut self.env.out.bytes);
         } else {
             ping.put(&mut self.env.out.bytes);
+        }
+        let signs = |slot| self.swim.table.facts(slot).proof.is_some();
+        if let Some(guard) = &self.env.guard
+            && self.swim.table.find(target).is_some_and(signs)
+        {
+            put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| put_u64(out, guard.sum));
         }
         self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
         self.send_probe(spent, start, (target, addr));
@@ -369,6 +375,14 @@ impl SwimCx<'_> {
         let Some(probe) = self.swim.probes.get_mut(seq).filter(|it| it.addr == from) else {
             return;
         };
+        if self.env.requires_signatures() && probe.purpose != Purpose::Recontact {
+            // Any member can forge the address of a datagram, but not that of a stream.
+            let probe = probe.clone();
+            if matches!(probe.purpose, Purpose::Round | Purpose::Witness) {
+                self.probe_by_stream(seq, &probe);
+            }
+            return;
+        }
         let searches = probe.purpose == Purpose::Recontact && probe.target != sender;
         self.on_target_gone(seq, Cause::Replaced);
         // The other node may be in a part of the cluster that this one has lost.

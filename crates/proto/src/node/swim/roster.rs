@@ -131,6 +131,10 @@ impl SwimCx<'_> {
             if self.swim.is_replaced(&facts) || self.swim.table.find(facts.id).is_some() {
                 continue;
             }
+            let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
+            if guard.is_some_and(|guard| guard.flaw_of(&facts, self.env.now.wall_ms).is_some()) {
+                continue;
+            }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
             let failed = Precedence::new(0, Standing::Failed, sum);
             let slot = self.swim.insert(facts, failed, self.env.now.mono);

@@ -13,7 +13,7 @@ use crate::detection::message::Fingerprints;
 use crate::detection::probe::Purpose;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::budget::Traffic;
-use crate::limits::{MEMBERS_MAX, PAGE_BYTES};
+use crate::limits::{MEMBERS_MAX, PAGE_BYTES, SIGNED_PAGE_BYTES};
 use crate::membership::record::{Precedence, RecordHead};
 use crate::membership::table::{Slot, bucket_of};
 use crate::node::env::Source;
@@ -187,7 +187,7 @@ impl SwimCx<'_> {
             if end.differs(bucket_of(id, buckets))
                 && newer
                 && known
-                && self.env.out.bytes.len() - start < PAGE_BYTES
+                && self.env.out.bytes.len() - start < self.page_bytes()
             {
                 self.swim.put_member(slot, &mut self.env.out.bytes);
                 self.env.stats.sync_records_sent += 1;
@@ -199,6 +199,10 @@ impl SwimCx<'_> {
         }
         let asked = PendingRequest { ask: RequestKind::Push, peer: Some(peer), addr };
         self.gossip().ask(start, asked, SYNC_TIMEOUT);
+    }
+
+    fn page_bytes(&self) -> usize {
+        if self.env.guard.is_some() { SIGNED_PAGE_BYTES } else { PAGE_BYTES }
     }
 
     /// Writes one page of members from the buckets that differ, starting at the digest's cursor.
@@ -219,7 +223,7 @@ impl SwimCx<'_> {
             {
                 continue;
             }
-            if out.len() >= PAGE_BYTES {
+            if out.len() >= self.page_bytes() {
                 end.next = Some(u64::from(slot));
                 break;
             }

@@ -86,9 +86,8 @@ impl SwimCx<'_> {
         let accused =
             self.swim.suspicions.get(slot).is_some_and(|s| s.accusers.contains(self.env.id));
         self.env.stats.own_suspicions += u64::from(!accused);
-        let mut accusers = Accusers::default();
-        accusers.add(self.env.id, cause);
         let incarnation = self.swim.table.incarnation(slot);
+        let accusers = self.own_accusation(subject, incarnation, cause);
         self.suspect(slot, incarnation, &accusers);
     }
 
@@ -136,6 +135,10 @@ impl SwimCx<'_> {
         from: SocketAddr,
     ) -> Result<(Slot, Accusers), Handled> {
         if accusation.subject == self.env.id.short() {
+            // No member can have a higher incarnation from this node than it has signed.
+            if accusation.incarnation > self.swim.incarnation && self.env.requires_signatures() {
+                return Err(Handled::Fresh);
+            }
             if accusation.incarnation >= self.swim.incarnation && accusation.is_recall() {
                 self.refute_in_full(accusation.incarnation);
             } else {
@@ -154,15 +157,20 @@ impl SwimCx<'_> {
             return Err(Handled::Duplicate);
         }
         let mut accusers = Accusers::default();
-        for &(accuser, cause) in &accusation.accusers {
+        for (at, &(accuser, cause)) in accusation.accusers.iter().enumerate() {
             let Some(known) = self.swim.table.find_short(accuser) else { continue };
             if known == ME && self.never_accused(slot) {
                 self.env.stats.accusations_forged += 1;
                 let name = self.swim.table.facts(slot).name.to_string();
                 self.env.alarm(Alarm::ForgedAccusation { name, from });
             } else {
-                accusers.add(self.swim.table.id(known), cause);
+                let signature = accusation.signatures.get(at).copied().flatten();
+                accusers.add_signed(self.swim.table.id(known), cause, signature);
             }
+        }
+        let (subject, incarnation) = (self.swim.table.id(slot), accusation.incarnation);
+        if self.swim.table.standing(slot).is_live() {
+            accusers = self.vet_accusers(subject, incarnation, accusers);
         }
         Ok((slot, accusers))
     }
@@ -187,11 +195,18 @@ impl SwimCx<'_> {
         if opened && !self.open_suspicion(slot, incarnation) {
             return;
         }
-        let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
         let (mut changed, reported) = (opened, accusers);
-        for (accuser, cause) in reported.iter() {
-            changed |= suspicion.accusers.add(accuser, cause);
+        for (accuser, cause, signature) in reported.signed() {
+            let has_accused = |it: &Suspicion| self.swim.has_accused(accuser, &it.accusers);
+            if self.env.requires_signatures()
+                && self.swim.suspicions.get(slot).is_some_and(has_accused)
+            {
+                continue;
+            }
+            let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
+            changed |= suspicion.accusers.add_signed(accuser, cause, signature.copied());
         }
+        let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
         if !changed {
             return;
         }
@@ -501,11 +516,9 @@ impl SwimCx<'_> {
         if self.raise_incarnation(incarnation) {
             self.update_own_record(Standing::Alive);
             // Refutations do not carry their hops and age, to keep them short when there are many.
-            self.gossip().broadcast(
-                Topic::Member,
-                u64::from(ME) | REFUTATION_FLAG,
-                Provenance::NONE,
-            );
+            // A signed one is a whole record.
+            let flag = if self.env.guard.is_some() { 0 } else { REFUTATION_FLAG };
+            self.gossip().broadcast(Topic::Member, u64::from(ME) | flag, Provenance::NONE);
             self.env.reserve(self.swim.incarnation);
         }
     }
@@ -545,6 +558,10 @@ impl SwimCx<'_> {
         };
         if self.is_stale(Some(slot), precedence, via) {
             return Handled::Duplicate;
+        }
+        if self.env.requires_signatures() {
+            self.env.reject("a refutation", "its member has not signed it");
+            return Handled::Fresh;
         }
         if precedence.facts_sum() != self.swim.table.precedence(slot).facts_sum() {
             // The member changed its facts before, and that update did not arrive. A sync fetches
@@ -605,7 +622,9 @@ impl SwimCx<'_> {
         assert!(slot != ME, "a node does not judge itself");
         let old = self.swim.table.precedence(slot);
         let precedence = Precedence::new(old.incarnation, standing, old.sum);
-        self.install(slot, None, precedence, Some(Provenance::here(self.env.now.mono)));
+        // Under `require`, peers do not take this node's word for more than a failure.
+        let is_sent = standing == Standing::Failed || !self.env.requires_signatures();
+        self.install(slot, None, precedence, is_sent.then(|| Provenance::here(self.env.now.mono)));
     }
 
     /// Other members consider this live member retired, because an operator removed it or another
@@ -636,6 +655,7 @@ mod tests {
 
     fn accusation(node: &Alone, subject: Slot, accuser: Slot, cause: Cause) -> Accusation {
         Accusation {
+            signatures: Vec::new(),
             subject: node.swim.table.id(subject).short(),
             incarnation: node.swim.table.incarnation(subject),
             accusers: vec![(node.swim.table.id(accuser).short(), cause)],

@@ -1,0 +1,183 @@
+//! Decides which documents and revocations this node holds, and keeps their fingerprint.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::hash::content_address;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::io::{Alarm, Event};
+use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
+use crate::node::signed::{HOUR, Held, Signed, SignedCx};
+use crate::signed::content::Content;
+use crate::signed::root::SignedRoot;
+use crate::signed::{Authorship, Document, Subject};
+use crate::trust::revocation::Revocation;
+use crate::trust::{Flaw, is_bound};
+use crate::wire::codec::Decoded;
+
+pub(super) const ROOT: &str = "a signed root";
+const REVOCATION: &str = "a revocation";
+
+impl Signed {
+    pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
+        self.document(&root.subject).is_none_or(|held| root.replaces(&held.root))
+    }
+
+    /// The documents that this node passes on.
+    pub(super) fn offered(&self) -> impl Iterator<Item = &Document> {
+        self.documents.values().filter(|held| !held.is_withdrawn).map(|held| &held.document)
+    }
+
+    /// The limit that a first version of this document would exceed.
+    pub(super) fn limit_for(&self, root: &SignedRoot) -> Option<(&'static str, usize)> {
+        let protected = || self.documents.keys().filter(|it| it.author.is_empty()).count();
+        if self.documents.contains_key(&root.subject) {
+            None
+        } else if self.documents.len() >= DOCUMENTS_MAX {
+            Some(("signed documents", DOCUMENTS_MAX))
+        } else {
+            let is_full = root.authorship == Authorship::Publishers && protected() >= PROTECTED_MAX;
+            is_full.then_some(("protected keyspaces", PROTECTED_MAX))
+        }
+    }
+}
+
+impl SignedCx<'_> {
+    /// Whether a root from a peer is newer than what this node holds, and properly signed.
+    pub(super) fn wants(&mut self, root: &SignedRoot) -> bool {
+        if !self.signed.lacks(root) || self.signed.pulls.is_rejected(root) {
+            return false;
+        }
+        let now = self.env.now.wall_ms;
+        if let Err(flaw) = root.screen(&self.guard().verifier, now) {
+            // Peers learn of a revocation or of the time a little earlier or later.
+            if flaw == Flaw::Foreign {
+                self.env.reject(ROOT, flaw);
+            }
+            return false;
+        }
+        if !root.has_role() {
+            self.env.reject(ROOT, "its author's certificate lacks the role");
+            return false;
+        }
+        // Otherwise a publisher could sign a version that outlasts its revocation.
+        let ahead = Duration::from_millis(root.version.saturating_sub(now));
+        if root.authorship == Authorship::Publishers && ahead > HOUR {
+            self.env.reject(ROOT, "it was signed more than an hour from now: check the clocks");
+            return false;
+        }
+        if let Some((what, max)) = self.signed.limit_for(root) {
+            self.env.alarm(Alarm::Full { what, max });
+            return false;
+        }
+        if !self.env.may_check() {
+            return false;
+        }
+        let is_signed = root.check(&self.guard().verifier, now).is_ok();
+        if !is_signed {
+            self.env.reject_forgery(ROOT);
+        }
+        is_signed
+    }
+
+    /// Makes a complete version the one that this node holds.
+    pub(super) fn install(&mut self, new: Document) {
+        let (subject, now) = (new.root.subject.clone(), self.env.now.mono);
+        let old = self.take_document(&subject);
+        let is_new = |hash| !old.as_ref().is_some_and(|old| old.content.blobs.contains_key(hash));
+        let added = new.content.blobs.iter().filter(|it| is_new(it.0)).map(|it| it.1.len());
+        let rest = Duration::from_micros(added.sum::<usize>().saturating_sub(FREE_BYTES) as u64);
+        self.add_to_sum(new.root.print as u64);
+        let held = Held { document: new.clone(), is_withdrawn: false, fetch_at: now + rest };
+        self.signed.documents.insert(subject.clone(), held);
+        self.env.stats.documents_installed += 1;
+        self.store_document(&subject, old.as_ref(), Some(&new));
+        self.show_when_stored(new.root, old.map(|old| old.content), Some(new.content));
+    }
+
+    fn take_document(&mut self, subject: &Subject) -> Option<Document> {
+        let held = self.signed.documents.remove(subject)?;
+        if !held.is_withdrawn {
+            self.add_to_sum((held.document.root.print as u64).wrapping_neg());
+        }
+        Some(held.document)
+    }
+
+    fn add_to_sum(&mut self, print: u64) {
+        let guard = self.guard_mut();
+        guard.sum = guard.sum.wrapping_add(print);
+    }
+
+    /// Drops the documents whose certificate no longer counts, and adds up the fingerprint again.
+    pub(super) fn review_documents(&mut self) {
+        let (verifier, now) = (Arc::clone(&self.guard().verifier), self.env.now.wall_ms);
+        let mut dropped = Vec::new();
+        for held in self.signed.documents.values_mut() {
+            let root = &held.document.root;
+            let is_flawed = root.screen(&verifier, now).is_err();
+            held.is_withdrawn = is_flawed;
+            if is_flawed && root.authorship != Authorship::Publishers {
+                dropped.push(root.subject.clone());
+            }
+        }
+        for subject in dropped {
+            let Some(old) = self.take_document(&subject) else { continue };
+            self.store_document(&subject, Some(&old), None);
+            self.show_when_stored(old.root, Some(old.content), None);
+        }
+        let documents = self.signed.offered().map(|document| document.root.print as u64);
+        let prints = documents.chain(verifier.revocations().map(print_of));
+        self.guard_mut().sum = prints.fold(0, u64::wrapping_add);
+    }
+
+    /// Handles a revocation from a peer. Returns whether it is new.
+    pub(crate) fn on_revocation(&mut self, body: &[u8]) -> Decoded<bool> {
+        let revocation = Revocation::decode(body)?;
+        if !self.guard().verifier.lacks(&revocation) || !self.env.may_check() {
+            return Ok(false);
+        }
+        match self.guard().verifier.check_revocation(&revocation) {
+            Ok(()) => self.revoke(revocation),
+            Err(Flaw::Forged) => self.env.reject_forgery(REVOCATION),
+            Err(_) => self.env.reject(REVOCATION, "its authority is not trusted here"),
+        }
+        Ok(self.signed.review_at == Time::ZERO)
+    }
+
+    /// Adds a revocation that was checked.
+    pub(crate) fn revoke(&mut self, revocation: Revocation) {
+        if !self.guard().verifier.lacks(&revocation) {
+            return;
+        }
+        // Those that a new node finds in its file or fetches first are old.
+        let is_recent = self.signed.pulls.is_synced();
+        if is_recent {
+            let alarm = Alarm::Revoked { name: revocation.name.clone() };
+            self.env.out.event(Event::Alarm(alarm));
+            self.signed.fresh.add_revocation(revocation.clone());
+        }
+        self.store_revocation(&revocation);
+        Arc::make_mut(&mut self.guard_mut().verifier).revoke(revocation);
+        self.signed.review_soon();
+    }
+}
+
+/// Whether a document has only keys that its author may write.
+pub(super) fn has_own_keys(root: &SignedRoot, content: &Content) -> bool {
+    let mut checked = None;
+    root.authorship != Authorship::Owners
+        || content.items.keys().all(|key| {
+            let Some(owner) = key.first_chunk().map(|id| NodeId(*id)) else { return false };
+            checked.replace(owner) == Some(owner) || is_bound(owner, root.certificate.name())
+        })
+}
+
+/// The part of a revocation in fingerprints.
+pub(super) fn print_of(revocation: &Revocation) -> u64 {
+    content_address(revocation.bytes()) as u64
+}
+
+/// Each further byte of a change delays the next fetch of its document by a microsecond. So no
+/// member can make the others decode and store more than a megabyte a second.
+const FREE_BYTES: usize = 64 * 1024;

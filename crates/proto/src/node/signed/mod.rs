@@ -1,0 +1,174 @@
+//! Holds the signed state of a node that signs, and keeps it equal to that of its peers. A node with
+//! signatures off does not have this component.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `holding` | takes in documents and revocations, and drops documents that no longer count |
+//! | `shown` | makes one set of keys of the documents, for readers |
+//! | `writing` | signs this node's own documents |
+//! | `spreading` | pushes what is new to random peers |
+//! | `pulling`, `answering` | compares with a peer, and fetches blobs |
+//! | `storing` | writes to the disk, and reads it at the start |
+//! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
+
+mod answering;
+mod holding;
+mod mirroring;
+mod pulling;
+mod shown;
+mod spreading;
+mod storing;
+#[cfg(test)]
+mod tests;
+mod writing;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::base::time::Time;
+use crate::io::Alarm;
+use crate::node::env::Env;
+use crate::node::env::guard::Guard;
+use crate::node::gossip::{Gossip, GossipCx};
+use crate::node::replica::{Replica, ReplicaCx};
+use crate::node::swim::{Swim, SwimCx};
+use crate::signed::{Document, Subject};
+pub(crate) use answering::is_for_signed;
+use pulling::Pulls;
+use shown::Shown;
+pub(crate) use shown::{ShownItem, is_signed_write};
+use spreading::Fresh;
+use storing::Unstored;
+pub(crate) use storing::recover_revocations;
+use writing::OwnWrites;
+
+/// The state of the component.
+pub(crate) struct Signed {
+    documents: BTreeMap<Subject, Held>,
+    shown: Shown,
+    writes: OwnWrites,
+    fresh: Fresh,
+    pulls: Pulls,
+    unstored: Unstored,
+    /// When to look for members and documents whose certificate no longer counts.
+    review_at: Time,
+    mirror_at: Time,
+    /// When the end of this node's certificate may be reported again.
+    warn_at: Time,
+}
+
+struct Held {
+    document: Document,
+    /// The certificate of a protected keyspace's publisher no longer counts. The version is still
+    /// shown, but not passed on.
+    is_withdrawn: bool,
+    /// After a large change, the next version is not fetched before this time.
+    fetch_at: Time,
+}
+
+/// The component, and what it uses of the others.
+pub(crate) struct SignedCx<'a> {
+    pub env: &'a mut Env,
+    pub gossip: &'a mut Gossip,
+    pub swim: &'a mut Swim,
+    pub replica: &'a mut Replica,
+    pub signed: &'a mut Signed,
+}
+
+impl Signed {
+    pub(crate) fn new(now: Time) -> Signed {
+        Signed {
+            documents: BTreeMap::new(),
+            shown: Shown::default(),
+            writes: OwnWrites::default(),
+            fresh: Fresh::default(),
+            pulls: Pulls::new(now),
+            unstored: Unstored::default(),
+            review_at: now,
+            mirror_at: now,
+            warn_at: now,
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Time {
+        (self.review_at.min(self.mirror_at))
+            .min(self.writes.next_deadline())
+            .min(self.fresh.next_deadline())
+            .min(self.pulls.next_deadline())
+            .min(self.unstored.next_deadline())
+    }
+
+    /// Has the next input review all certificates.
+    pub(crate) fn review_soon(&mut self) {
+        self.review_at = Time::ZERO;
+    }
+
+    pub(crate) fn document(&self, subject: &Subject) -> Option<&Document> {
+        self.documents.get(subject).map(|held| &held.document)
+    }
+
+    pub(crate) fn is_withdrawn(&self, subject: &Subject) -> bool {
+        self.documents.get(subject).is_some_and(|held| held.is_withdrawn)
+    }
+
+    fn documents_of(&self, keyspace: &str) -> impl Iterator<Item = &Document> {
+        let from = self.documents.range(Subject::of(keyspace, "")..);
+        let documents = from.map(|(_, held)| &held.document);
+        documents.take_while(move |document| **document.root.keyspace() == *keyspace)
+    }
+}
+
+impl SignedCx<'_> {
+    pub(crate) fn run_timers(&mut self) {
+        let now = self.env.now.mono;
+        if self.signed.review_at <= now {
+            self.signed.review_at = Time::NEVER;
+            self.swim().expel_uncertified();
+            self.review_documents();
+            self.renew_own_documents();
+            self.warn_of_expiry();
+        }
+        self.run_pulls();
+        self.run_mirror();
+        self.run_writes();
+        self.run_storing();
+        self.run_spreading();
+    }
+
+    /// Warns once an hour in the last quarter of the certificate's life, for 30 days at most.
+    fn warn_of_expiry(&mut self) {
+        let (grant, now) = (&self.guard().trust.certificate.grant, self.env.now);
+        let left = Duration::from_millis(grant.expires_ms.saturating_sub(now.wall_ms));
+        let life = Duration::from_millis(grant.expires_ms.saturating_sub(grant.issued_ms));
+        if left <= (life / 4).min(30 * 24 * HOUR) && self.signed.warn_at <= now.mono {
+            self.signed.warn_at = now.mono + if left.is_zero() { HOUR } else { left.min(HOUR) };
+            self.env.alarm(Alarm::CertificateExpires { left });
+        }
+    }
+
+    fn guard(&self) -> &Guard {
+        self.env.guard.as_ref().expect("only a node that signs has signed state")
+    }
+
+    fn guard_mut(&mut self) -> &mut Guard {
+        self.env.guard.as_mut().expect("only a node that signs has signed state")
+    }
+
+    fn own_subject(&self, keyspace: &str) -> Subject {
+        Subject::of(keyspace, &self.swim.me().name)
+    }
+
+    fn gossip(&mut self) -> GossipCx<'_> {
+        self.swim.gossip(self.env, self.gossip, self.replica)
+    }
+
+    fn swim(&mut self) -> SwimCx<'_> {
+        SwimCx { env: self.env, gossip: self.gossip, swim: self.swim, state: self.replica }
+    }
+
+    fn replica(&mut self) -> ReplicaCx<'_> {
+        ReplicaCx { env: self.env, gossip: self.gossip, swim: self.swim, replica: self.replica }
+    }
+}
+
+const HOUR: Duration = Duration::from_secs(3600);

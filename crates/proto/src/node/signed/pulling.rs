@@ -1,0 +1,364 @@
+//! Fetches what this node lacks from a peer: the roots that differ, and then the blobs of each. A
+//! version counts only once it is complete, so nothing that a peer withholds or forges counts as seen.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::anti_entropy::mismatch::{FingerprintState, Mismatch};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::flow::SYNC_TIMEOUT;
+use crate::membership::table::{ME, Slot, name_hash};
+use crate::node::env::requests::{PendingRequest, RequestKind};
+use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_request, read_root};
+use crate::node::signed::holding::{ROOT, has_own_keys};
+use crate::node::signed::{Signed, SignedCx};
+use crate::signed::Document;
+use crate::signed::content::{Blob, BlobHash, Content};
+use crate::signed::root::SignedRoot;
+use crate::wire::codec::{DecodeError, Decoded, Reader};
+use crate::wire::frame::{Frames, kind};
+
+pub(super) struct Pulls {
+    /// By the hash of the peer's name, so that a member with many identities has only one.
+    running: BTreeMap<u64, SignedPull>,
+    /// Peers whose last pull brought nothing: until when they are left alone, and for how long.
+    barren: BTreeMap<u64, (Time, Duration)>,
+    /// Roots that were properly signed, but whose content is invalid.
+    rejected: VecDeque<u128>,
+    mismatch: Mismatch,
+    /// Whether this node has once fetched all that a peer had, or has had no peer to ask.
+    is_synced: bool,
+    /// When to pull from a random peer: until this node is synced, and if no ping brings a sum.
+    unasked_at: Time,
+}
+
+/// A pull from one peer. It has one request under way.
+struct SignedPull {
+    peer: NodeId,
+    addr: SocketAddr,
+    /// The position of the next page of roots.
+    cursor: Option<u64>,
+    /// Whether it asks for all that differs, and not only for pushed roots.
+    is_whole: bool,
+    wanted: VecDeque<Arc<SignedRoot>>,
+    /// The blobs that were requested last.
+    asked: Vec<BlobHash>,
+    /// Those that have arrived, for any of the wanted roots.
+    blobs: BTreeMap<BlobHash, Arc<[u8]>>,
+    bytes: usize,
+    is_useful: bool,
+    deadline: Time,
+}
+
+impl Pulls {
+    pub(super) fn new(now: Time) -> Pulls {
+        let (running, barren, rejected, mismatch) = Default::default();
+        Pulls { running, barren, rejected, mismatch, is_synced: false, unasked_at: now }
+    }
+
+    pub(super) fn next_deadline(&self) -> Time {
+        self.unasked_at
+    }
+
+    pub(super) fn is_synced(&self) -> bool {
+        self.is_synced
+    }
+
+    pub(super) fn is_rejected(&self, root: &SignedRoot) -> bool {
+        self.rejected.contains(&root.print)
+    }
+
+    pub(super) fn is_fetching(&self, root: &SignedRoot) -> bool {
+        self.running.values().flat_map(|pull| &pull.wanted).any(|it| it.print == root.print)
+    }
+}
+
+impl SignedPull {
+    fn add_blob(&mut self, blob: Blob) {
+        self.bytes += blob.bytes.len();
+        self.blobs.insert(blob.hash, blob.bytes);
+    }
+}
+
+impl Signed {
+    pub(crate) fn is_synced(&self) -> bool {
+        self.pulls.is_synced
+    }
+
+    /// Has a node that is not synced ask at once, because it has learned of members or has their state.
+    pub(crate) fn pull_soon(&mut self) {
+        if !self.pulls.is_synced && self.pulls.running.is_empty() {
+            self.pulls.unasked_at = Time::ZERO;
+        }
+    }
+}
+
+impl SignedCx<'_> {
+    /// Compares the sum that came with a ping. A difference that lasts starts a pull.
+    pub(crate) fn on_sum(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
+        let (theirs, ours, now) =
+            (Reader::new(body).u64("sum")?, self.guard().sum, self.env.now.mono);
+        let (pulls, spread) = (&mut self.signed.pulls, self.swim.spread_time(&self.env.config));
+        if pulls.is_synced {
+            pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
+        }
+        pulls.mismatch.update(ours, now);
+        let differs =
+            pulls.mismatch.compare(theirs, false, now, spread) == FingerprintState::Differs;
+        if let Some(slot) = self.swim.slot_of(sender).filter(|_| differs) {
+            self.pull_all(slot);
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_pulls(&mut self) {
+        let (now, period) = (self.env.now.mono, self.env.config.probe_period);
+        let sum = self.guard().sum;
+        self.signed.pulls.mismatch.update(sum, now);
+        if self.signed.pulls.unasked_at > now {
+            return;
+        }
+        let is_synced = self.signed.pulls.is_synced;
+        self.signed.pulls.unasked_at =
+            now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
+        let live = self.swim.table().live().iter().copied();
+        let peers: Vec<Slot> = live.filter(|&it| self.swim.is_certified(it, self.env)).collect();
+        if !peers.is_empty() {
+            let slot = self.gossip.choose(&peers);
+            self.pull_all(slot);
+        } else if self.swim.is_synced() {
+            self.set_synced();
+        }
+    }
+
+    fn set_synced(&mut self) {
+        if !std::mem::replace(&mut self.signed.pulls.is_synced, true) {
+            self.signed.review_soon();
+            self.signed.mirror_soon(self.env.now.mono);
+        }
+    }
+
+    fn pull_all(&mut self, slot: Slot) {
+        let Some((name, pull)) = self.begin_pull(slot) else { return };
+        self.env.stats.signed_syncs += 1;
+        self.go_on(name, SignedPull { cursor: Some(0), is_whole: true, ..pull });
+    }
+
+    fn begin_pull(&mut self, slot: Slot) -> Option<(u64, SignedPull)> {
+        let (facts, now) = (self.swim.table().facts(slot), self.env.now.mono);
+        let (name, pulls) = (name_hash(&facts.name), &self.signed.pulls);
+        let is_barren = pulls.barren.get(&name).is_some_and(|&(until, _)| until > now);
+        let is_busy = pulls.running.contains_key(&name) || pulls.running.len() >= PULLS_MAX;
+        let (wanted, asked, blobs) = Default::default();
+        let pull = SignedPull {
+            peer: facts.id,
+            addr: facts.addr,
+            cursor: None,
+            is_whole: false,
+            wanted,
+            asked,
+            blobs,
+            bytes: 0,
+            is_useful: false,
+            deadline: now + PULL_TIME_MAX,
+        };
+        (slot != ME && !is_barren && !is_busy).then_some((name, pull))
+    }
+
+    /// Takes a pushed root, and fetches what is missing from its sender. If that is not possible now,
+    /// a later ping shows the difference.
+    pub(super) fn fetch_pushed(&mut self, from: NodeId, root: Arc<SignedRoot>, top: Option<&[u8]>) {
+        let Some(top) = self.top_of(&root, top) else { return };
+        if let Some(top) = top.clone().filter(|top| top.children().is_empty()) {
+            self.complete(root, top, &BTreeMap::new(), true);
+            return;
+        }
+        let Some(slot) = self.swim.slot_of(from) else { return };
+        let name = name_hash(&self.swim.table().facts(slot).name);
+        let add = |pull: &mut SignedPull| {
+            if pull.wanted.len() < WANTED_MAX {
+                pull.wanted.push_back(root);
+                top.into_iter().for_each(|top| pull.add_blob(top));
+            }
+        };
+        if let Some(pull) = self.signed.pulls.running.get_mut(&name) {
+            add(pull);
+        } else if let Some((name, mut pull)) = self.begin_pull(slot) {
+            add(&mut pull);
+            self.go_on(name, pull);
+        }
+    }
+
+    /// The top that came with a root, if any. `None` if it does not match.
+    fn top_of(&mut self, root: &SignedRoot, top: Option<&[u8]>) -> Option<Option<Blob>> {
+        let checked = top.map_or(Some(None), |top| checked_top(root, top).map(Some));
+        if checked.is_none() {
+            self.env.reject(CONTENT, MISMATCH);
+        }
+        checked
+    }
+
+    /// Handles the response to the request of a pull. `None` if the request has failed.
+    pub(crate) fn on_response(&mut self, name: u64, body: Option<&[u8]>) -> Decoded<()> {
+        let Some(mut pull) = self.signed.pulls.running.remove(&name) else { return Ok(()) };
+        let read = body.map_or(Ok(false), |body| self.read_response(&mut pull, body));
+        if read == Ok(true) {
+            self.go_on(name, pull);
+        } else {
+            self.end_pull(name, false);
+        }
+        read.map(drop)
+    }
+
+    /// Returns whether the pull can go on.
+    fn read_response(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
+        let (asked, mut has_blobs) = (std::mem::take(&mut pull.asked), false);
+        for frame in Frames::new(body) {
+            match frame? {
+                (kind::REVOCATION, body) => pull.is_useful |= self.on_revocation(body)?,
+                (kind::SIGNED_ROOT, body) => {
+                    let (root, top) = read_root(body)?;
+                    if pull.wanted.len() < WANTED_MAX && self.wants(&root) {
+                        let Some(top) = self.top_of(&root, top) else { return Ok(false) };
+                        top.into_iter().for_each(|top| pull.add_blob(top));
+                        pull.wanted.push_back(root);
+                    }
+                }
+                (kind::BLOB, body) => {
+                    let blob = Blob::new(body);
+                    if !asked.contains(&blob.hash) {
+                        self.env.reject(CONTENT, MISMATCH);
+                        return Ok(false);
+                    }
+                    has_blobs = true;
+                    pull.add_blob(blob);
+                }
+                (kind::SIGNED_END, body) => {
+                    let next = Reader::new(body).varint("position")?;
+                    if asked.is_empty() {
+                        pull.cursor = pull.cursor.filter(|&cursor| next > cursor).map(|_| next);
+                    } else if !has_blobs {
+                        pull.wanted.pop_front(); // the peer has another version by now
+                    }
+                    return Ok(true);
+                }
+                _ => {}
+            }
+        }
+        Err(DecodeError::Truncated("signed state"))
+    }
+
+    /// Installs what is complete, and sends the next request.
+    fn go_on(&mut self, name: u64, mut pull: SignedPull) {
+        while let Some(root) = pull.wanted.front().cloned() {
+            let rests = |held: &super::Held| held.fetch_at > self.env.now.mono;
+            if self.signed.lacks(&root) {
+                match self.missing(&root, &pull.blobs) {
+                    Ok(top) => {
+                        pull.is_useful |= self.complete(root, top, &pull.blobs, !pull.is_whole);
+                    }
+                    Err(_) if self.signed.documents.get(&root.subject).is_some_and(rests) => {
+                        pull.is_useful = true; // the peer is not to blame
+                    }
+                    Err(missing) => {
+                        pull.asked = missing;
+                        break;
+                    }
+                }
+            }
+            pull.wanted.pop_front();
+        }
+        if pull.wanted.is_empty() {
+            (pull.blobs, pull.bytes) = (BTreeMap::new(), 0);
+        }
+        if pull.deadline <= self.env.now.mono || pull.bytes > PULL_BYTES_MAX {
+            return self.end_pull(name, pull.is_useful);
+        }
+        if pull.wanted.is_empty() && pull.cursor.is_none() {
+            if pull.is_whole {
+                self.set_synced();
+            }
+            return self.end_pull(name, pull.is_useful);
+        }
+        let start = self.env.begin();
+        match pull.wanted.front() {
+            Some(root) => put_blob_request(&mut self.env.out.bytes, &root.subject, &pull.asked),
+            None => self.put_digest(pull.cursor.unwrap_or_default()),
+        }
+        let (ask, peer) = (RequestKind::Signed { name }, Some(pull.peer));
+        let asked = PendingRequest { ask, peer, addr: pull.addr };
+        if self.gossip().ask(start, asked, SYNC_TIMEOUT).is_some() {
+            self.signed.pulls.running.insert(name, pull);
+        }
+    }
+
+    /// A blob that has arrived, or that the version before had too.
+    fn find_blob(&self, root: &SignedRoot, arrived: &Blobs, hash: &BlobHash) -> Option<Arc<[u8]>> {
+        let held = || self.signed.document(&root.subject)?.content.blobs.get(hash);
+        arrived.get(hash).or_else(held).cloned()
+    }
+
+    /// The top of a version if all its blobs are here, or else the next ones to request.
+    fn missing(&self, root: &SignedRoot, arrived: &Blobs) -> Result<Blob, Vec<BlobHash>> {
+        let bytes = self.find_blob(root, arrived, &root.hash).ok_or_else(|| vec![root.hash])?;
+        let top = Blob { hash: root.hash, bytes };
+        let lacking =
+            top.children().iter().filter(|it| self.find_blob(root, arrived, it).is_none());
+        let missing: Vec<BlobHash> = lacking.take(BLOBS_ASKED_MAX).copied().collect();
+        if missing.is_empty() { Ok(top) } else { Err(missing) }
+    }
+
+    /// Installs a version whose blobs are all here. Returns false if it is invalid.
+    fn complete(&mut self, root: Arc<SignedRoot>, top: Blob, arrived: &Blobs, push: bool) -> bool {
+        // A revocation may have arrived since the root.
+        if root.screen(&self.guard().verifier, self.env.now.wall_ms).is_err() {
+            return false;
+        }
+        let leaf = |hash: &BlobHash| self.find_blob(&root, arrived, hash);
+        let content = Content::assemble(top, leaf, root.authorship.limits());
+        let Some(content) = content.ok().filter(|content| has_own_keys(&root, content)) else {
+            let rejected = &mut self.signed.pulls.rejected;
+            rejected.truncate(REJECTED_MAX - 1);
+            rejected.push_front(root.print);
+            self.env.reject(ROOT, "its content is invalid, or not its author's to write");
+            return false;
+        };
+        if push {
+            self.signed.fresh.add(root.subject.clone());
+        }
+        self.install(Document { root, content: Arc::new(content) });
+        true
+    }
+
+    /// After each pull that brought nothing, the peer is left alone for twice as long.
+    fn end_pull(&mut self, name: u64, was_useful: bool) {
+        let (now, period) = (self.env.now.mono, self.env.config.probe_period);
+        let barren = &mut self.signed.pulls.barren;
+        barren.retain(|_, (until, _)| now.since(*until) < period * BARREN_PERIODS_MAX);
+        if was_useful {
+            barren.remove(&name);
+        } else {
+            let before = barren.get(&name).map_or(period / 8, |&(_, pause)| pause);
+            let pause = (before * 2).min(period * BARREN_PERIODS_MAX);
+            barren.insert(name, (now + pause, pause));
+        }
+    }
+}
+
+type Blobs = BTreeMap<BlobHash, Arc<[u8]>>;
+
+const CONTENT: &str = "the content of a signed document";
+const MISMATCH: &str = "it does not match the signed root";
+const PULLS_MAX: usize = 8;
+/// Further roots are left to a later pull.
+const WANTED_MAX: usize = 1024;
+/// A pull ends at these limits, which allow for the largest document twice.
+const PULL_TIME_MAX: Duration = Duration::from_secs(120);
+const PULL_BYTES_MAX: usize = 40 << 20;
+const REJECTED_MAX: usize = 256;
+const BARREN_PERIODS_MAX: u32 = 60;
+/// A node whose datagrams are blocked gets no sums, so it asks by itself.
+const UNPINGED_PERIODS: u32 = 15;

@@ -1,0 +1,194 @@
+//! Keeps documents and revocations on disk. A protected keyspace shows a version only once it is
+//! stored, so that a restart never brings back an older one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::time::Time;
+use crate::io::{CommandError, CommandId, Reply};
+use crate::node::signed::{Held, Signed, SignedCx};
+use crate::signed::content::{Blob, BlobHash, Content};
+use crate::signed::root::SignedRoot;
+use crate::signed::{Authorship, Document, Subject};
+use crate::state::disk::{DiskChange, signed_change};
+use crate::trust::revocation::Revocation;
+use crate::trust::verifier::Verifier;
+use crate::wire::codec::put_bytes;
+
+/// What the disk does not have yet, and what waits for that.
+pub(super) struct Unstored {
+    changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    store_at: Time,
+    /// Each with its transaction, once that was sent.
+    waiting: VecDeque<(Option<u64>, AfterStoring)>,
+}
+
+enum AfterStoring {
+    Reply(CommandId, Reply),
+    Show(Arc<SignedRoot>, Option<Arc<Content>>, Option<Arc<Content>>),
+}
+
+impl Default for Unstored {
+    fn default() -> Unstored {
+        Unstored { changes: BTreeMap::new(), store_at: Time::NEVER, waiting: VecDeque::new() }
+    }
+}
+
+impl Unstored {
+    pub(super) fn next_deadline(&self) -> Time {
+        self.store_at
+    }
+}
+
+impl Signed {
+    /// All documents and revocations, as a data directory would hold them.
+    pub(crate) fn encoded(&self, verifier: &Verifier) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let documents = self.documents.iter();
+        let changes = documents.flat_map(|(of, held)| changes(of, None, Some(&held.document)));
+        let all = changes.chain(verifier.all_revocations().map(revocation_change));
+        all.filter_map(|(at, value)| Some((at, value?))).collect()
+    }
+}
+
+/// Adds the stored revocations. `pairs` are those of signed state.
+pub(crate) fn recover_revocations(pairs: &[(Vec<u8>, Vec<u8>)], verifier: &mut Verifier) {
+    let stored = pairs.iter().filter(|(at, _)| at.first() == Some(&REVOCATION));
+    stored.flat_map(|(_, value)| Revocation::decode(value)).for_each(|it| verifier.revoke(it));
+}
+
+impl SignedCx<'_> {
+    /// Takes the stored documents. Peers supply a damaged one again.
+    pub(crate) fn recover(&mut self, pairs: &[(Vec<u8>, Vec<u8>)]) {
+        let of_class = |class| pairs.iter().filter(move |(at, _)| at.first() == Some(&class));
+        let blobs = of_class(BLOB).map(|(_, bytes)| Blob::new(bytes));
+        let blobs: BTreeMap<BlobHash, Arc<[u8]>> = blobs.map(|it| (it.hash, it.bytes)).collect();
+        let read = |bytes: &[u8]| {
+            let root = SignedRoot::decode(bytes).ok()?;
+            let top = Blob { hash: root.hash, bytes: blobs.get(&root.hash)?.clone() };
+            let leaf = |hash: &BlobHash| blobs.get(hash).cloned();
+            let content = Content::assemble(top, leaf, root.authorship.limits()).ok()?;
+            Some(Document { root: Arc::new(root), content: Arc::new(content) })
+        };
+        for (_, bytes) in of_class(ROOT) {
+            let Some(document) = read(bytes) else {
+                self.env.journal.unreadable += 1;
+                continue;
+            };
+            let Document { root, content } = document.clone();
+            let held = Held { document, is_withdrawn: false, fetch_at: Time::ZERO };
+            self.signed.documents.insert(root.subject.clone(), held);
+            self.show(root, None, Some(&content));
+        }
+        self.review_documents();
+    }
+
+    pub(super) fn store_document(
+        &mut self,
+        of: &Subject,
+        old: Option<&Document>,
+        new: Option<&Document>,
+    ) {
+        if self.env.config.durable {
+            let unstored = &mut self.signed.unstored;
+            unstored.changes.extend(changes(of, old, new));
+            unstored.store_at = unstored.store_at.min(self.env.now.mono + STORE_DELAY);
+        }
+    }
+
+    pub(super) fn store_revocation(&mut self, revocation: &Revocation) {
+        if self.env.config.durable {
+            self.signed.unstored.changes.extend([revocation_change(revocation)]);
+            self.signed.unstored.store_at = Time::ZERO;
+        }
+    }
+
+    pub(super) fn show_when_stored(
+        &mut self,
+        root: Arc<SignedRoot>,
+        old: Option<Arc<Content>>,
+        new: Option<Arc<Content>>,
+    ) {
+        match root.authorship {
+            Authorship::Publishers => self.after_storing(AfterStoring::Show(root, old, new)),
+            _ => self.show(root, old.as_deref(), new.as_deref()),
+        }
+    }
+
+    pub(super) fn reply_when_stored(&mut self, command: CommandId, reply: Reply) {
+        self.after_storing(AfterStoring::Reply(command, reply));
+    }
+
+    fn after_storing(&mut self, then: AfterStoring) {
+        if !self.env.config.durable {
+            return self.finish(then, true);
+        }
+        self.signed.unstored.waiting.push_back((None, then));
+        self.signed.unstored.store_at = Time::ZERO;
+    }
+
+    fn finish(&mut self, then: AfterStoring, is_stored: bool) {
+        match then {
+            AfterStoring::Reply(command, reply) if is_stored => self.env.reply(command, Ok(reply)),
+            AfterStoring::Reply(command, _) => {
+                self.env.reply(command, Err(CommandError::OutcomeUnknown));
+            }
+            // A node whose disk has failed must not be left with an old configuration.
+            AfterStoring::Show(root, old, new) => self.show(root, old.as_deref(), new.as_deref()),
+        }
+    }
+
+    pub(super) fn run_storing(&mut self) {
+        if self.signed.unstored.store_at <= self.env.now.mono {
+            self.store_now();
+        }
+    }
+
+    pub(crate) fn store_now(&mut self) {
+        self.signed.unstored.store_at = Time::NEVER;
+        self.env.journal.member_changes.append(&mut self.signed.unstored.changes);
+        self.replica().flush_disk(true);
+        let seq = self.env.journal.persist_seq;
+        self.signed.unstored.waiting.iter_mut().for_each(|it| it.0 = it.0.or(Some(seq)));
+        self.on_disk_event();
+    }
+
+    /// Goes on with what has waited for the transactions that have succeeded or failed.
+    pub(crate) fn on_disk_event(&mut self) {
+        let (has_failed, upto) = (self.replica.has_disk_failed(), self.env.journal.durable_upto);
+        let is_over = |it: &mut (Option<u64>, _)| it.0.is_some_and(|seq| has_failed || seq <= upto);
+        while let Some((_, then)) = self.signed.unstored.waiting.pop_front_if(is_over) {
+            self.finish(then, !has_failed);
+        }
+    }
+}
+
+/// What turns the stored version of a document into another one.
+fn changes(of: &Subject, old: Option<&Document>, new: Option<&Document>) -> Vec<DiskChange> {
+    let place = |class: u8, hash: &[u8]| {
+        let mut at = vec![class];
+        put_bytes(&mut at, of.keyspace.as_bytes());
+        put_bytes(&mut at, of.author.as_bytes());
+        [&at, hash].concat()
+    };
+    let none = BTreeMap::new();
+    let [before, after] = [old, new].map(|it| it.map_or(&none, |it| &it.content.blobs));
+    let removed = before.keys().filter(|hash| !after.contains_key(*hash)).map(|it| (it, None));
+    let added = after.iter().filter(|(hash, _)| !before.contains_key(*hash));
+    let blobs = removed.chain(added.map(|(hash, bytes)| (hash, Some(&bytes[..]))));
+    let root = signed_change(&place(ROOT, &[]), new.map(|it| it.root.bytes()));
+    blobs.map(|(hash, bytes)| signed_change(&place(BLOB, hash), bytes)).chain([root]).collect()
+}
+
+fn revocation_change(revocation: &Revocation) -> DiskChange {
+    let at = [&[REVOCATION], &revocation.authority.0[..], revocation.name.as_bytes()].concat();
+    signed_change(&at, Some(revocation.bytes()))
+}
+
+/// The first byte of a key. Roots and revocations begin with the version of their format, and a
+/// root's format covers its blobs.
+const ROOT: u8 = b'D';
+const BLOB: u8 = b'B';
+const REVOCATION: u8 = b'R';
+/// Documents of other members are stored together. If a crash loses one, a pull brings it again.
+const STORE_DELAY: Duration = Duration::from_millis(500);

@@ -1,0 +1,1 @@
+//! Tests of signed state on one node.

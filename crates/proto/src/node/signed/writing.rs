@@ -1,0 +1,262 @@
+//! Makes new versions of this node's own documents. Writes that arrive together make one version.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::clocks::Hlc;
+use crate::base::id::NodeId;
+use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
+use crate::base::time::Time;
+use crate::io::{CommandError, CommandId, Reply};
+use crate::limits::{KEY_BYTES_MAX, PENDING_WRITES_MAX, VALUE_BYTES_MAX};
+use crate::membership::table::Slot;
+use crate::node::signed::shown::{dot_of, removal};
+use crate::node::signed::{HOUR, SignedCx};
+use crate::signed::content::{Content, Items, SignedItem};
+use crate::signed::root::SignedRoot;
+use crate::signed::{Authorship, Document};
+use crate::trust::certificate::Role;
+
+/// Keys with their new values; `None` deletes.
+pub(crate) type KeyWrites = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+#[derive(Default)]
+pub(super) struct OwnWrites {
+    /// By keyspace.
+    waiting: BTreeMap<String, Vec<(CommandId, KeyWrites)>>,
+    /// No version is signed before this time.
+    rest_until: Time,
+}
+
+impl OwnWrites {
+    pub(super) fn next_deadline(&self) -> Time {
+        if self.waiting.is_empty() { Time::NEVER } else { self.rest_until }
+    }
+}
+
+impl SignedCx<'_> {
+    /// Writes keys of a keyspace that each author has a document of.
+    pub(crate) fn write(&mut self, command: CommandId, keyspace: &str, writes: KeyWrites) {
+        let pairs = writes.iter().map(|(key, value)| (&key[..], value.as_deref()));
+        let waiting = self.signed.writes.waiting.get(keyspace).map_or(0, Vec::len);
+        let may = self.may_sign(keyspace).and_then(|()| check_sizes(pairs));
+        match may {
+            Err(error) => self.refuse(command, error),
+            Ok(()) if writes.is_empty() => {
+                self.refuse(command, CommandError::TooManyWrites { writes: 0 });
+            }
+            Ok(()) if waiting >= PENDING_WRITES_MAX => self.refuse(command, CommandError::Busy),
+            Ok(()) => {
+                let waiting = self.signed.writes.waiting.entry(keyspace.to_owned()).or_default();
+                waiting.push((command, writes));
+            }
+        }
+    }
+
+    /// Replaces all keys of a protected keyspace.
+    pub(crate) fn publish(&mut self, command: CommandId, keyspace: &str, keys: KeyWrites) {
+        let is_protected = self.guard().trust.protected.iter().any(|name| name == keyspace);
+        if !is_protected {
+            return self.refuse(command, CommandError::NotProtected { keyspace: keyspace.into() });
+        }
+        let pairs = keys.iter().map(|(key, value)| (&key[..], value.as_deref()));
+        let signed = self.may_sign(keyspace).and_then(|()| check_sizes(pairs)).and_then(|()| {
+            let (before, version) = (self.own_items(keyspace), self.next_version(keyspace));
+            let item = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
+                let value: Option<Arc<[u8]>> = Some(value?.into());
+                // An item that stays the same keeps its time, so that its leaf stays the same.
+                let same = before.get(&key[..]).filter(|item| item.value == value).cloned();
+                Some((key.into(), same.unwrap_or(SignedItem { written_ms: version, value })))
+            };
+            self.sign(keyspace, keys.into_iter().filter_map(item).collect())
+        });
+        match signed {
+            Ok(version) => self.reply_when_stored(command, written(keyspace, &[], version)),
+            Err(error) => self.refuse(command, error),
+        }
+    }
+
+    /// Signs that the identities of a name have left or are retired, as this node has them now.
+    pub(crate) fn sign_removal(&mut self, command: CommandId, name: &str) {
+        let (table, mut named) = (self.swim.table(), Vec::new());
+        table.each_named(name, |slot| named.push(slot));
+        let write = |slot: Slot| {
+            let value = removal(table.incarnation(slot), table.standing(slot));
+            (table.id(slot).0.to_vec(), Some(value))
+        };
+        let writes = named.into_iter().filter(|&it| !table.standing(it).is_live()).map(write);
+        self.write(command, REMOVALS, writes.collect());
+    }
+
+    pub(crate) fn may_sign(&self, keyspace: &str) -> Result<(), CommandError> {
+        let to = match keyspace {
+            EXTERNALS => "change external services",
+            REMOVALS => "remove a member",
+            LOGS | RINGS => "announce a log or a ring",
+            _ => "publish",
+        };
+        let role: Option<Role> = Authorship::of(keyspace).and_then(Authorship::role);
+        role.map_or(Ok(()), |role| self.env.check_role(role, to))?;
+        // A service must leave the rotation even if the disk has failed.
+        if self.replica.has_disk_failed() && keyspace != SERVICES {
+            return Err(CommandError::DiskFailed);
+        }
+        // The document of an earlier process with this name may still be on its way.
+        let is_synced = self.swim.is_synced() && self.signed.is_synced();
+        if is_synced { Ok(()) } else { Err(self.swim.not_synced_error()) }
+    }
+
+    fn refuse(&mut self, command: CommandId, error: CommandError) {
+        self.replica().count_refusal(&error);
+        self.env.reply(command, Err(error));
+    }
+
+    pub(super) fn run_writes(&mut self) {
+        if self.signed.writes.next_deadline() > self.env.now.mono {
+            return;
+        }
+        self.signed.writes.rest_until = self.env.now.mono + VERSION_INTERVAL;
+        for (keyspace, commands) in std::mem::take(&mut self.signed.writes.waiting) {
+            // If they do not fit together, some may fit alone.
+            if self.apply(&keyspace, &commands).is_err() {
+                for command in commands.chunks(1) {
+                    if let Err(error) = self.apply(&keyspace, command) {
+                        self.refuse(command[0].0, error);
+                    }
+                }
+            }
+        }
+    }
+
+    fn apply(
+        &mut self,
+        keyspace: &str,
+        all: &[(CommandId, KeyWrites)],
+    ) -> Result<(), CommandError> {
+        let (mut items, version) = (self.own_items(keyspace), self.next_version(keyspace));
+        for (key, value) in all.iter().flat_map(|(_, writes)| writes) {
+            let replaced = self.signed.item(keyspace, key).map_or(0, |it| it.1.item.written_ms);
+            let (written_ms, value) = (version.max(replaced + 1), value.as_deref().map(Arc::from));
+            items.insert(key[..].into(), SignedItem { written_ms, value });
+        }
+        self.sign(keyspace, items)?;
+        for (command, writes) in all {
+            let reply = match keyspace {
+                REMOVALS => Reply::Done,
+                _ => written(keyspace, &writes[0].0, version),
+            };
+            self.env.stats.writes += writes.len() as u64;
+            self.reply_when_stored(*command, reply);
+        }
+        Ok(())
+    }
+
+    pub(super) fn own_items(&self, keyspace: &str) -> Items {
+        let own = self.signed.document(&self.own_subject(keyspace));
+        own.map(|document| document.content.items.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn next_version(&self, keyspace: &str) -> u64 {
+        let own = self.signed.document(&self.own_subject(keyspace));
+        own.map_or(0, |document| document.root.version + 1).max(self.env.now.wall_ms)
+    }
+
+    /// Signs these items as the next version of this node's document, and returns its number.
+    pub(super) fn sign(&mut self, keyspace: &str, mut items: Items) -> Result<u64, CommandError> {
+        let Some(authorship) = Authorship::of(keyspace) else {
+            return Err(CommandError::Reserved { keyspace: keyspace.to_owned() });
+        };
+        items.retain(|key, item| self.is_needed(keyspace, authorship, key, item));
+        let (content, (keys_max, bytes_max)) = (Content::new(items), authorship.limits());
+        if content.items.len() > keys_max {
+            return Err(CommandError::Full { what: "keys in a signed document", max: keys_max });
+        }
+        if content.bytes() > bytes_max {
+            return Err(CommandError::Full { what: "bytes in a signed document", max: bytes_max });
+        }
+        if self.own_items(keyspace) == content.items && authorship != Authorship::Publishers {
+            return Ok(self.next_version(keyspace));
+        }
+        self.sign_version(keyspace, self.next_version(keyspace), Arc::new(content))
+    }
+
+    fn sign_version(
+        &mut self,
+        keyspace: &str,
+        version: u64,
+        content: Arc<Content>,
+    ) -> Result<u64, CommandError> {
+        let (guard, now) = (self.guard(), self.env.now.wall_ms);
+        let ahead =
+            CommandError::TimestampAhead { by: Duration::from_millis(version.saturating_sub(now)) };
+        let root =
+            SignedRoot::sign(&guard.trust, &guard.verifier, keyspace, version, &content.top.hash);
+        let root = root.map_err(|_| ahead)?;
+        let valid = guard.verifier.screen(&root.certificate, now.max(version));
+        valid.map_err(|flaw| CommandError::Certificate { reason: flaw.to_string() })?;
+        if let Some((what, max)) = self.signed.limit_for(&root) {
+            return Err(CommandError::Full { what, max });
+        }
+        self.signed.fresh.add(root.subject.clone());
+        self.install(Document { root: Arc::new(root), content });
+        Ok(version)
+    }
+
+    /// Whether an item of this node's document still has an effect.
+    fn is_needed(&self, keyspace: &str, of: Authorship, key: &[u8], item: &SignedItem) -> bool {
+        let age = Duration::from_millis(self.env.now.wall_ms.saturating_sub(item.written_ms));
+        let others = || {
+            let documents = self.signed.documents_of(keyspace);
+            let others = documents.filter(|it| *it.root.subject.author != *self.swim.me().name);
+            others.filter_map(|document| document.content.items.get(key))
+        };
+        match of {
+            Authorship::Publishers => true,
+            Authorship::Owners => item.value.is_some() && key.starts_with(&self.env.id.0),
+            Authorship::Shared(_) if others().any(|other| other > item) => false,
+            Authorship::Shared(_) if keyspace == REMOVALS => {
+                let is_known = |id: &[u8; 16]| self.swim.table().find(NodeId(*id)).is_some();
+                age < self.env.config.member_retention || key.first_chunk().is_some_and(is_known)
+            }
+            // The write that a delete hides may not have arrived yet.
+            Authorship::Shared(_) => {
+                item.value.is_some() || age < 24 * HOUR || others().any(|it| it.value.is_some())
+            }
+        }
+    }
+
+    /// Signs the documents of this node again that an earlier certificate of its name has signed.
+    /// Then they outlast that certificate and its authority.
+    pub(super) fn renew_own_documents(&mut self) {
+        let own = Arc::clone(&self.guard().trust.certificate);
+        let is_outdated = |document: &&Document| {
+            let signer = &document.root.certificate;
+            signer.name() == own.name() && signer.grant.issued_ms < own.grant.issued_ms
+        };
+        let outdated: Vec<Document> = self.signed.offered().filter(is_outdated).cloned().collect();
+        for Document { root, content } in outdated {
+            let renewed = self
+                .may_sign(root.keyspace())
+                .and_then(|()| self.sign_version(root.keyspace(), root.version + 1, content));
+            // The old signature stays valid, and the next review tries again.
+            self.env.stats.documents_not_renewed += u64::from(renewed.is_err());
+        }
+    }
+}
+
+fn check_sizes<'a>(
+    mut writes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> Result<(), CommandError> {
+    writes.try_for_each(|(key, value)| match (key.len(), value.map_or(0, <[u8]>::len)) {
+        (bytes, _) if bytes == 0 || bytes > KEY_BYTES_MAX => Err(CommandError::KeyLength { bytes }),
+        (_, bytes) if bytes > VALUE_BYTES_MAX => Err(CommandError::ValueLength { bytes }),
+        _ => Ok(()),
+    })
+}
+
+fn written(keyspace: &str, key: &[u8], version: u64) -> Reply {
+    Reply::Written { dots: vec![dot_of(keyspace, key, version)], timestamp: Hlc::new(version, 0) }
+}
+
+const VERSION_INTERVAL: Duration = Duration::from_millis(10);

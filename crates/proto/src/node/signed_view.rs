@@ -1,0 +1,86 @@
+//! Read-only access to certificates and signed state.
+
+use std::sync::Arc;
+
+use super::signed::ShownItem;
+use super::view::{EntryView, View};
+use crate::base::clocks::Hlc;
+use crate::base::id::NodeId;
+use crate::membership::facts::Facts;
+use crate::signed::Subject;
+use crate::signed::root::SignedRoot;
+use crate::trust::verifier::Verifier;
+use crate::trust::{Flaw, Trust};
+
+#[doc(hidden)] // the library has the API for signatures
+impl<'a> View<'a> {
+    /// `None` if signatures are off.
+    pub fn trust(&self) -> Option<&'a Trust> {
+        self.node.env.guard.as_ref().map(|guard| &guard.trust)
+    }
+
+    /// The authorities and revocations. While the caller holds a copy, each change gives another `Arc`.
+    pub fn verifier(&self) -> Option<&'a Arc<Verifier>> {
+        self.node.env.guard.as_ref().map(|guard| &guard.verifier)
+    }
+
+    /// Why `require` refuses a member with these facts now. Never, if signatures are off.
+    pub fn flaw_of(&self, facts: &Facts, wall_ms: u64) -> Option<Flaw> {
+        self.node.env.guard.as_ref()?.flaw_of(facts, wall_ms)
+    }
+
+    /// Whether a service of this member counts.
+    pub fn may_offer(&self, member: NodeId, service: &str) -> bool {
+        let allows = |facts: Arc<Facts>| Some(facts.proof.as_ref()?.certificate.may_offer(service));
+        !self.node.env.requires_signatures() || self.facts(member).and_then(allows) == Some(true)
+    }
+
+    /// Whether readers of a keyspace see only signed state.
+    pub fn is_signed(&self, keyspace: &str) -> bool {
+        self.node.env.is_signed(keyspace)
+    }
+
+    /// The root of the version that a protected keyspace shows, and whether its publisher's
+    /// certificate has ceased to count.
+    pub fn published(&self, keyspace: &str) -> Option<(&'a Arc<SignedRoot>, bool)> {
+        let signed = self.node.signed.as_ref()?;
+        Some((signed.shown_root(keyspace)?, signed.is_withdrawn(&Subject::of(keyspace, ""))))
+    }
+
+    /// The fingerprint of all documents and revocations.
+    pub fn signed_fingerprint(&self) -> u64 {
+        self.node.env.guard.as_ref().map_or(0, |guard| guard.sum)
+    }
+
+    /// An entry of signed state, whether or not readers of its keyspace see it.
+    pub fn signed_entry(&self, keyspace: &str, key: &[u8]) -> Option<EntryView> {
+        self.node.signed.as_ref()?.item(keyspace, key).map(|item| entry_view(keyspace, item))
+    }
+
+    /// The same for all keys with a value and this prefix.
+    pub fn signed_entries(
+        &self,
+        keyspace: &str,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = EntryView> + use<'a> {
+        let items = self.node.signed.as_ref().map(|signed| signed.items(keyspace, prefix));
+        let keyspace = keyspace.to_owned();
+        let entries = items.into_iter().flatten().map(move |item| entry_view(&keyspace, item));
+        entries.filter(|entry| entry.value.is_some())
+    }
+}
+
+fn entry_view(keyspace: &str, (key, shown): (&Arc<[u8]>, &ShownItem)) -> EntryView {
+    EntryView {
+        key: Arc::clone(key),
+        value: shown.item.value.clone(),
+        merged: None,
+        timestamp: Hlc::new(shown.item.written_ms, 0),
+        dot: shown.dot(keyspace, key),
+        expires: None,
+        lifetime_ms: 0,
+        client_flags: 0,
+        applied_index: shown.applied,
+        created_index: shown.created,
+    }
+}

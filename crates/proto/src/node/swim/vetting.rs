@@ -1,0 +1,245 @@
+//! Signs this node's record and accusations, and decides what counts of those of others.
+//!
+//! Under `require`, a member's own signature must cover its facts, its incarnation and its standing.
+//! Only a failure is the word of others, who sign it as accusers. Every node concludes by itself that
+//! a member was removed or replaced, from the signed removal or the record of the successor.
+
+use std::sync::Arc;
+
+use crate::base::id::NodeId;
+use crate::io::{Alarm, CommandError};
+use crate::membership::facts::Facts;
+use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
+use crate::membership::table::{ME, Slot};
+use crate::node::env::{Env, Source};
+use crate::node::swim::{Swim, SwimCx};
+use crate::trust::{Flaw, Signature, is_bound};
+
+/// The facts with a proof for this incarnation and standing, if the node signs.
+pub(crate) fn signed_facts(
+    env: &Env,
+    facts: &Facts,
+    incarnation: u64,
+    standing: Standing,
+) -> Result<Option<Facts>, CommandError> {
+    let sign = |trust| facts.signed(trust, &env.config.cluster, incarnation, standing as u8);
+    let signed = env.guard.as_ref().map(|guard| sign(&guard.trust));
+    signed.transpose().map_err(|bytes| CommandError::SignedFactsLength { bytes })
+}
+
+impl Swim {
+    /// Whether a member signs with a certificate that counts now.
+    pub(crate) fn is_certified(&self, slot: Slot, env: &Env) -> bool {
+        let (facts, now) = (self.table.facts(slot), env.now.wall_ms);
+        let guard = env.guard.as_ref().filter(|_| facts.proof.is_some());
+        guard.is_some_and(|guard| guard.flaw_of(facts, now).is_none())
+    }
+
+    /// Whether an identity can have ended: an administrator has removed it, or a later process has
+    /// its name. Without `require`, the word of any member is enough.
+    pub(super) fn may_be_retired(&self, slot: Slot, env: &Env) -> bool {
+        let Some(guard) = env.guard.as_ref().filter(|guard| guard.trust.requires) else {
+            return true;
+        };
+        let old = self.table.facts(slot);
+        let mut ended = guard.removals.get(&old.id).is_some_and(|it| it.1 == Standing::Retired);
+        self.table.each_named(&old.name, |other| ended |= self.table.facts(other).succeeds(old));
+        ended
+    }
+
+    /// Whether `new` may name this identity as the one that it replaces.
+    pub(super) fn may_replace(&self, new: &Facts, old: NodeId, env: &Env) -> bool {
+        let is_namesake = |slot| self.table.facts(slot).name == new.name;
+        !env.requires_signatures()
+            || self.table.find(old).map_or_else(|| is_bound(old, &new.name), is_namesake)
+    }
+
+    /// Whether another identity under the same name is among the accusers.
+    pub(super) fn has_accused(&self, accuser: NodeId, accusers: &Accusers) -> bool {
+        let Some(slot) = self.table.find(accuser) else { return false };
+        let name = &self.table.facts(slot).name;
+        accusers.iter().any(|(other, _)| other != accuser && is_bound(other, name))
+    }
+}
+
+impl SwimCx<'_> {
+    /// Whether a record that would win may be applied. `found` is the member that it is about.
+    pub(super) fn admits(&mut self, found: Option<Slot>, record: &Record<'_>, via: Source) -> bool {
+        if self.env.guard.is_none() {
+            return true;
+        }
+        let has_same = |&slot: &Slot| {
+            self.swim.table.precedence(slot).facts_sum() == record.precedence().facts_sum()
+        };
+        let known = found.filter(has_same).map(|slot| Arc::clone(self.swim.table.facts(slot)));
+        let Some(facts) = known.or_else(|| self.read_facts(record)) else { return false };
+        // The store of facts forgets them, and the result of their check, once nothing holds them.
+        self.swim.vetted = Some(Arc::clone(&facts));
+        let is_certified = self.vet_facts(&facts, record.standing.is_live());
+        if !self.env.requires_signatures() {
+            return true;
+        }
+        let Some(proof) = facts.proof.as_ref().filter(|_| is_certified) else { return false };
+        // A node lists the members of its disk as failed, at the incarnation 0.
+        if record.incarnation != proof.incarnation && (record.incarnation, record.standing) != UNMET
+        {
+            self.env.reject(RECORD, "its member has not signed this incarnation");
+            return false;
+        }
+        let is_signed = match record.standing {
+            Standing::Alive | Standing::Failed => proof.standing == Standing::Alive as u8,
+            Standing::Leaving => proof.standing != Standing::Alive as u8,
+            // This node refutes what is wrong about itself.
+            Standing::Left => proof.standing != Standing::Alive as u8 || found == Some(ME),
+            Standing::Retired => found.is_some_and(|it| self.swim.may_be_retired(it, self.env)),
+        };
+        // An honest peer's table also has conclusions whose reasons have not arrived here yet.
+        let is_lie = via.is_pushed() && found.is_some_and(|slot| self.swim.table.is_live(slot));
+        if !is_signed && is_lie {
+            self.env.reject(RECORD, "its member has not signed this standing");
+        }
+        is_signed || (record.incarnation, record.standing) == UNMET
+    }
+
+    /// Checks the certificate and the signature of facts, and reports a live member with a flaw.
+    fn vet_facts(&mut self, facts: &Facts, is_live: bool) -> bool {
+        let (now, Some(guard)) = (self.env.now.wall_ms, &self.env.guard) else { return false };
+        let is_costly = facts.proof.as_ref().is_some_and(|proof| {
+            !proof.is_checked() && guard.verifier.screen(&proof.certificate, now).is_ok()
+        });
+        if is_costly && !self.env.may_check() {
+            return false;
+        }
+        let flaw = self.env.guard.as_ref().and_then(|guard| guard.flaw_of(facts, now));
+        match flaw {
+            None => return true,
+            Some(Flaw::Forged) => self.env.reject_forgery(RECORD),
+            Some(flaw) if is_live => self.report_uncertified(facts, flaw),
+            Some(_) => {}
+        }
+        false
+    }
+
+    fn report_uncertified(&mut self, facts: &Facts, flaw: Flaw) {
+        let is_refused = self.env.requires_signatures();
+        self.env.stats.signatures_rejected += u64::from(is_refused);
+        let (name, from) = (Some(facts.name.to_string()), facts.addr);
+        self.env.alarm(Alarm::Uncertified { name, from, reason: flaw.to_string(), is_refused });
+    }
+
+    /// This node as the only accuser of a member.
+    pub(super) fn own_accusation(
+        &self,
+        subject: NodeId,
+        incarnation: u64,
+        cause: Cause,
+    ) -> Accusers {
+        let signature = self.env.guard.as_ref().map(|guard| {
+            let message = guard.verifier.message(PURPOSE, &charge(subject, incarnation, cause));
+            guard.trust.signer.sign(&message)
+        });
+        let mut accusers = Accusers::default();
+        accusers.add_signed(self.env.id, cause, signature);
+        accusers
+    }
+
+    /// Under `require`, only the accusers that are certified members and have signed.
+    pub(super) fn vet_accusers(
+        &mut self,
+        subject: NodeId,
+        at: u64,
+        accusers: Accusers,
+    ) -> Accusers {
+        if !self.env.requires_signatures() {
+            return accusers;
+        }
+        let case = self.swim.cases.get(&subject).filter(|case| case.incarnation == at);
+        let (known, mut vetted) = (case.map(|case| case.accusers.clone()), Accusers::default());
+        for (accuser, cause, signature) in accusers.signed() {
+            let is_known = known
+                .iter()
+                .flat_map(Accusers::signed)
+                .any(|it| signature.is_some() && it == (accuser, cause, signature));
+            if !self.swim.has_accused(accuser, &vetted)
+                && (is_known || self.has_signed(accuser, &charge(subject, at, cause), signature))
+            {
+                vetted.add_signed(accuser, cause, signature.copied());
+            }
+        }
+        vetted
+    }
+
+    fn has_signed(
+        &mut self,
+        accuser: NodeId,
+        charge: &[u8],
+        signature: Option<&Signature>,
+    ) -> bool {
+        let slot = self.swim.table.find(accuser).filter(|&it| self.swim.is_certified(it, self.env));
+        let Some(proof) = slot.and_then(|slot| self.swim.table.facts(slot).proof.clone()) else {
+            return false;
+        };
+        let Some(signature) = signature else {
+            self.env.reject(ACCUSATION, "its accuser has not signed it");
+            return false;
+        };
+        if !self.env.may_check() {
+            return false;
+        }
+        let is_signed = self.env.guard.as_ref().is_some_and(|guard| {
+            guard.verifier.is_signed(&proof.certificate.key, PURPOSE, charge, signature)
+        });
+        if !is_signed {
+            self.env.reject_forgery(ACCUSATION);
+        }
+        is_signed
+    }
+
+    /// Ends the membership of those whose certificate does not count any more. Each node does this by
+    /// itself, so nothing is sent.
+    pub(crate) fn expel_uncertified(&mut self) {
+        if !self.env.requires_signatures() {
+            return;
+        }
+        let (table, now) = (&self.swim.table, self.env.now.wall_ms);
+        let flaw = |slot| self.env.guard.as_ref()?.flaw_of(table.facts(slot), now);
+        let members = table.live().iter().chain(table.lost());
+        let flawed: Vec<_> = members.filter_map(|&slot| Some((slot, flaw(slot)?))).collect();
+        for (slot, flaw) in flawed {
+            let (facts, old) =
+                (self.swim.table.facts(slot).clone(), self.swim.table.precedence(slot));
+            if flaw != Flaw::Revoked {
+                self.report_uncertified(&facts, flaw);
+            }
+            self.install(
+                slot,
+                None,
+                Precedence::new(old.incarnation, Standing::Left, old.sum),
+                None,
+            );
+        }
+    }
+
+    /// Applies an administrator's removal of a member, unless the member lives or has been back.
+    pub(crate) fn apply_removal(&mut self, id: NodeId) {
+        let removal = self.env.guard.as_ref().and_then(|guard| guard.removals.get(&id).copied());
+        let Some((slot, (incarnation, standing))) = self.swim.table.find(id).zip(removal) else {
+            return;
+        };
+        let table = &self.swim.table;
+        let is_over = standing == Standing::Retired || table.incarnation(slot) <= incarnation;
+        if slot != ME && !table.is_live(slot) && table.standing(slot) < standing && is_over {
+            self.change_standing(slot, standing);
+        }
+    }
+}
+
+/// What an accuser signs.
+fn charge(subject: NodeId, incarnation: u64, cause: Cause) -> Vec<u8> {
+    [&subject.0[..], &incarnation.to_le_bytes(), &[cause as u8]].concat()
+}
+
+const UNMET: (u64, Standing) = (0, Standing::Failed);
+const PURPOSE: &str = "accusation";
+const RECORD: &str = "a member record";
+const ACCUSATION: &str = "an accusation";

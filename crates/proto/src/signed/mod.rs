@@ -1,0 +1,80 @@
+//! Signed state. It consists of *documents*: complete sets of keys and values, each with a version
+//! and a Merkle root that its author has signed. Documents have no version vectors and no garbage
+//! collection, so nothing that is unsigned can cover or remove one.
+
+pub mod content;
+pub mod root;
+
+use std::sync::Arc;
+
+use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES, is_reserved};
+use crate::trust::certificate::Role;
+use content::Content;
+use root::SignedRoot;
+
+/// The keyspaces that are signed under `require`, and that unsigned entries hold otherwise.
+pub const SHADOWED: [&str; 4] = [SERVICES, EXTERNALS, LOGS, RINGS];
+
+/// Who writes a signed keyspace, and how its documents make one set of keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authorship {
+    /// Each member has a document. Its keys begin with one of the member's identities.
+    Owners,
+    /// Each member with this role has a document. Of two writes to a key, the later one wins.
+    Shared(Role),
+    /// There is one document, which any publisher can replace.
+    Publishers,
+}
+
+/// What a later version of a document replaces.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subject {
+    pub keyspace: Arc<str>,
+    /// Empty in a protected keyspace.
+    pub author: Arc<str>,
+}
+
+/// A version that is complete and matches its root.
+#[derive(Clone, Debug)]
+pub struct Document {
+    pub root: Arc<SignedRoot>,
+    pub content: Arc<Content>,
+}
+
+impl Authorship {
+    /// `None` if the keyspace cannot be signed.
+    pub fn of(keyspace: &str) -> Option<Authorship> {
+        match keyspace {
+            SERVICES => Some(Authorship::Owners),
+            EXTERNALS | REMOVALS => Some(Authorship::Shared(Role::Administrator)),
+            LOGS | RINGS => Some(Authorship::Shared(Role::Voter)),
+            _ if keyspace.is_empty() || is_reserved(keyspace) => None,
+            _ => Some(Authorship::Publishers),
+        }
+    }
+
+    pub fn role(self) -> Option<Role> {
+        match self {
+            Authorship::Owners => None,
+            Authorship::Shared(role) => Some(role),
+            Authorship::Publishers => Some(Role::Publisher),
+        }
+    }
+
+    /// The most keys and bytes in a document. Its author's write beyond that is refused, and so is
+    /// such a document from a peer.
+    pub fn limits(self) -> (usize, usize) {
+        match self {
+            Authorship::Owners => (16_384, 4 << 20),
+            Authorship::Shared(_) | Authorship::Publishers => (100_000, 16 << 20),
+        }
+    }
+}
+
+impl Subject {
+    /// The document that a member of this name writes in a keyspace.
+    pub fn of(keyspace: &str, name: &str) -> Subject {
+        let is_common = Authorship::of(keyspace) == Some(Authorship::Publishers);
+        Subject { keyspace: keyspace.into(), author: if is_common { "" } else { name }.into() }
+    }
+}
