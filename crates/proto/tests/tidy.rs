@@ -8,14 +8,16 @@ use std::path::{Path, PathBuf};
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// The layers of `proto`, lowest first. A lower layer must not name a higher one.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 15] = [
     "base",
     "wire",
+    "trust",
     "membership",
     "peers",
     "detection",
     "dissemination",
     "state",
+    "signed",
     "anti_entropy",
     "aggregation",
     "convergence",
@@ -52,14 +54,13 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 9] = [
+const DIRECTION: [(&str, &[&str]); 8] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("consensus", &["tidings-proto", "tidings-consensus"]), // its tests use its features
     ("store", &["tidings-proto", "tidings-consensus", "tidings-store"]), // the same
     ("tidings", &["tidings-proto", "tidings-consensus", "tidings-store", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
-    ("attest", &["tidings-proto"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
     (
         "agent",
@@ -240,11 +241,12 @@ fn every_module_begins_with_a_description() {
 }
 
 /// The parts of a node, lowest first, each with its state. All other files are the router.
-const COMPONENTS: [(&str, &str); 7] = [
+const COMPONENTS: [(&str, &str); 8] = [
     ("env", "Env"),
     ("gossip", "Gossip"),
     ("swim", "Swim"),
     ("replica", "Replica"),
+    ("signed", "Signed"),
     ("receipts", "Receipts"),
     ("aggregates", "Aggregates"),
     ("lifecycle", "Lifecycle"),

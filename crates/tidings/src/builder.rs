@@ -2,6 +2,7 @@
 //! the core. With a data directory, a node has started when its reserved numbers are on disk.
 
 mod advertised;
+mod signing;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,6 +29,7 @@ use crate::secure::keyring::Keyring;
 use crate::secure::{self, LastKey};
 use crate::seeds::{self, Seeds};
 use crate::services::{Catalog, Follower, Link, Publisher};
+use crate::signatures::Signing;
 #[cfg(feature = "testing")]
 use crate::testing::Network;
 use crate::watch::{Indexes, Registry, Subscribers};
@@ -66,6 +68,8 @@ pub struct Builder {
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
     keyring: Option<PathBuf>,
     plaintext: bool,
+    /// `None` if signatures are off.
+    signing: Option<Signing>,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: crate::consensus::Options,
     #[cfg(feature = "store")]
@@ -91,6 +95,7 @@ impl Builder {
             merges: BTreeMap::new(),
             keyring: None,
             plaintext: false,
+            signing: None,
             #[cfg(feature = "consensus")]
             consensus: Default::default(),
             #[cfg(feature = "store")]
@@ -218,8 +223,10 @@ impl Builder {
         let (config, bind, advertise) = self.checked()?;
         let keyring = self.read_keyring(bind, &config.cluster)?;
         let (host, leaving) = (self.host(bind)?, Departure::default());
-        let (bound, fresh_id) = (host.bind(bind)?, NodeId(random(&host)?));
-        let (disk, recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
+        let trust = self.read_trust(&host, &keyring, &config)?;
+        let (bound, fresh_id) = (host.bind(bind)?, self.draw_id(&host)?);
+        let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
+        let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let address = advertised(&host, advertise, bound.addr, &seeds);
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
@@ -233,6 +240,7 @@ impl Builder {
         let mut driver = Driver::new(Parts {
             config,
             keyring,
+            trust,
             last_key: recovered.last_key,
             identity,
             pairs: recovered.pairs,
@@ -253,7 +261,7 @@ impl Builder {
             questions: questions_out,
             services,
         })
-        .map_err(StartError::Refused)?;
+        .map_err(|refused| self.refused(refused))?;
         driver.expect(self.keyspaces.clone()).join();
         let publisher = self.publisher(links, leaving.subscribe(), &driver_requests, &id);
         let node = Node::from_shared(Shared {
@@ -272,7 +280,7 @@ impl Builder {
             leaving,
             hooks: self.hooks(),
             keyring: self.keyring.clone().map(|file| (file, self.cluster_name().to_owned())),
-            services: publisher.start(driver.offers()),
+            services: publisher.start(driver.offers(before)),
             questions: Mutex::new(Some(questions)),
             queries: Default::default(),
             streams: driver.streams(),

@@ -6,6 +6,7 @@ pub(crate) mod clock;
 mod connections;
 pub(crate) mod keys;
 mod renewal;
+pub(crate) mod signing;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use tidings_proto::io::{
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::node::renewal::Renewal;
+use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Identity, NodeId, Now, Snapshot, Tuner, View};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -33,6 +35,7 @@ use self::addresses::OwnAddress;
 use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
+use self::signing::SigningRequest;
 use self::streams::Lasting;
 use crate::alarms::AlarmLog;
 use crate::disk::{Disk, DiskEvent, Remember};
@@ -45,6 +48,7 @@ use crate::net::lasting::Streams;
 use crate::net::stream::{self, Incoming, Received, Unanswered};
 use crate::net::udp::DATAGRAM_BYTES_MAX;
 use crate::questions::Question;
+use crate::secure::curve::ExchangeKey;
 use crate::secure::keyring::Keyring;
 use crate::secure::{LastKey, Security};
 use crate::seeds::Seeds;
@@ -69,6 +73,7 @@ pub(crate) enum DriverRequest {
     /// Reports an alarm from outside the core.
     Report(Alarm),
     Keys(KeyRequest),
+    Signing(SigningRequest),
     #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
     Remember(Remember),
     /// Replaces the seeds.
@@ -98,6 +103,8 @@ pub(crate) struct Parts {
     pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) seed: [u8; 32],
     pub(crate) keyring: Keyring,
+    /// `None` if signatures are off.
+    pub(crate) trust: Option<(Trust, ExchangeKey)>,
     /// The key that encrypted before a restart.
     pub(crate) last_key: Option<LastKey>,
     pub(crate) host: Host,
@@ -192,13 +199,14 @@ impl Driver {
     pub(crate) fn new(parts: Parts) -> Result<Driver, CommandError> {
         let (clock, host, bound) = (Clock::new(parts.host.clone()), parts.host, parts.bound);
         let snapshot = Snapshot { pairs: parts.pairs, members: None };
-        let core = tidings_proto::Node::new(
+        let core = tidings_proto::Node::with_trust(
             parts.config,
             parts.identity.clone(),
             parts.seed,
             snapshot,
             FactStore::default(),
             clock.now(),
+            parts.trust.as_ref().map(|(trust, _)| trust.clone()),
         )?;
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
@@ -271,9 +279,9 @@ impl Driver {
         self.mirror.shared.clone()
     }
 
-    /// The services that this node offered before it restarted.
-    pub(crate) fn offers(&self) -> Offers {
-        Offers::recover(&self.core.view())
+    /// The services that this node offered before it restarted, when it had the identity `before`.
+    pub(crate) fn offers(&self, before: NodeId) -> Offers {
+        Offers::recover(&self.core.view(), before)
     }
 
     /// Declares keyspaces once this node is synced, unless they are declared already.
@@ -456,6 +464,7 @@ impl Driver {
                     self.publish(Event::Alarm(alarm), now);
                 }
                 Some(DriverRequest::Keys(request)) => self.answer_keys(request),
+                Some(DriverRequest::Signing(request)) => self.answer_signing(request),
                 Some(DriverRequest::Remember(remember)) => match &mut self.disk {
                     Some(disk) => disk.remember(remember),
                     None => remember.store(|_| Ok(())),

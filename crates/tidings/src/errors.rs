@@ -88,6 +88,9 @@ pub enum StartError {
          (feature `testing`), or a clock that runs"
     )]
     ClockPaused,
+    /// The certificate or the authorities cannot be used.
+    #[error("{0}")]
+    Signing(#[from] crate::signatures::SigningError),
     /// The system gave no random numbers, no thread or no socket registration.
     #[error("the system refused {what}: {source}")]
     System {
@@ -112,6 +115,7 @@ impl StartError {
             StartError::Merge { .. } | StartError::Exposed { .. } | StartError::ClockPaused => true,
             StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => true,
             StartError::Keyring { .. } | StartError::Encrypted { .. } => true,
+            StartError::Signing(_) => true,
             StartError::Config(_) | StartError::Address { .. } | StartError::Refused(_) => true,
             StartError::Bind { .. } | StartError::DataDir { .. } | StartError::System { .. } => {
                 false

@@ -86,6 +86,7 @@ pub mod questions;
 pub mod receipt;
 pub mod services;
 pub mod session;
+pub mod signatures;
 #[cfg(feature = "store")]
 pub mod store;
 #[cfg(feature = "consensus")]

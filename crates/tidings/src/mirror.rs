@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use tidings_proto::io::{Event, Member, Output};
 use tidings_proto::state::flag;
+use tidings_proto::trust::certificate::NodeCertificate;
 use tidings_proto::{NodeId, View};
 
 use crate::flags::Flag;
@@ -21,6 +22,8 @@ pub(crate) struct Mirror {
     members: Mutex<Members>,
     flags: Mutex<BTreeMap<String, Arc<Flag>>>,
     pub(crate) keys: ChangeQueue,
+    /// The certificate of this node, if it requires signatures.
+    pub(crate) certificate: Mutex<Option<Arc<NodeCertificate>>>,
     /// The ids that members offer as voters. Their tag is hidden in `members`.
     #[cfg(feature = "consensus")]
     voters: Mutex<BTreeMap<NodeId, u64>>,
@@ -82,6 +85,12 @@ impl MirrorWriter {
         *locked(&self.shared.members) = members;
         self.copy_all_flags(view);
         self.shared.keys.restart(view);
+        self.copy_certificate(view);
+    }
+
+    pub(crate) fn copy_certificate(&self, view: &View<'_>) {
+        let trust = view.trust().filter(|trust| trust.requires);
+        *locked(&self.shared.certificate) = trust.map(|trust| trust.certificate.clone());
     }
 
     /// Copies the changes of one input, which produced `outputs`.

@@ -4,6 +4,7 @@ use tidings_proto::NodeId;
 use tidings_proto::io::{CommandError, Input, JoinFailure};
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::node::renewal::Successor;
+use tidings_proto::trust::bound_id;
 use tokio::task::JoinSet;
 
 use super::Driver;
@@ -12,6 +13,9 @@ impl Driver {
     /// Draws a new identity and stores it. The core is paused until then.
     pub(super) fn renew(&mut self) {
         let id = match self.host.random() {
+            Ok(id) if self.core.view().trust().is_some() => {
+                bound_id(&self.identity.name, NodeId(id))
+            }
             Ok(id) => NodeId(id),
             Err(e) => return self.end(Some(format!("no randomness for a new identity: {e}"))),
         };

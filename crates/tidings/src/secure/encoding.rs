@@ -3,7 +3,7 @@
 use zeroize::Zeroizing;
 
 #[derive(Clone, Copy)]
-pub(super) enum Encoding {
+pub(crate) enum Encoding {
     Utf8,
     Utf16Le,
     Utf16Be,
@@ -11,7 +11,7 @@ pub(super) enum Encoding {
 
 impl Encoding {
     /// The encoding that the byte order mark names.
-    pub(super) fn of(bytes: &[u8]) -> Encoding {
+    pub(crate) fn of(bytes: &[u8]) -> Encoding {
         match bytes {
             [0xff, 0xfe, ..] => Encoding::Utf16Le,
             [0xfe, 0xff, ..] => Encoding::Utf16Be,
@@ -21,7 +21,7 @@ impl Encoding {
 
     /// The text without byte order marks, with `\n` at the ends of lines. Invalid bytes become `?`,
     /// which is harmless in a note and refused in a key.
-    pub(super) fn decode(self, bytes: &[u8]) -> Zeroizing<String> {
+    pub(crate) fn decode(self, bytes: &[u8]) -> Zeroizing<String> {
         let (mut text, mut last) = (Zeroizing::new(String::with_capacity(2 * bytes.len())), ' ');
         let mut push = |c: char| match (std::mem::replace(&mut last, c), c) {
             (_, '\u{feff}') | ('\r', '\n') => {}
@@ -45,7 +45,7 @@ impl Encoding {
     }
 
     /// The bytes to append to a file in this encoding.
-    pub(super) fn encode(self, text: &str) -> Zeroizing<Vec<u8>> {
+    pub(crate) fn encode(self, text: &str) -> Zeroizing<Vec<u8>> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(2 * text.len()));
         match self {
             Encoding::Utf8 => bytes.extend(text.bytes()),

@@ -17,7 +17,8 @@
 pub(crate) mod cipher;
 #[cfg(feature = "encryption")]
 pub(crate) mod cost;
-mod encoding;
+pub(crate) mod curve;
+pub(crate) mod encoding;
 pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;

@@ -141,6 +141,7 @@ fn index_at(now_ms: u64, me: Option<NodeId>) -> u64 {
 /// The record that an owner has published, with its correction.
 fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Service> {
     let written = view.entry(SERVICES, key).and_then(|entry| Service::read(&entry));
+    let written = written.filter(|(_, it)| id.is_empty() || view.may_offer(owner, &it.name));
     let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
     let (seq, record) = written.or_else(no_checks)?;
     Corrections::of(view, owner).apply(seq, record)

@@ -40,6 +40,7 @@ use tokio::sync::watch;
 
 use crate::errors::Error;
 use crate::node::Node;
+use crate::watch::locked;
 
 pub use catalog::Catalog;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
@@ -80,7 +81,7 @@ impl Services {
         &self,
         service: Service,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
-        let fits = service.check_limits();
+        let fits = service.check_limits().and_then(|()| self.may_offer(&service));
         if fits.is_ok() {
             self.offers().send_if_modified(|offers| offers.put(service));
         }
@@ -89,6 +90,19 @@ impl Services {
             fits?;
             services.stored().await
         }
+    }
+
+    /// Fails if this node requires signatures and its certificate does not list the service.
+    pub fn may_offer(&self, service: &Service) -> Result<(), Error> {
+        let certificate = locked(&self.node.shared().mirror.certificate);
+        if certificate.as_ref().is_none_or(|it| it.may_offer(&service.name)) {
+            return Ok(());
+        }
+        let expected = format!(
+            "a name that the certificate of this node lists, not {:?}: issue one with --service",
+            service.name
+        );
+        Err(Error::Service { id: service.id.clone(), expected })
     }
 
     /// Withdraws a service. Returns false if this node does not offer it.

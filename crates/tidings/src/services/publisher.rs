@@ -39,9 +39,14 @@ struct Scope {
 
 impl Offers {
     /// The offers that this node had before it restarted.
-    pub(crate) fn recover(view: &View<'_>) -> Offers {
+    pub(crate) fn recover(view: &View<'_>, id: NodeId) -> Offers {
         let mut offers = Offers::default();
-        for entry in view.entries(SERVICES, &view.me().id.0) {
+        // In the first start with signatures, only the unsigned entries have them.
+        let entries = match id == view.me().id {
+            true => view.entries(SERVICES, &id.0).collect::<Vec<_>>(),
+            false => view.unsigned_entries(SERVICES, &id.0).collect(),
+        };
+        for entry in entries {
             let id = std::str::from_utf8(&entry.key[16..]).unwrap_or_default();
             let record = entry.value.as_deref().and_then(|value| Service::decode(id, value).ok());
             if let Some(record) = record {

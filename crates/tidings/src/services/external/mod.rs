@@ -21,7 +21,7 @@ use crate::node::Node;
 
 /// The keyspace that holds external services. It is an ordinary one, so older releases replicate it
 /// and snapshots contain it.
-pub const EXTERNAL_KEYSPACE: &str = "external-services";
+pub const EXTERNAL_KEYSPACE: &str = tidings_proto::base::policy::EXTERNALS;
 
 /// Registers nodes that run no Tidings; see [`Services::external`](super::Services::external).
 ///

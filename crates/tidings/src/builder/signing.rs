@@ -1,0 +1,84 @@
+//! What a start does for signatures: it reads the files, and gives the node an identity that is bound
+//! to its name.
+
+use tidings_proto::io::CommandError;
+use tidings_proto::trust::{Trust, bound_id, is_bound};
+use tidings_proto::{Config, NodeId};
+
+use super::{Builder, random};
+use crate::disk::{Disk, DiskEvent, Recovered};
+use crate::errors::StartError;
+use crate::host::Host;
+use crate::secure::curve::ExchangeKey;
+use crate::secure::keyring::Keyring;
+use crate::signatures::{Signatures, Signing, SigningError};
+
+impl Builder {
+    /// Signs what this node says, and checks what others say; see [`signatures`](crate::signatures).
+    /// This needs a [keyring](Builder::keyring). At its first start with signatures, a node with a data
+    /// directory takes a new [identity](crate::Node::id) and keeps its data.
+    pub fn signatures(mut self, signing: Signing) -> Builder {
+        self.signing = Some(signing).filter(|signing| signing.mode != Signatures::Off);
+        self
+    }
+
+    /// Checks all that needs no data directory, so that a refused start leaves the directory as it is.
+    pub(super) fn read_trust(
+        &self,
+        host: &Host,
+        keyring: &Keyring,
+        config: &Config,
+    ) -> Result<Option<(Trust, ExchangeKey)>, StartError> {
+        let Some(signing) = &self.signing else { return Ok(None) };
+        let exchange = ExchangeKey::new(&random(host)?).filter(|_| !keyring.plain);
+        let exchange = exchange.ok_or(SigningError::NoKeyring)?;
+        let trust = signing.read(exchange.public())?;
+        tidings_proto::Node::check_trust(&trust, &self.name, config, host.wall_ms())
+            .map_err(|refused| signing.refused(refused))?;
+        Ok(Some((trust, exchange)))
+    }
+
+    pub(super) fn draw_id(&self, host: &Host) -> Result<NodeId, StartError> {
+        let id = NodeId(random(host)?);
+        Ok(if self.signing.is_some() { bound_id(&self.name, id) } else { id })
+    }
+
+    /// Replaces a stored identity that a node which signs cannot have. Returns the stored one.
+    pub(super) async fn bind_identity(
+        &self,
+        disk: &mut Option<Box<dyn Disk>>,
+        recovered: &mut Recovered,
+        fresh_id: NodeId,
+    ) -> Result<NodeId, StartError> {
+        let stored = recovered.id;
+        let is_unbound = self.signing.is_some() && !is_bound(stored, &self.name);
+        let (Some(open), Some(path)) = (disk.as_mut().filter(|_| is_unbound), &self.data_dir)
+        else {
+            return Ok(stored);
+        };
+        open.renew(fresh_id, stored);
+        let failure = match std::future::poll_fn(|cx| open.poll_event(cx)).await {
+            Some(DiskEvent::Renewed(new)) => {
+                (recovered.id, recovered.replaces, recovered.pairs) =
+                    (new.id, Some(stored), new.pairs);
+                return Ok(stored);
+            }
+            Some(DiskEvent::Failed { fault, .. }) => {
+                StartError::DataDir { path: path.clone(), reason: fault }
+            }
+            _ => StartError::Refused(CommandError::DiskFailed),
+        };
+        if let Some(disk) = disk.take() {
+            disk.close().await; // the next start finds the directory free
+        }
+        Err(failure)
+    }
+
+    /// Why the core did not start. Its data directory may hold the revocation of its certificate.
+    pub(super) fn refused(&self, refused: CommandError) -> StartError {
+        match (&self.signing, &refused) {
+            (Some(signing), CommandError::Certificate { .. }) => signing.refused(refused).into(),
+            _ => StartError::Refused(refused),
+        }
+    }
+}

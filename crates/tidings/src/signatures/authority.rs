@@ -1,0 +1,208 @@
+//! The authority, which issues and revokes certificates. It works on files alone, so its key never
+//! has to be on a member.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use tidings_proto::limits::NAME_BYTES_MAX;
+use tidings_proto::trust::Signer;
+use tidings_proto::trust::certificate::{
+    AuthorityId, Grant, NodeCertificate, Role, SERVICES_BYTES_MAX,
+};
+use tidings_proto::trust::revocation::Revocation;
+use zeroize::Zeroizing;
+
+use super::CertificateStatus;
+use super::files::{self, FileError, expected, line, unwritable};
+use crate::secure::curve::SigningKey;
+
+/// The key of an authority, and the file that lists it for the nodes.
+#[derive(Debug)]
+pub struct Authority {
+    key: SigningKey,
+    authorities: PathBuf,
+}
+
+/// What a certificate allows. By default it lasts for a year, and has no service and no role.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Terms {
+    name: String,
+    services: Vec<String>,
+    roles: Vec<Role>,
+    from: Option<SystemTime>,
+    lifetime: Duration,
+}
+
+impl Terms {
+    /// For the node with this name.
+    pub fn new(name: impl Into<String>) -> Terms {
+        let (services, roles) = Default::default();
+        Terms { name: name.into(), services, roles, from: None, lifetime: 365 * DAY }
+    }
+
+    /// The node may offer the service with this name. A name that ends with `*` stands for all that
+    /// begin like it. All names together have at most 256 bytes, counting one more for each.
+    pub fn service(mut self, name: impl Into<String>) -> Terms {
+        self.services.push(name.into());
+        self
+    }
+
+    /// The node has this role.
+    pub fn role(mut self, role: Role) -> Terms {
+        self.roles.push(role);
+        self
+    }
+
+    /// The certificate expires after this time, 100 years at most.
+    pub fn lifetime(self, lifetime: Duration) -> Terms {
+        Terms { lifetime, ..self }
+    }
+
+    /// The certificate counts as issued at this time and not now, as on a test network.
+    pub fn issued_at(self, time: SystemTime) -> Terms {
+        Terms { from: Some(time), ..self }
+    }
+
+    fn check(&self) -> Result<(), String> {
+        check_name(&self.name)?;
+        let is_valid = |name: &&String| {
+            let plain = name.strip_suffix('*').unwrap_or(name);
+            !name.is_empty() && !plain.contains(|c: char| c == '*' || c.is_control())
+        };
+        if let Some(name) = self.services.iter().find(|name| !is_valid(name)) {
+            return Err(format!("the name of a service, with `*` only at its end, not {name:?}"));
+        }
+        let bytes: usize = self.services.iter().map(|name| name.len() + 1 + name.len() / 128).sum();
+        if bytes > SERVICES_BYTES_MAX {
+            let most = format!("at most {SERVICES_BYTES_MAX} bytes of service names");
+            return Err(format!("{most}, not {bytes}: a name such as `web-*` stands for many"));
+        }
+        let is_possible = (Duration::from_secs(1)..=36_525 * DAY).contains(&self.lifetime);
+        if is_possible { Ok(()) } else { Err("a lifetime of 1 s to 100 years".to_owned()) }
+    }
+}
+
+impl Authority {
+    /// Makes a new key, which must not exist yet, and adds the authority to the file of authorities.
+    pub fn create(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
+        if key_file == authorities || key_file.try_exists().map_err(unwritable(key_file))? {
+            return Err(expected(
+                key_file,
+                "a file that does not exist yet: a key is never replaced",
+            ));
+        }
+        if authorities.try_exists().map_err(unwritable(authorities))? {
+            files::read_authorities(authorities)?;
+        }
+        let seed = random_seed().map_err(unwritable(key_file))?;
+        let key = files::signing_key(key_file, &seed)?;
+        let authority = Authority { key, authorities: authorities.to_owned() };
+        let head = format!("# The key of the authority {}. Keep it offline.\n", authority.id());
+        files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
+            .map_err(unwritable(key_file))?;
+        let listed = line(files::AUTHORITY, &authority.key.public_key(), &authority.id());
+        if let Err(e) = files::append(authorities, &listed) {
+            // A key that no file lists is of no use, and would be in the way of the next attempt.
+            std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
+            return Err(unwritable(authorities)(e));
+        }
+        Ok(authority)
+    }
+
+    /// Reads the key of an authority that the file of authorities lists.
+    pub fn open(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
+        let key = files::read_authority_key(key_file)?;
+        let authority = Authority { key, authorities: authorities.to_owned() };
+        if !files::read_authorities(authorities)?.keys.contains(&authority.key.public_key()) {
+            let (id, key_file) = (authority.id(), key_file.display());
+            return Err(expected(
+                authorities,
+                format!("a line for the authority {id} of {key_file}"),
+            ));
+        }
+        Ok(authority)
+    }
+
+    /// Sixteen hexadecimal digits that name it.
+    pub fn id(&self) -> String {
+        AuthorityId::of(&self.key.public_key()).to_string()
+    }
+
+    /// Writes a new key and its certificate to a file. It replaces only an earlier certificate of the
+    /// same name, which stays valid until it expires or is revoked.
+    pub fn issue(&self, terms: &Terms, file: &Path) -> Result<CertificateStatus, FileError> {
+        terms.check().map_err(|what| expected(file, what))?;
+        if file.try_exists().map_err(unwritable(file))? {
+            let before = files::read_holder(file).ok();
+            if before.is_none_or(|(_, certificate)| certificate.name() != terms.name) {
+                let name = &terms.name;
+                return Err(expected(
+                    file,
+                    format!("no file, or an earlier certificate of {name:?}"),
+                ));
+            }
+        }
+        let now = millis(terms.from.unwrap_or_else(SystemTime::now));
+        let issued_ms = self.revoked_until(&terms.name)?.map_or(now, |until| now.max(until + 1));
+        let Terms { name, services, roles, lifetime, .. } = terms.clone();
+        let expires_ms = issued_ms + lifetime.as_millis() as u64;
+        let seed = random_seed().map_err(unwritable(file))?;
+        let grant = Grant { name, issued_ms, expires_ms, roles, services };
+        let key = files::signing_key(file, &seed)?.public_key();
+        let certificate = NodeCertificate::issue(&self.key, key, grant)
+            .map_err(|e| expected(file, format!("a certificate within its limits: {e}")))?;
+        let head = format!("# The key and the certificate of the node {:?}.\n", terms.name);
+        let lines =
+            [line(files::NODE_KEY, &*seed, ""), line(files::CERTIFICATE, certificate.bytes(), "")];
+        // An agent that reloads meanwhile must find the old file or the new one.
+        let new = file.with_added_extension(format!("{:02x}{:02x}.new", key[0], key[1]));
+        files::create_secret(&new, &[&head, &lines[0], &lines[1]])
+            .and_then(|()| std::fs::rename(&new, file))
+            .map_err(unwritable(file))?;
+        Ok(CertificateStatus::of(&certificate))
+    }
+
+    /// Revokes all certificates that this authority has issued for a name until now, by a line in the
+    /// file of authorities. It takes effect in the whole cluster once any member has read that file.
+    pub fn revoke(&self, name: &str) -> Result<(), FileError> {
+        self.revoke_until(name, SystemTime::now())
+    }
+
+    /// The same for those that it has issued until this time.
+    pub fn revoke_until(&self, name: &str, time: SystemTime) -> Result<(), FileError> {
+        let file = &self.authorities;
+        check_name(name).map_err(|what| expected(file, what))?;
+        // The certificate after the last revocation may have a later time than the clock.
+        let until = self.revoked_until(name)?.map_or(0, |until| until + 1).max(millis(time));
+        let revocation = Revocation::issue(&self.key, name, until)
+            .map_err(|e| expected(file, format!("a revocation within its limits: {e}")))?;
+        files::append(file, &line(files::REVOCATION, revocation.bytes(), name))
+            .map_err(unwritable(file))
+    }
+
+    fn revoked_until(&self, name: &str) -> Result<Option<u64>, FileError> {
+        let (listed, id) =
+            (files::read_authorities(&self.authorities)?, AuthorityId::of(&self.key.public_key()));
+        let own = listed.revocations.iter().filter(|it| it.authority == id && it.name == name);
+        Ok(own.map(|revocation| revocation.until_ms).max())
+    }
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len());
+    if is_valid { Ok(()) } else { Err("the name of a node, of 1 to 128 bytes".to_owned()) }
+}
+
+fn random_seed() -> io::Result<Zeroizing<[u8; 32]>> {
+    let mut seed = Zeroizing::new([0; 32]);
+    getrandom::fill(&mut *seed).map_err(|e| io::Error::other(e.to_string()))?;
+    Ok(seed)
+}
+
+fn millis(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+const DAY: Duration = Duration::from_secs(86_400);

@@ -1,0 +1,259 @@
+//! Reads and writes the three kinds of files. Each line has a word, hexadecimal digits and any note.
+//!
+//! | file | lines | who may read it |
+//! |---|---|---|
+//! | the key of an authority | `authority-key` | its owner |
+//! | the authorities | `authority`, `revocation` | everybody |
+//! | the certificate of a node | `node-key`, `certificate` | its owner and group |
+
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use tidings_proto::trust::PublicKey;
+use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
+use tidings_proto::trust::revocation::Revocation;
+use zeroize::Zeroizing;
+
+use super::CertificateStatus;
+use crate::secure::curve::SigningKey;
+use crate::secure::encoding::Encoding;
+
+pub(super) const AUTHORITY_KEY: &str = "authority-key";
+pub(super) const AUTHORITY: &str = "authority";
+pub(super) const REVOCATION: &str = "revocation";
+pub(super) const NODE_KEY: &str = "node-key";
+pub(super) const CERTIFICATE: &str = "certificate";
+
+/// A file that cannot be used, or something that cannot be written to it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {fault}", path.display())]
+#[non_exhaustive]
+pub struct FileError {
+    /// The file.
+    pub path: PathBuf,
+    /// What is wrong with it.
+    pub fault: FileFault,
+}
+
+/// What is wrong with a file. It never quotes the file.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileFault {
+    /// It cannot be read.
+    #[error("{source}: expected {expected}")]
+    Unreadable {
+        /// The error of the system.
+        source: io::Error,
+        /// The kind of file, and what makes one.
+        expected: &'static str,
+    },
+    /// It cannot be written.
+    #[error("{0}: expected a file that can be written, in a directory that exists")]
+    Unwritable(io::Error),
+    /// It holds a secret, and its permissions give other users access.
+    #[error("mode {mode:04o}: expected 0600 or 0640 (in Kubernetes, defaultMode: 0400)")]
+    Mode {
+        /// The permission bits.
+        mode: u32,
+    },
+    /// A line is damaged, or belongs in another kind of file.
+    #[error("line {number} is damaged or of another kind: expected {expected}")]
+    Line {
+        /// The number of the line, from 1.
+        number: usize,
+        /// The kind of file, and what makes one.
+        expected: &'static str,
+    },
+    /// Its content, or what was to be written, is not what is needed.
+    #[error("expected {0}")]
+    Expected(String),
+}
+
+/// What the file of authorities lists.
+#[derive(Debug, Default)]
+pub(super) struct Authorities {
+    pub(super) keys: Vec<PublicKey>,
+    pub(super) revocations: Vec<Revocation>,
+}
+
+impl Authorities {
+    /// Those of an authority whose line was deleted may stay in the file.
+    pub(super) fn trusted_revocations(&self) -> Vec<Revocation> {
+        let trusted: Vec<AuthorityId> = self.keys.iter().map(AuthorityId::of).collect();
+        self.revocations.iter().filter(|it| trusted.contains(&it.authority)).cloned().collect()
+    }
+}
+
+/// Reads the file of a node, and says what its certificate states. It does not check the signature.
+pub fn read_certificate(path: &Path) -> Result<CertificateStatus, FileError> {
+    read_holder(path).map(|(_, certificate)| CertificateStatus::of(&certificate))
+}
+
+pub(super) fn read_holder(path: &Path) -> Result<(SigningKey, NodeCertificate), FileError> {
+    const EXPECTED: &str = "a certificate that `tidings authority issue NAME` makes";
+    let (mut key, mut certificate) = (None, None);
+    read_lines(path, EXPECTED, true, |word, bytes| match word {
+        NODE_KEY => key.replace(read_seed(bytes)?).is_none().then_some(()),
+        CERTIFICATE => {
+            certificate.replace(NodeCertificate::decode(bytes).ok()?).is_none().then_some(())
+        }
+        _ => None,
+    })?;
+    let (seed, certificate) = key.zip(certificate).ok_or_else(|| expected(path, EXPECTED))?;
+    Ok((signing_key(path, &seed)?, certificate))
+}
+
+pub(super) fn read_authority_key(path: &Path) -> Result<SigningKey, FileError> {
+    const EXPECTED: &str = "the key that `tidings authority init` makes";
+    let mut key = None;
+    read_lines(path, EXPECTED, true, |word, bytes| {
+        (word == AUTHORITY_KEY && key.replace(read_seed(bytes)?).is_none()).then_some(())
+    })?;
+    signing_key(path, &*key.ok_or_else(|| expected(path, EXPECTED))?)
+}
+
+pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
+    const EXPECTED: &str = "the file of authorities that `tidings authority init` makes";
+    let mut listed = Authorities::default();
+    read_lines(path, EXPECTED, false, |word, bytes| {
+        match word {
+            AUTHORITY => listed.keys.push(bytes.try_into().ok()?),
+            REVOCATION => listed.revocations.push(Revocation::decode(bytes).ok()?),
+            _ => return None,
+        }
+        Some(())
+    })?;
+    listed.keys.sort_unstable();
+    listed.keys.dedup();
+    match listed.keys.len() {
+        0 => Err(expected(path, EXPECTED)),
+        1..=AUTHORITIES_MAX => Ok(listed),
+        _ => Err(expected(path, "at most 8 authorities: delete the lines of old ones")),
+    }
+}
+
+pub(super) fn signing_key(path: &Path, seed: &[u8; 32]) -> Result<SigningKey, FileError> {
+    SigningKey::new(seed).ok_or_else(|| expected(path, "a build with the feature `encryption`"))
+}
+
+pub(super) fn expected(path: &Path, what: impl Into<String>) -> FileError {
+    FileError { path: path.to_owned(), fault: FileFault::Expected(what.into()) }
+}
+
+pub(super) fn unwritable(path: &Path) -> impl Fn(io::Error) -> FileError {
+    |e| FileError { path: path.to_owned(), fault: FileFault::Unwritable(e) }
+}
+
+fn read_seed(bytes: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+    bytes.try_into().ok().map(Zeroizing::new)
+}
+
+/// Gives the word and the bytes of each line to `take`, which returns `None` to refuse it.
+fn read_lines(
+    path: &Path,
+    expected: &'static str,
+    is_secret: bool,
+    mut take: impl FnMut(&str, &[u8]) -> Option<()>,
+) -> Result<(), FileError> {
+    let error = |fault| FileError { path: path.to_owned(), fault };
+    let (text, _) =
+        read_text(path).map_err(|source| error(FileFault::Unreadable { source, expected }))?;
+    parse_lines(&text, &mut take).map_err(|number| error(FileFault::Line { number, expected }))?;
+    match open_mode(path).filter(|_| is_secret) {
+        Some(mode) => Err(error(FileFault::Mode { mode })),
+        None => Ok(()),
+    }
+}
+
+/// The error is the number of a line.
+pub(crate) fn parse_lines(
+    text: &str,
+    take: &mut dyn FnMut(&str, &[u8]) -> Option<()>,
+) -> Result<(), usize> {
+    let lines = text.split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    for (number, line) in (1usize..).zip(lines) {
+        let mut words = line.split_whitespace();
+        let Some(word) = words.next().filter(|word| !word.starts_with('#')) else { continue };
+        let bytes = words.next().and_then(from_hex).ok_or(number)?;
+        take(&word.to_ascii_lowercase(), &bytes).ok_or(number)?;
+    }
+    Ok(())
+}
+
+fn read_text(path: &Path) -> io::Result<(Zeroizing<String>, Encoding)> {
+    // Opening a named pipe would wait for a writer.
+    let size = Some(std::fs::metadata(path)?).filter(|it| it.is_file()).map(|it| it.len());
+    let size = size.ok_or_else(|| io::Error::other("not a regular file"))?;
+    if size > FILE_BYTES_MAX {
+        return Err(io::Error::other("larger than 8 MiB"));
+    }
+    // With room for all of it, no copy of a secret stays behind in freed memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(size as usize + 1));
+    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    let encoding = Encoding::of(&bytes);
+    Ok((encoding.decode(&bytes), encoding))
+}
+
+/// The mode of a file that others than its owner may write, or others than its group may read.
+#[cfg(unix)]
+fn open_mode(path: &Path) -> Option<u32> {
+    let mode =
+        std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(path).ok()?.permissions());
+    (mode & 0o027 != 0).then_some(mode & 0o777)
+}
+
+#[cfg(not(unix))]
+fn open_mode(_: &Path) -> Option<u32> {
+    None
+}
+
+fn from_hex(word: &str) -> Option<Zeroizing<Vec<u8>>> {
+    let (pairs, []) = word.as_bytes().as_chunks::<2>() else { return None };
+    let mut bytes = Zeroizing::new(Vec::with_capacity(pairs.len()));
+    for pair in pairs {
+        let [high, low] = pair.map(|digit| char::from(digit).to_digit(16));
+        bytes.push((high? << 4 | low?) as u8);
+    }
+    Some(bytes)
+}
+
+/// One line of a file.
+pub(super) fn line(word: &str, bytes: &[u8], note: &str) -> Zeroizing<String> {
+    let mut line =
+        Zeroizing::new(String::with_capacity(word.len() + 2 * bytes.len() + note.len() + 8));
+    line.push_str(word);
+    line.push(' ');
+    bytes.iter().for_each(|byte| write!(line, "{byte:02x}").expect("a string takes all"));
+    line.extend("  ".chars().chain(note.chars()).filter(|c| !c.is_control() && !note.is_empty()));
+    line.push('\n');
+    line
+}
+
+/// Adds a line to a file that is no secret, in the encoding that the file has.
+pub(super) fn append(path: &Path, line: &str) -> io::Result<()> {
+    let (before, encoding) = match path.try_exists()? {
+        true => read_text(path)?,
+        false => (Zeroizing::default(), Encoding::Utf8),
+    };
+    let start = if before.is_empty() || before.ends_with(['\n', '\r']) { "" } else { "\n" };
+    let mut file = File::options().create(true).append(true).open(path)?;
+    file.write_all(&encoding.encode(&format!("{start}{line}")))?;
+    file.sync_all()
+}
+
+/// Writes a file that only its owner may read, and that does not exist yet.
+pub(super) fn create_secret(path: &Path, parts: &[&str]) -> io::Result<()> {
+    let mut options = File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(path)?;
+    parts.iter().try_for_each(|part| file.write_all(part.as_bytes()))?;
+    file.sync_all()
+}
+
+const AUTHORITIES_MAX: usize = 8;
+/// Enough for 20,000 revocations.
+const FILE_BYTES_MAX: u64 = 8 << 20;

@@ -1,0 +1,204 @@
+//! Certificates and signatures, with which a member can speak only for itself.
+//!
+//! An [`Authority`] issues a certificate for each node. A node gets it through
+//! [`Builder::signatures`](crate::Builder::signatures), together with the file that lists the trusted
+//! authorities and their revocations. Such a node also needs a keyring.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let dir = tempfile::tempdir()?;
+//! # let [keyring, key, authorities, certificate] = ["k", "a", "b", "c"].map(|it| dir.path().join(it));
+//! # tidings::keyring::add_key(&keyring, "")?;
+//! use tidings::Node;
+//! use tidings::signatures::{Authority, Role, Signatures, Signing, Terms};
+//!
+//! let authority = Authority::create(&key, &authorities)?;
+//! authority.issue(&Terms::new("web-1").service("web").role(Role::Publisher), &certificate)?;
+//!
+//! let signing = Signing::new(Signatures::Require, &certificate, &authorities).protect("config");
+//! let node = Node::builder("web-1").keyring(&keyring).signatures(signing).start().await?;
+//! node.joined().await?;
+//! node.keyspace("config").publish([("limit", "100")]).await?;
+//! assert_eq!(node.keyspace("config").get("limit").await?, Some(b"100".to_vec()));
+//! # Ok(()) }
+//! ```
+
+mod authority;
+mod files;
+mod status;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tidings_proto::io::CommandError;
+pub use tidings_proto::trust::certificate::Role;
+pub use tidings_proto::trust::{Flaw, Signatures};
+use tidings_proto::trust::{PublicKey, Trust};
+use tokio::sync::oneshot;
+
+pub use self::authority::{Authority, Terms};
+pub use self::files::{FileError, FileFault, read_certificate};
+pub use self::status::{CertificateStatus, Published, Refused, SignatureStatus};
+use crate::driver::DriverRequest;
+use crate::driver::signing::SigningRequest;
+use crate::errors::{Error, Stopped};
+use crate::kv::Keyspace;
+use crate::node::Node;
+use crate::secure::curve;
+
+/// How a node signs: its mode, its two files, and its protected keyspaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct Signing {
+    pub(crate) mode: Signatures,
+    pub(crate) certificate: PathBuf,
+    authorities: PathBuf,
+    protected: Vec<String>,
+}
+
+/// Why a node does not take its certificate or its authorities.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SigningError {
+    /// A file cannot be used.
+    #[error("{0}")]
+    File(#[from] FileError),
+    /// The certificate is not valid for this node, or the settings do not allow it.
+    #[error("certificate {}: {}", path.display(), reason(refused))]
+    Refused {
+        /// The file of the certificate.
+        path: PathBuf,
+        /// The reason.
+        refused: CommandError,
+    },
+    /// Signatures need a keyring that does not accept plaintext.
+    #[error(
+        "signatures need encryption: expected a keyring without the line `plain` (--keyring FILE)"
+    )]
+    NoKeyring,
+    /// Signatures were to be turned on or off while the node runs.
+    #[error("only a restart turns signatures on or off")]
+    NeedsRestart,
+    /// With these files and this mode, the node would refuse live members that it accepts now.
+    #[error(
+        "this would refuse {}: give them valid certificates first, or force the reload",
+        status::listed(members)
+    )]
+    CutsOff {
+        /// These members.
+        members: Vec<Refused>,
+    },
+    /// The node has stopped.
+    #[error("{0}")]
+    Stopped(#[from] Stopped),
+}
+
+impl Signing {
+    /// With [`Signatures::Off`], the files are not read.
+    pub fn new(
+        mode: Signatures,
+        certificate: impl Into<PathBuf>,
+        authorities: impl Into<PathBuf>,
+    ) -> Signing {
+        let (certificate, authorities) = (certificate.into(), authorities.into());
+        Signing { mode, certificate, authorities, protected: Vec::new() }
+    }
+
+    /// Shows in this keyspace only what a publisher has signed; see [`Keyspace::publish`].
+    pub fn protect(mut self, keyspace: impl Into<String>) -> Signing {
+        self.protected.push(keyspace.into());
+        self
+    }
+
+    /// Reads both files, and checks their form.
+    pub fn check(&self) -> Result<(), SigningError> {
+        self.read([0; 32]).map(drop)
+    }
+
+    pub(crate) fn read(&self, exchange: PublicKey) -> Result<Trust, SigningError> {
+        let (key, certificate) = files::read_holder(&self.certificate)?;
+        let listed = files::read_authorities(&self.authorities)?;
+        Ok(Trust {
+            requires: self.mode == Signatures::Require,
+            verify: curve::verify,
+            signer: Arc::new(key),
+            certificate: Arc::new(certificate),
+            exchange,
+            revocations: listed.trusted_revocations(),
+            authorities: listed.keys,
+            protected: self.protected.clone(),
+        })
+    }
+
+    pub(crate) fn refused(&self, refused: CommandError) -> SigningError {
+        SigningError::Refused { path: self.certificate.clone(), refused }
+    }
+}
+
+impl Node {
+    /// Reads the certificate and the authorities again, and changes to the mode and the protected
+    /// keyspaces of `signing`. New revocations spread to all members. After an error nothing has changed.
+    ///
+    /// # Errors
+    ///
+    /// Unless `force` is set, fails with [`SigningError::CutsOff`] if the node would refuse a live
+    /// member for any other reason than a revocation.
+    pub async fn reload_signatures(
+        &self,
+        signing: &Signing,
+        force: bool,
+    ) -> Result<(), SigningError> {
+        let exchange = self.query(|view, _| view.trust().map(|trust| trust.exchange)).await?;
+        let trust = match (exchange, signing.mode) {
+            (None, Signatures::Off) => return Ok(()),
+            (Some(exchange), Signatures::Warn | Signatures::Require) => signing.read(exchange)?,
+            _ => return Err(SigningError::NeedsRestart),
+        };
+        let (reply, replied) = oneshot::channel();
+        let (trust, signing) = (Box::new(trust), signing.clone());
+        let request = SigningRequest::Replace { trust, signing, force, reply };
+        self.send_request(DriverRequest::Signing(request)).await?;
+        replied.await.map_err(|_| Stopped)?
+    }
+
+    /// The mode and the certificate of this node, and what it knows about those of others.
+    pub async fn signatures(&self) -> Result<SignatureStatus, Stopped> {
+        let host = self.shared().host.clone();
+        self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await
+    }
+}
+
+impl Keyspace {
+    /// Replaces all keys of this protected keyspace, as one version that this node signs. Other nodes
+    /// show it once they have all of it. Of two versions, the one that was signed later wins whole.
+    /// Returns the number of the version, when it is safe on this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless [`Signing::protect`] names the keyspace and the certificate of this node has
+    /// [`Role::Publisher`], and for more than 100,000 keys or 16 MiB.
+    pub async fn publish<K: AsRef<[u8]>, V: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<u64, Error> {
+        let keys =
+            keys.into_iter().map(|(key, value)| (key.as_ref().into(), value.as_ref().into()));
+        let (keyspace, keys, (reply, replied)) =
+            (self.name.clone(), keys.collect(), oneshot::channel());
+        let request = SigningRequest::Publish { keyspace, keys, reply };
+        self.node.send_request(DriverRequest::Signing(request)).await?;
+        match replied.await.map_err(|_| Stopped)?? {
+            tidings_proto::io::Reply::Written { timestamp, .. } => Ok(timestamp.wall_ms()),
+            other => unreachable!("a version is answered by its number, not {other:?}"),
+        }
+    }
+}
+
+/// The file is named already.
+fn reason(refused: &CommandError) -> String {
+    match refused {
+        CommandError::Certificate { reason } => reason.replacen("its certificate", "it", 1),
+        other => other.to_string(),
+    }
+}

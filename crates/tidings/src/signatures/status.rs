@@ -1,0 +1,133 @@
+//! What a node reports about certificates and protected keyspaces.
+
+use std::time::{Duration, SystemTime};
+
+use tidings_proto::View;
+use tidings_proto::io::Status;
+use tidings_proto::trust::certificate::{NodeCertificate, Role};
+use tidings_proto::trust::{Flaw, Signatures};
+
+/// The result of [`Node::signatures`](crate::Node::signatures).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SignatureStatus {
+    /// The mode of this node. With `Off`, all else is empty.
+    pub mode: Signatures,
+    /// The certificate of this node.
+    pub certificate: Option<CertificateStatus>,
+    /// The ids of the trusted authorities.
+    pub authorities: Vec<String>,
+    /// The names that these have revoked. A name can have a later certificate that is valid.
+    pub revoked: Vec<String>,
+    /// The members that `Require` refuses, by name. In `Warn` they are still live.
+    pub refused: Vec<Refused>,
+    /// The mode and the certificate of each live member that signs, this node included, by name.
+    pub members: Vec<(Signatures, CertificateStatus)>,
+    /// The protected keyspaces, each with the version that it shows.
+    pub protected: Vec<(String, Option<Published>)>,
+}
+
+/// What a certificate states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CertificateStatus {
+    /// The name of its node.
+    pub name: String,
+    /// The id of its authority.
+    pub authority: String,
+    /// When it was issued.
+    pub issued: SystemTime,
+    /// When it expires.
+    pub expires: SystemTime,
+    /// The roles of the node.
+    pub roles: Vec<Role>,
+    /// The services that the node may offer.
+    pub services: Vec<String>,
+}
+
+/// A member without a valid certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Refused {
+    /// Its name.
+    pub name: String,
+    /// What is wrong. It displays as the cause and the remedy.
+    pub flaw: Flaw,
+}
+
+/// A version of a protected keyspace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Published {
+    /// Its number, which is about the time of its signature in milliseconds since 1970.
+    pub version: u64,
+    /// The name of the node that has signed it.
+    pub publisher: String,
+    /// Its Merkle root.
+    pub root: [u8; 32],
+    /// The publisher is revoked, or its authority no longer trusted. This node still shows the version,
+    /// but gives it to no other node, so a publisher should sign a new one.
+    pub is_withdrawn: bool,
+}
+
+impl SignatureStatus {
+    pub(super) fn of(view: &View<'_>, wall_ms: u64) -> SignatureStatus {
+        let (Some(trust), Some(verifier)) = (view.trust(), view.verifier()) else {
+            return SignatureStatus::default();
+        };
+        let mode = |requires| if requires { Signatures::Require } else { Signatures::Warn };
+        let (mut refused, mut members) = (Vec::new(), Vec::new());
+        for member in view.members() {
+            let Some(facts) = view.facts(member.id) else { continue };
+            let is_live = view.is_live(member.id);
+            // `Require` lists the members that it has expelled as left.
+            let counts = is_live || trust.requires && member.status == Status::Left;
+            let flaw = view.flaw_of(&facts, wall_ms).filter(|_| counts);
+            refused.extend(flaw.map(|flaw| Refused { name: member.name, flaw }));
+            let proof = facts.proof.as_ref().filter(|_| is_live);
+            members.extend(
+                proof.map(|it| (mode(it.requires), CertificateStatus::of(&it.certificate))),
+            );
+        }
+        refused.sort_by(|a, b| a.name.cmp(&b.name));
+        members.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+        let published = |name: &String| {
+            let version = view.published(name).map(|(root, is_withdrawn)| {
+                let publisher = root.certificate.name().to_owned();
+                Published { version: root.version, publisher, root: root.hash, is_withdrawn }
+            });
+            (name.clone(), version)
+        };
+        SignatureStatus {
+            mode: mode(trust.requires),
+            certificate: Some(CertificateStatus::of(&trust.certificate)),
+            authorities: verifier.authorities().map(|id| id.to_string()).collect(),
+            revoked: verifier.revocations().map(|revocation| revocation.name.clone()).collect(),
+            refused,
+            members,
+            protected: trust.protected.iter().map(published).collect(),
+        }
+    }
+}
+
+impl CertificateStatus {
+    pub(super) fn of(certificate: &NodeCertificate) -> CertificateStatus {
+        let (grant, time) =
+            (&certificate.grant, |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms));
+        CertificateStatus {
+            name: grant.name.clone(),
+            authority: certificate.authority.to_string(),
+            issued: time(grant.issued_ms),
+            expires: time(grant.expires_ms),
+            roles: grant.roles.clone(),
+            services: grant.services.clone(),
+        }
+    }
+}
+
+/// The first few, in one line.
+pub(super) fn listed(members: &[Refused]) -> String {
+    let named = members.iter().take(5).map(|it| format!("{:?} ({})", it.name, it.flaw.as_str()));
+    let more = members.len().checked_sub(6).map(|more| format!("{} more", more + 1));
+    named.chain(more).collect::<Vec<_>>().join(", ")
+}
