@@ -89,8 +89,9 @@ impl serde::Serialize for Members {
 }
 
 /// The tag in which a node that can be a voter announces the id of its file, in hexadecimal.
-#[cfg(feature = "consensus")]
 pub(crate) const VOTER_TAG: &str = ".voter";
+/// The tag in which a node offers its store: the id in hexadecimal, and the weight.
+pub(crate) const STORE_TAG: &str = ".store";
 
 /// Tags with a leading dot belong to this library. Users can neither set nor see them.
 pub(crate) fn is_reserved_tag(name: &str) -> bool {

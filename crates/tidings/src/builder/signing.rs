@@ -35,6 +35,10 @@ impl Builder {
         let trust = signing.read(exchange.public())?;
         tidings_proto::Node::check_trust(&trust, &self.name, config, host.wall_ms())
             .map_err(|refused| signing.refused(refused))?;
+        #[cfg(feature = "consensus")]
+        signing.check_roles(&trust, self.consensus.role())?;
+        #[cfg(feature = "store")]
+        signing.check_roles(&trust, self.store.role())?;
         Ok(Some((trust, exchange)))
     }
 

@@ -8,6 +8,7 @@ use tidings_consensus::limits::{KEY_BYTES_MAX, PREFIXES_MAX};
 
 use crate::builder::Builder;
 use crate::errors::StartError;
+use crate::signatures::Role;
 
 #[derive(Clone, Default)]
 pub(crate) struct Options {
@@ -62,6 +63,11 @@ impl Options {
             return Err(StartError::VoterWithoutDataDir);
         }
         self.prefixes().map(drop)
+    }
+
+    /// What the certificate of this node needs.
+    pub(crate) fn role(&self) -> Option<Role> {
+        self.voter.then_some(Role::Voter)
     }
 
     /// In order, and each once.

@@ -57,6 +57,9 @@ impl Driver {
         if !members.is_empty() && !force {
             return Err(SigningError::CutsOff { members });
         }
+        if !force {
+            signing.check_offers(&self.core.view(), &trust)?;
+        }
         let now = self.clock.now();
         let replaced = self.core.set_trust(now, trust, &mut self.outbox);
         self.dispatch_outbox(now);

@@ -26,6 +26,7 @@
 
 mod authority;
 mod files;
+mod offers;
 mod status;
 
 use std::path::PathBuf;
@@ -89,6 +90,27 @@ pub enum SigningError {
         /// These members.
         members: Vec<Refused>,
     },
+    /// The node is set up as a voter or as a store, and its certificate lacks that role.
+    #[error(
+        "certificate {}: it lacks the role {role}, which --{role} needs: issue one with --role \
+         {role}, or start the node without --{role}", path.display()
+    )]
+    LacksRole {
+        /// The file of the certificate.
+        path: PathBuf,
+        /// The role.
+        role: Role,
+    },
+    /// With `Require`, the node would cease to take live members as voters or as stores.
+    #[error(
+        "this would refuse the offers of {}: give them certificates with these roles first, or \
+         force the reload",
+        offers::listed(members)
+    )]
+    MembersLackRoles {
+        /// Their names, each with the role that it lacks.
+        members: Vec<(String, Role)>,
+    },
     /// The node has stopped.
     #[error("{0}")]
     Stopped(#[from] Stopped),
@@ -143,7 +165,9 @@ impl Node {
     /// # Errors
     ///
     /// Unless `force` is set, fails with [`SigningError::CutsOff`] if the node would refuse a live
-    /// member for any other reason than a revocation.
+    /// member for any other reason than a revocation, and with [`SigningError::LacksRole`] or
+    /// [`SigningError::MembersLackRoles`] if it would cease to take itself or another member as a voter
+    /// or as a store.
     pub async fn reload_signatures(
         &self,
         signing: &Signing,

@@ -21,6 +21,9 @@ pub struct SignatureStatus {
     pub revoked: Vec<String>,
     /// The members that `Require` refuses, by name. In `Warn` they are still live.
     pub refused: Vec<Refused>,
+    /// The live members that offer to vote or to store although their certificates lack that role, this
+    /// node included, by name. `Require` ignores these offers.
+    pub lacking_roles: Vec<(String, Role)>,
     /// The mode and the certificate of each live member that signs, this node included, by name.
     pub members: Vec<(Signatures, CertificateStatus)>,
     /// The protected keyspaces, each with the version that it shows.
@@ -104,6 +107,7 @@ impl SignatureStatus {
             authorities: verifier.authorities().map(|id| id.to_string()).collect(),
             revoked: verifier.revocations().map(|revocation| revocation.name.clone()).collect(),
             refused,
+            lacking_roles: super::offers::lacking_roles(view),
             members,
             protected: trust.protected.iter().map(published).collect(),
         }

@@ -18,6 +18,7 @@ use super::options::WEIGHT_MAX;
 use crate::consensus::publish_ring;
 use crate::driver::DriverRequest;
 use crate::errors::Error;
+use crate::members::STORE_TAG;
 use crate::services::Link;
 
 pub(super) struct Gossip {
@@ -40,7 +41,7 @@ impl Gossip {
 
     pub(super) fn offer(&self, id: StoreId) {
         let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
-        let set = vec![(TAG.to_owned(), format!("{id} {weight}"))];
+        let set = vec![(STORE_TAG.to_owned(), format!("{id} {weight}"))];
         let command = Command::SetTags { set, unset: Vec::new() };
         self.tasks.spawn(async move {
             while let Ok(result) = link.submit(command.clone()).await {
@@ -87,7 +88,7 @@ impl Gossip {
 
 /// The store that a live node offers. The member has to come from the core, which shows all tags.
 pub(super) fn offer_of(member: &Member) -> Option<ring::Member> {
-    let mut words = member.tag(TAG).filter(|_| is_live(member))?.split(' ');
+    let mut words = member.tag(STORE_TAG).filter(|_| is_live(member))?.split(' ');
     Some(ring::Member {
         id: StoreId(u64::from_str_radix(words.next()?, 16).ok()?),
         name: member.name.as_str().into(),
@@ -112,8 +113,6 @@ async fn follow_round_trips(link: Link, attached: Arc<Attached>) {
     }
 }
 
-/// The id of a node's store in hexadecimal, and its weight.
-const TAG: &str = ".store";
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 const SPREADING_TIME: Duration = Duration::from_secs(10);

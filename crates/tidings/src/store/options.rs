@@ -6,6 +6,7 @@ use tidings_store::Config;
 
 use crate::builder::Builder;
 use crate::errors::StartError;
+use crate::signatures::Role;
 
 #[derive(Clone)]
 pub(crate) struct Options {
@@ -45,6 +46,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// What the certificate of this node needs.
+    pub(crate) fn role(&self) -> Option<Role> {
+        self.keeps_keys.then_some(Role::Store)
+    }
+
     pub(crate) fn check(&self, has_data_dir: bool) -> Result<(), StartError> {
         if self.keeps_keys && !has_data_dir {
             return Err(StartError::StoreWithoutDataDir);
