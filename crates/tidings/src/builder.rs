@@ -23,6 +23,7 @@ use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
 use crate::merge::{Hook, Hooks};
 use crate::net::Losses;
+use crate::net::allowed::AllowList;
 use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
 use crate::secure::keyring::Keyring;
@@ -68,6 +69,7 @@ pub struct Builder {
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
     keyring: Option<PathBuf>,
     plaintext: bool,
+    allowed: Vec<String>,
     /// `None` if signatures are off.
     signing: Option<Signing>,
     #[cfg(feature = "consensus")]
@@ -95,6 +97,7 @@ impl Builder {
             merges: BTreeMap::new(),
             keyring: None,
             plaintext: false,
+            allowed: Vec::new(),
             signing: None,
             #[cfg(feature = "consensus")]
             consensus: Default::default(),
@@ -144,6 +147,14 @@ impl Builder {
     /// send it a packet can then read and change all data.
     pub fn plaintext(mut self) -> Builder {
         self.plaintext = true;
+        self
+    }
+
+    /// Exchanges packets only with these networks, such as `10.0.0.0/8`, and single addresses.
+    /// Packets and connections from elsewhere are dropped unread. The list must contain the address of
+    /// this node. Default: all addresses.
+    pub fn allow_networks(mut self, networks: impl IntoIterator<Item = impl ToString>) -> Builder {
+        self.allowed.extend(networks.into_iter().map(|network| network.to_string()));
         self
     }
 
@@ -220,15 +231,17 @@ impl Builder {
 
     /// Starts the node's task. Also returns what the data directory knows about the Raft log.
     async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
-        let (config, bind, advertise) = self.checked()?;
+        let ((config, bind, advertise), allowed) =
+            (self.checked()?, AllowList::parse(&self.allowed)?);
         let keyring = self.read_keyring(bind, &config.cluster)?;
         let (host, leaving) = (self.host(bind)?, Departure::default());
         let trust = self.read_trust(&host, &keyring, &config)?;
         let (bound, fresh_id) = (host.bind(bind)?, self.draw_id(&host)?);
-        let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
-        let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
         let address = advertised(&host, advertise, bound.addr, &seeds);
+        allowed.check_own(address.get())?;
+        let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
+        let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
         let (driver_requests, orders_in) = mpsc::channel(REQUESTS_WAITING_MAX);
         let ((registry, wakeup), (id_out, id)) = (Registry::new(), watch::channel(identity.id));
@@ -240,6 +253,7 @@ impl Builder {
         let mut driver = Driver::new(Parts {
             config,
             keyring,
+            allowed,
             trust,
             last_key: recovered.last_key,
             identity,

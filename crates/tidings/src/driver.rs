@@ -5,6 +5,7 @@ pub(crate) mod addresses;
 pub(crate) mod clock;
 mod connections;
 pub(crate) mod keys;
+mod networks;
 mod renewal;
 pub(crate) mod signing;
 mod streams;
@@ -44,6 +45,7 @@ use crate::host::{Bound, Datagrams, Host, Listener};
 use crate::members::hide_reserved_tags;
 use crate::mirror::{Mirror, MirrorWriter};
 use crate::net::Losses;
+use crate::net::allowed::AllowList;
 use crate::net::lasting::Streams;
 use crate::net::stream::{self, Incoming, Received, Unanswered};
 use crate::net::udp::DATAGRAM_BYTES_MAX;
@@ -76,6 +78,11 @@ pub(crate) enum DriverRequest {
     Signing(SigningRequest),
     #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
     Remember(Remember),
+    /// Replaces the allow list of networks.
+    Allow {
+        list: AllowList,
+        reply: oneshot::Sender<()>,
+    },
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
     /// Asks the program on another node. Without an answer, `reply` is dropped.
@@ -103,6 +110,7 @@ pub(crate) struct Parts {
     pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) seed: [u8; 32],
     pub(crate) keyring: Keyring,
+    pub(crate) allowed: AllowList,
     /// `None` if signatures are off.
     pub(crate) trust: Option<(Trust, ExchangeKey)>,
     /// The key that encrypted before a restart.
@@ -162,7 +170,8 @@ pub(crate) struct Driver {
     next_number: u64,
     seeds: Seeds,
     address: OwnAddress,
-    /// Requests that were not sent, because they would give a loopback address to another host.
+    /// Requests that were not sent, because they would give a loopback address to another host, or
+    /// because the allow list lacks their address.
     withheld: Vec<(RequestId, SocketAddr)>,
     /// The last user event of each sender that watchers got before the node took a new identity.
     delivered_before: BTreeMap<NodeId, u64>,
@@ -210,8 +219,9 @@ impl Driver {
         )?;
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
-        let security =
+        let mut security =
             Security::new(parts.keyring, &cluster, me.id, me.incarnation, parts.last_key);
+        security.streams.allowed = parts.allowed;
         let lasting = Streams::new(host.clone(), &me.name, &cluster, security.streams.clone());
         let driver = Driver {
             #[cfg(feature = "consensus")]
@@ -366,6 +376,7 @@ impl Driver {
         for _ in 0..DATAGRAMS_PER_TURN {
             match self.datagrams.poll_receive(cx, &mut buffer) {
                 Poll::Pending => break,
+                Poll::Ready(Ok((_, from))) if !self.admits_address(from) => {}
                 Poll::Ready(Ok((len, from))) => match self.security.check(&mut buffer[..len]) {
                     Ok(bytes) => self.feed(Input::Datagram { from, sender: None, bytes }),
                     Err(why) => self.on_dropped(why, from),
@@ -465,6 +476,10 @@ impl Driver {
                 }
                 Some(DriverRequest::Keys(request)) => self.answer_keys(request),
                 Some(DriverRequest::Signing(request)) => self.answer_signing(request),
+                Some(DriverRequest::Allow { list, reply }) => {
+                    self.allow(list);
+                    let _ = reply.send(()); // nobody waits
+                }
                 Some(DriverRequest::Remember(remember)) => match &mut self.disk {
                     Some(disk) => disk.remember(remember),
                     None => remember.store(|_| Ok(())),
@@ -553,7 +568,7 @@ impl Driver {
     }
 
     fn send(&mut self, to: SocketAddr, bytes: &[u8], range: Range<usize>) {
-        if self.left.is_some() {
+        if self.left.is_some() || !self.admits_address(to) {
             return;
         }
         let packet = self.security.protect(bytes, range);
@@ -575,7 +590,7 @@ impl Driver {
         if self.left.is_some() {
             return;
         }
-        if self.address.would_mislead(to) {
+        if !self.admits_address(to) || self.address.would_mislead(to) {
             return self.withheld.push((id, to));
         }
         let (message, host) = (bytes[range].to_vec(), self.host.clone());

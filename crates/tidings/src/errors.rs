@@ -124,6 +124,27 @@ impl StartError {
     }
 }
 
+/// Why a node does not take an allow list of networks.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AllowListError {
+    /// An entry is neither a network nor an address.
+    #[error("allowed network {value:?}: expected {}", crate::net::allowed::EXPECTED)]
+    Entry {
+        /// The entry.
+        value: String,
+    },
+    /// The list lacks the address of this node.
+    #[error("the allowed networks lack {}, the address of this node: add its network", addr.ip())]
+    OwnAddress {
+        /// The address that the node advertises.
+        addr: SocketAddr,
+    },
+    /// The node has stopped.
+    #[error("{0}")]
+    Stopped(#[from] Stopped),
+}
+
 /// What is wrong with a data directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -39,6 +39,8 @@ pub(super) struct KeyWatch {
     broken: UnknownSenders,
     /// Peers whose connections were closed without a proof.
     unproven: UnknownSenders,
+    /// Addresses outside the allowed networks.
+    outside: UnknownSenders,
 }
 
 impl KeyWatch {
@@ -166,7 +168,10 @@ impl Driver {
                 let due = watch.unproven.count(ip, FAULTS_MIN, now);
                 due.map(|connections| Alarm::UnprovenConnection { from, connections })
             }
-            Dropped::Replayed => None,
+            Dropped::Network => {
+                watch.outside.count(ip, 1, now).map(|_| Alarm::NetworkRefused { from })
+            }
+            Dropped::Replayed | Dropped::Unsigned => None,
         };
         if let Some(alarm) = alarm {
             let now = self.clock.now();

@@ -32,7 +32,9 @@ impl Driver {
     pub(super) fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {
         let mut busy = !self.withheld.is_empty();
         for (id, to) in std::mem::take(&mut self.withheld) {
-            self.find_address_for(to);
+            if self.security.streams.allowed.allows(to) {
+                self.find_address_for(to);
+            }
             self.feed(Input::Response { id, result: Err(RequestError::Broken) });
         }
         for _ in 0..STREAMS_PER_TURN {
@@ -125,6 +127,7 @@ impl Driver {
         }
         match self.listener.poll_accept(cx) {
             Poll::Pending => return busy,
+            Poll::Ready(Ok((_, from))) if !self.admits_address(from) => {}
             Poll::Ready(Ok((stream, from))) => {
                 let (incoming_tx, losses) = (self.incoming_tx.clone(), self.losses.clone());
                 let (lasting, keys) = (self.lasting.0.clone(), self.security.streams.clone());

@@ -1,5 +1,6 @@
 //! The address of a node: one port for TCP and UDP.
 
+pub(crate) mod allowed;
 pub(crate) mod lasting;
 #[cfg(target_os = "linux")]
 mod refusals;
@@ -28,6 +29,8 @@ pub(crate) struct Losses {
     pub(crate) broken: AtomicU64,
     pub(crate) replayed: AtomicU64,
     pub(crate) unproven: AtomicU64,
+    pub(crate) unsigned: AtomicU64,
+    pub(crate) network: AtomicU64,
 }
 
 impl Losses {
@@ -38,6 +41,8 @@ impl Losses {
             Dropped::Broken => &self.broken,
             Dropped::Replayed => &self.replayed,
             Dropped::Unproven => &self.unproven,
+            Dropped::Unsigned => &self.unsigned,
+            Dropped::Network => &self.network,
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }
@@ -50,6 +55,8 @@ impl Losses {
             (&mut stats.drop_broken, &self.broken),
             (&mut stats.drop_replayed, &self.replayed),
             (&mut stats.connections_unproven, &self.unproven),
+            (&mut stats.drop_unsigned, &self.unsigned),
+            (&mut stats.drop_network, &self.network),
         ] {
             *stat += counter.load(Ordering::Relaxed);
         }

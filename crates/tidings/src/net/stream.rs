@@ -74,6 +74,9 @@ pub(super) async fn ask(
     message: &[u8],
     keys: &StreamKeys,
 ) -> Result<(Connection, Received, Option<Agreed>), Unanswered> {
+    if !keys.allowed.allows(to) {
+        return Err(RequestError::Broken.into());
+    }
     let mut stream = connect_to(host, to).await?;
     if !keys.ring.keys.is_empty() {
         let challenge = ask_for_challenge(&mut stream).await.map_err(broken)?;
@@ -242,7 +245,12 @@ pub(crate) async fn serve(
         if let Some((verdict, admission)) = lasting.admit(&message.bytes) {
             stream.write_all(&opening.wrap(&verdict, &keys)).await?;
             let Some(admission) = admission else { return Ok(stream.shutdown().await?) };
-            return Ok(lasting.serve(stream, opening.agreed(), &message.bytes, admission)?);
+            return Ok(lasting.serve(
+                (stream, from),
+                opening.agreed(),
+                &message.bytes,
+                admission,
+            )?);
         }
         let (answer, answered) = oneshot::channel();
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);

@@ -39,6 +39,7 @@ use tokio::time::Instant;
 use self::handshake::StreamHead;
 use self::keyring::{Key, KeyId, Keyring, PLAIN};
 use self::packet::{Dropped, ENCRYPTED, FreshNumber, Heard};
+use crate::net::allowed::AllowList;
 
 /// The tag in which a member says which keys it holds.
 pub(crate) const KEYS_TAG: &str = ".keys";
@@ -67,6 +68,7 @@ pub(crate) struct StreamKeys {
     /// Whether plaintext requests are sent and answered.
     pub(crate) plain: bool,
     pub(crate) me: NodeId,
+    pub(crate) allowed: AllowList,
     numbers: Arc<AtomicU64>,
 }
 
@@ -82,7 +84,9 @@ impl StreamKeys {
     }
 
     pub(crate) fn is_same(&self, other: &StreamKeys) -> bool {
-        Arc::ptr_eq(&self.ring, &other.ring) && (self.plain, self.me) == (other.plain, other.me)
+        Arc::ptr_eq(&self.ring, &other.ring)
+            && (self.plain, self.me) == (other.plain, other.me)
+            && self.allowed.is_same(&other.allowed)
     }
 }
 
@@ -138,7 +142,13 @@ impl Security {
         let numbers = Arc::new(AtomicU64::new(incarnation << PACKET_BITS));
         let plain = ring.plain && using.is_none();
         Security {
-            streams: StreamKeys { plain, ring: Arc::new(ring), me, numbers },
+            streams: StreamKeys {
+                plain,
+                ring: Arc::new(ring),
+                me,
+                allowed: AllowList::default(),
+                numbers,
+            },
             cluster: HashKey::for_cluster(cluster),
             using,
             heard: Heard::default(),

@@ -37,6 +37,10 @@ pub(crate) enum Dropped {
     Replayed,
     /// A connection whose peer did not show that it has a key.
     Unproven,
+    /// Its sender has proven no certificate. That is normal just after a start of either end.
+    Unsigned,
+    /// Its address is outside the allowed networks.
+    Network,
 }
 
 /// The part in front of the encrypted one.

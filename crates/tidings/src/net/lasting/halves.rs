@@ -11,10 +11,12 @@ use tokio::io::ReadBuf;
 use tokio::time::timeout;
 
 use super::framing::{Codec, Decoder, Encoder};
+use super::peer::StreamPeer;
 use super::socket::Socket;
 
 pub(crate) struct Sender {
     socket: Arc<Socket>,
+    peer: StreamPeer,
     encoder: Encoder,
     /// A call has begun to write and has not finished, so a message may be cut off.
     writing: bool,
@@ -22,14 +24,24 @@ pub(crate) struct Sender {
 
 pub(crate) struct Receiver {
     socket: Arc<Socket>,
+    peer: StreamPeer,
     decoder: Decoder,
 }
 
-pub(super) fn split(socket: Arc<Socket>, Codec { encoder, decoder }: Codec) -> (Sender, Receiver) {
-    (Sender { socket: socket.clone(), encoder, writing: false }, Receiver { socket, decoder })
+pub(super) fn split(
+    socket: Arc<Socket>,
+    peer: StreamPeer,
+    Codec { encoder, decoder }: Codec,
+) -> (Sender, Receiver) {
+    let sender = Sender { socket: socket.clone(), peer: peer.clone(), encoder, writing: false };
+    (sender, Receiver { socket, peer, decoder })
 }
 
 impl Sender {
+    pub(crate) fn peer(&self) -> StreamPeer {
+        self.peer.clone()
+    }
+
     /// Sends all messages with one write, if the system takes that much. After a cancelled call,
     /// the next one fails.
     pub(crate) async fn send(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {
@@ -55,6 +67,10 @@ impl Sender {
 }
 
 impl Receiver {
+    pub(crate) fn peer(&self) -> StreamPeer {
+        self.peer.clone()
+    }
+
     /// Lets the runtime of the caller wait for the stream. Call it before either half is used.
     #[cfg(feature = "store")]
     pub(crate) fn move_here(&self) -> io::Result<()> {

@@ -6,6 +6,7 @@
 //! | `framing` | the layout of messages, and their encryption |
 //! | `socket` | a connection that the node can close while others use it |
 //! | `halves` | the sender and the receiver of a stream |
+//! | `peer` | who is at the other end |
 //!
 //! A stream belongs to a *protocol*, and to one of its *lanes*. Each lane has its own budget of
 //! accepted streams, so one kind of traffic cannot lock out another.
@@ -13,6 +14,7 @@
 pub(crate) mod framing;
 mod halves;
 pub(crate) mod opening;
+mod peer;
 mod socket;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
@@ -35,6 +37,7 @@ use tokio::time::timeout;
 use self::framing::{Codec, Role};
 pub(crate) use self::halves::{Receiver, Sender};
 use self::opening::{Opening, Verdict};
+pub(crate) use self::peer::StreamPeer;
 use self::socket::Socket;
 use super::stream;
 use crate::host::{Connection, Host};
@@ -55,9 +58,16 @@ struct State {
     keys: StreamKeys,
     phase: Phase,
     protocols: BTreeMap<u8, Served>,
-    /// Each stream with its key; `None` for plaintext.
-    open: Vec<(Weak<Socket>, Option<KeyId>)>,
+    open: Vec<OpenStream>,
     serving: JoinSet<()>,
+}
+
+/// What decides whether a stream may stay open.
+struct OpenStream {
+    socket: Weak<Socket>,
+    addr: SocketAddr,
+    /// `None` for plaintext.
+    key: Option<KeyId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -133,7 +143,7 @@ impl Streams {
             asked.map_err(io::Error::from)?.map_err(|unanswered| io_error(unanswered.why))?;
         Verdict::read(&response.bytes, &self.cluster)?;
         let codec = Codec::new(agreed.as_ref(), &request, Role::Client, protocol.message_bytes_max);
-        self.adopt(connection, agreed, codec, None)
+        self.adopt((connection, to), agreed, codec, None)
     }
 
     /// Decides about a request, and returns the response. `None` if it does not open a stream of
@@ -154,7 +164,7 @@ impl Streams {
     /// Gives a connection to its protocol, after the response to `request` was sent.
     pub(crate) fn serve(
         &self,
-        connection: Connection,
+        connection: (Connection, SocketAddr),
         agreed: Option<Agreed>,
         request: &[u8],
         Admission { protocol, place, handler }: Admission,
@@ -177,7 +187,7 @@ impl Streams {
             return;
         }
         state.keys = keys.clone();
-        let barred: Vec<_> = state.open.extract_if(.., |(_, key)| !keys.allows(*key)).collect();
+        let barred: Vec<_> = state.open.extract_if(.., |open| !open.is_allowed(keys)).collect();
         drop(state);
         close_all(barred);
     }
@@ -196,26 +206,33 @@ impl Streams {
 
     fn adopt(
         &self,
-        connection: Connection,
+        (connection, addr): (Connection, SocketAddr),
         agreed: Option<Agreed>,
         codec: Codec,
         place: Option<OwnedSemaphorePermit>,
     ) -> io::Result<(Sender, Receiver)> {
         connection.make_lasting()?;
         let (socket, key) = (Socket::new(connection, place), agreed.map(|agreed| agreed.key.id));
+        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key };
         let mut state = locked(&self.state);
         // The key may have been removed during the handshake.
-        if state.phase == Phase::Closed || !state.keys.allows(key) {
+        if state.phase == Phase::Closed || !open.is_allowed(&state.keys) {
             return Err(socket::closed());
         }
         // Looking only when the list would grow keeps the cost for each stream constant.
         if state.open.len() == state.open.capacity() {
-            state.open.retain(|(socket, _)| socket.strong_count() > 0);
+            state.open.retain(|open| open.socket.strong_count() > 0);
             let kept = state.open.len();
             state.open.reserve(kept);
         }
-        state.open.push((Arc::downgrade(&socket), key));
-        Ok(halves::split(socket, codec))
+        state.open.push(open);
+        Ok(halves::split(socket, StreamPeer::default(), codec))
+    }
+}
+
+impl OpenStream {
+    fn is_allowed(&self, keys: &StreamKeys) -> bool {
+        keys.allows(self.key) && keys.allowed.allows(self.addr)
     }
 }
 
@@ -227,8 +244,8 @@ impl Served {
     }
 }
 
-fn close_all(streams: Vec<(Weak<Socket>, Option<KeyId>)>) {
-    streams.iter().filter_map(|(socket, _)| socket.upgrade()).for_each(|socket| socket.close());
+fn close_all(streams: Vec<OpenStream>) {
+    streams.iter().filter_map(|open| open.socket.upgrade()).for_each(|socket| socket.close());
 }
 
 fn io_error(why: RequestError) -> io::Error {
