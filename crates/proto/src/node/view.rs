@@ -367,7 +367,16 @@ impl<'a> View<'a> {
 
     /// The keyspaces that this node knows, sorted by name, with their declared policies.
     pub fn policies(&self) -> Vec<(String, Option<Policy>)> {
-        self.node.replica.policies()
+        let mut all = self.node.replica.policies();
+        let Some(trust) = self.trust() else { return all };
+        // Any member can declare a policy, so none applies to signed state.
+        all.retain(|(name, _)| !self.is_signed(name));
+        let shown = self.keyspaces().into_iter().map(|name| name.to_string());
+        let signed = shown.chain(trust.protected.iter().cloned());
+        all.extend(signed.filter(|it| self.is_signed(it) && !is_reserved(it)).map(|it| (it, None)));
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        all.dedup_by(|a, b| a.0 == b.0);
+        all
     }
 
     /// The declared policy of a keyspace. `None` means that the default applies.
