@@ -72,6 +72,7 @@ pub struct Builder {
     allowed: Vec<String>,
     /// `None` if signatures are off.
     signing: Option<Signing>,
+    refuses_signed_dir: bool,
     #[cfg(feature = "consensus")]
     pub(crate) consensus: crate::consensus::Options,
     #[cfg(feature = "store")]
@@ -99,6 +100,7 @@ impl Builder {
             plaintext: false,
             allowed: Vec::new(),
             signing: None,
+            refuses_signed_dir: false,
             #[cfg(feature = "consensus")]
             consensus: Default::default(),
             #[cfg(feature = "store")]
@@ -396,7 +398,8 @@ impl Builder {
     ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
         let cluster = self.cluster_name();
         let (disk, recovered) = open_disk(host, self.data_dir.clone(), cluster, fresh_id).await?;
-        match (self.check_last_key(keyring, recovered.last_key), disk) {
+        let checked = self.check_last_key(keyring, recovered.last_key);
+        match (checked.and_then(|()| self.check_unsigned(&recovered)), disk) {
             (Ok(()), disk) => Ok((disk, recovered)),
             (Err(refused), disk) => {
                 if let Some(disk) = disk {

@@ -134,11 +134,17 @@ pub fn member_removed(id: NodeId) -> DiskChange {
     (at, None)
 }
 
-/// The garbage collection epochs that this node knows.
+/// A part of signed state.
 pub fn signed_change(at: &[u8], value: Option<&[u8]>) -> DiskChange {
     ([&[SIGNED], at].concat(), value.map(|value| checked(value.to_vec())))
 }
 
+/// Whether the pairs of a data directory hold any signed state.
+pub fn has_signed(pairs: &[(Vec<u8>, Vec<u8>)]) -> bool {
+    pairs.iter().any(|(at, _)| at.first() == Some(&SIGNED))
+}
+
+/// The garbage collection epochs that this node knows.
 pub fn epochs_change(epochs: &Epochs) -> DiskChange {
     let mut value = Vec::new();
     epochs.store(&mut value);

@@ -161,10 +161,7 @@ impl NodeCertificate {
     }
 
     pub fn may_offer(&self, service: &str) -> bool {
-        self.grant.services.iter().any(|allowed| match allowed.strip_suffix('*') {
-            Some(prefix) => service.starts_with(prefix),
-            None => allowed == service,
-        })
+        lists_service(&self.grant.services, service)
     }
 
     /// Whether the authority has signed it. The answer is kept, so the key must be the one that
@@ -182,6 +179,14 @@ impl PartialEq for NodeCertificate {
     fn eq(&self, other: &NodeCertificate) -> bool {
         self.bytes == other.bytes
     }
+}
+
+/// Whether the services of a [`Grant`] include this one.
+pub fn lists_service(services: &[String], service: &str) -> bool {
+    services.iter().any(|allowed| match allowed.strip_suffix('*') {
+        Some(prefix) => service.starts_with(prefix),
+        None => allowed == service,
+    })
 }
 
 /// Splits off the signature with which signed bytes end.

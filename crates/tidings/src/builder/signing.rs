@@ -2,6 +2,7 @@
 //! to its name.
 
 use tidings_proto::io::CommandError;
+use tidings_proto::state::disk::has_signed;
 use tidings_proto::trust::{Trust, bound_id, is_bound};
 use tidings_proto::{Config, NodeId};
 
@@ -20,6 +21,24 @@ impl Builder {
     pub fn signatures(mut self, signing: Signing) -> Builder {
         self.signing = Some(signing).filter(|signing| signing.mode != Signatures::Off);
         self
+    }
+
+    /// Refuses to start without signatures in a data directory that was used with them. This exists
+    /// for the agent, in whose settings a line can be lost.
+    #[doc(hidden)]
+    pub fn refuse_forgotten_signatures(mut self) -> Builder {
+        self.refuses_signed_dir = true;
+        self
+    }
+
+    pub(super) fn check_unsigned(&self, stored: &Recovered) -> Result<(), StartError> {
+        let is_checked = self.refuses_signed_dir && self.signing.is_none();
+        match self.data_dir.as_ref().filter(|_| is_checked) {
+            Some(dir) if is_bound(stored.id, &self.name) || has_signed(&stored.pairs) => {
+                Err(SigningError::Forgotten { path: dir.clone() }.into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks all that needs no data directory, so that a refused start leaves the directory as it is.

@@ -31,7 +31,7 @@ pub use self::changes::{ChangedKeys, KeyChanges};
 pub use self::lease::Lease;
 #[cfg(feature = "disk")]
 #[doc(hidden)]
-pub use self::stored::read_directory;
+pub use self::stored::{read_directory, read_unsigned};
 #[cfg(feature = "serde")]
 pub use self::typed::TypedKeyspace;
 use crate::errors::Error;

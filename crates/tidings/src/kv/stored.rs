@@ -18,6 +18,11 @@ use crate::errors::{DataDirFault, StartError};
 ///
 /// This exists for the agent. It shows the internals of the core, so any release may change it.
 pub fn read_directory(dir: &Path, cluster: Option<&str>) -> Result<Node, StartError> {
+    read_unsigned(dir, cluster).map(|(node, _)| node)
+}
+
+/// The same, and whether the directory also holds signed state, which that core does not show.
+pub fn read_unsigned(dir: &Path, cluster: Option<&str>) -> Result<(Node, bool), StartError> {
     let refused = |reason| StartError::DataDir { path: dir.to_owned(), reason };
     let (stored, mut config) = (files::read_only(dir)?, Config::lan());
     if let Some(name) = cluster.or(stored.cluster.as_deref()) {
@@ -43,7 +48,9 @@ pub fn read_directory(dir: &Path, cluster: Option<&str>) -> Result<Node, StartEr
         replaces: None,
         fresh: true,
     };
+    let has_signed = disk::has_signed(&stored.pairs);
     let recovered = Snapshot { pairs: stored.pairs, members: None };
     Node::new(config, identity, [0; 32], recovered, FactStore::default(), now)
+        .map(|node| (node, has_signed))
         .map_err(StartError::Refused)
 }

@@ -26,6 +26,7 @@
 
 mod authority;
 mod files;
+mod for_agent;
 mod offers;
 mod status;
 
@@ -78,6 +79,16 @@ pub enum SigningError {
         "signatures need encryption: expected a keyring without the line `plain` (--keyring FILE)"
     )]
     NoKeyring,
+    /// The data directory was used with signatures, and nothing says that they are to be off now.
+    #[doc(hidden)]
+    #[error(
+        "data directory {}: it was used with signatures: expected --signatures warn or require, or \
+         --signatures off to give them up", path.display()
+    )]
+    Forgotten {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// Signatures were to be turned on or off while the node runs.
     #[error("only a restart turns signatures on or off")]
     NeedsRestart,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use tidings_proto::View;
 use tidings_proto::io::Status;
-use tidings_proto::trust::certificate::{NodeCertificate, Role};
+use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
 use tidings_proto::trust::{Flaw, Signatures};
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
@@ -115,6 +115,11 @@ impl SignatureStatus {
 }
 
 impl CertificateStatus {
+    /// Whether it lists the service with this name.
+    pub fn may_offer(&self, service: &str) -> bool {
+        lists_service(&self.services, service)
+    }
+
     pub(super) fn of(certificate: &NodeCertificate) -> CertificateStatus {
         let (grant, time) =
             (&certificate.grant, |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms));
