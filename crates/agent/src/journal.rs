@@ -46,8 +46,8 @@ pub(crate) struct Journal {
     events: Mutex<VecDeque<Arc<Listed>>>,
     arrivals: watch::Sender<u64>,
     alarms: Mutex<VecDeque<AlarmRecord>>,
-    /// The time and the source of the latest alarm about each kind of misbehaviour.
-    latest: Mutex<BTreeMap<&'static str, (u64, String)>>,
+    /// For each kind of misbehaviour, the number of alarms, and the time and the source of the latest.
+    latest: Mutex<BTreeMap<&'static str, (u64, (u64, String))>>,
     members: Mutex<MemberChanges>,
 }
 
@@ -80,7 +80,12 @@ impl Journal {
 
     /// The time and the source of the latest alarm of this kind.
     pub(crate) fn latest(&self, alarm: &str) -> Option<(u64, String)> {
-        self.latest.lock().ok()?.get(alarm).cloned()
+        self.latest.lock().ok()?.get(alarm).map(|(_, latest)| latest.clone())
+    }
+
+    /// How many alarms about this kind of misbehaviour there have been.
+    pub(crate) fn count(&self, alarm: &str) -> u64 {
+        self.latest.lock().ok().and_then(|all| Some(all.get(alarm)?.0)).unwrap_or(0)
     }
 
     /// The latest user events, the newest last.
@@ -115,7 +120,8 @@ impl Journal {
     fn note_alarm(&self, at_ms: u64, alarm: &Alarm) {
         let source = alarm.source();
         if let (Some(source), Ok(mut latest)) = (&source, self.latest.lock()) {
-            latest.insert(alarm.name(), (at_ms, source.clone()));
+            let (count, last) = latest.entry(alarm.name()).or_default();
+            (*count, *last) = (*count + 1, (at_ms, source.clone()));
         }
         let record = AlarmRecord { at_ms, alarm: alarm.name(), text: alarm.to_string(), source };
         if let Ok(mut alarms) = self.alarms.lock() {

@@ -25,6 +25,7 @@ pub(crate) mod ring;
 pub(crate) mod search;
 pub(crate) mod security;
 pub(crate) mod services;
+pub(crate) mod signatures;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 #[cfg(feature = "store")]

@@ -115,6 +115,30 @@ fn store_remedy(alarm: &str) -> &'static str {
         "store_foreign_ring" => {
             "if the files belong to another cluster, stop the agent and move `store/` away"
         }
+        _ => of_signatures(alarm),
+    }
+}
+
+fn of_signatures(alarm: &str) -> &'static str {
+    match alarm {
+        "uncertified" => {
+            "issue a certificate for that node and reload it, or stop it if it is no member"
+        }
+        "certificate_refused" => {
+            "issue a certificate from an authority that the cluster trusts, and compare the \
+             files of authorities and the clocks"
+        }
+        "certificate_expires" => {
+            "run `tidings authority issue` again, copy the file to this host, and reload"
+        }
+        "revoked" => "change the key of the keyring, and copy the file of authorities to all hosts",
+        "rejected" => {
+            "examine the host that sent it, and revoke its certificate if it is compromised"
+        }
+        "network_refused" => {
+            "add its network to `gossip_allow` if it is a member; otherwise stop what runs \
+             there"
+        }
         _ => "",
     }
 }

@@ -7,6 +7,7 @@ pub(crate) struct Outcome {
     /// Keys and flags that have the value of their record now.
     pub(crate) restored: u64,
     pub(crate) expired: u64,
-    /// The name of each record that was not restored, with the reason.
+    /// The name of each record that was not restored, with the reason. A reason that concerns a
+    /// whole keyspace is repeated without a name.
     pub(crate) refused: Vec<String>,
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::overview::Zone;
+use super::signatures::Signatures;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +22,9 @@ pub(crate) struct Status {
     pub(crate) data_dir: Option<String>,
     /// The id of the key in use, or `plain`.
     pub(crate) encryption: Option<String>,
+    /// Missing if signatures are off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) signatures: Option<Signatures>,
     pub(crate) version: String,
     /// An agent of the first release reports none.
     pub(crate) protocol: Option<Protocol>,

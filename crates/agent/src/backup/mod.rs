@@ -12,3 +12,4 @@ pub(crate) mod store;
 pub(crate) mod strong;
 #[cfg(test)]
 mod tests;
+pub(crate) mod version;

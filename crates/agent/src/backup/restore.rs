@@ -53,6 +53,7 @@ pub(crate) async fn restore(
                 Ok(()) => outcome.restored += u64::from(!policies),
                 Err(Unwritten::Expired) => outcome.expired += 1,
                 Err(Unwritten::Refused(why)) => outcome.refused.push(format!("{record}: {why}")),
+                Err(Unwritten::Forbidden(why)) => outcome.refused.push(why),
                 Err(Unwritten::Failed(error)) => return Err(error),
             }
         }
@@ -73,6 +74,8 @@ pub(super) enum Unwritten {
     Expired,
     /// The reason concerns only this record.
     Refused(String),
+    /// The reason concerns all records of the keyspace, so it names none.
+    Forbidden(String),
     Failed(Halt),
 }
 
@@ -90,6 +93,9 @@ impl From<Error> for Unwritten {
                 | E::TimestampAhead { .. }
                 | E::Flag { .. },
             ) => Unwritten::Refused(error.to_string()),
+            Error::Refused(E::Protected { .. } | E::Role { .. }) => {
+                Unwritten::Forbidden(error.to_string())
+            }
             _ => Unwritten::Failed(Halt::Node(error)),
         }
     }
@@ -108,8 +114,14 @@ async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten
     }
     let (keyspace, key) = record.place();
     let (space, name, key) = (node.keyspace(keyspace), keyspace.to_owned(), key.to_vec());
-    let (policy, entry) =
-        node.query(move |view, _| (view.declared(&name), view.entry(&name, &key))).await?;
+    let (policy, entry, is_signed) = node
+        .query(move |view, _| {
+            (view.declared(&name), view.entry(&name, &key), view.is_signed(&name))
+        })
+        .await?;
+    if is_signed {
+        return write_signed(&space, record, entry.and_then(|entry| entry.value).as_deref()).await;
+    }
     if let Some(policy) = policy.filter(|policy| mode == Mode::Restore && !record.fits(*policy)) {
         return Err(Unwritten::Refused(format!(
             "it does not fit the policy ({policy}): restore the whole keyspace, or change the policy"
@@ -134,6 +146,23 @@ async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten
             Some(current) if FlagRecord::new(&record.name, &current) == *record => Ok(()),
             _ => write_flag(node, record).await,
         },
+    }
+}
+
+/// Signed state has only plain values. One that is right already needs no role and no new version.
+async fn write_signed(
+    space: &Keyspace,
+    record: &Record,
+    current: Option<&[u8]>,
+) -> Result<(), Unwritten> {
+    match record {
+        Record::Keyspace(_) => Ok(()), // no policy applies there
+        Record::Plain(it) if current == Some(&it.value[..]) => Ok(()),
+        Record::Plain(it) => {
+            patiently(|| space.write(vec![(it.key.to_vec(), Some(it.value.to_vec()))])).await?;
+            Ok(())
+        }
+        _ => Err(Unwritten::Refused("a signed keyspace holds only plain values".to_owned())),
     }
 }
 

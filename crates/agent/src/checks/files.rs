@@ -176,6 +176,10 @@ impl Found {
 }
 
 impl Defined {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &tidings::Service> {
+        self.services.values().map(|definition| &definition.service)
+    }
+
     /// The numbers of services and of checks.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.services.len(), self.check_files.len())

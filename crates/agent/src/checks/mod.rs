@@ -13,6 +13,7 @@ mod mesh;
 mod probe;
 
 // What is registered.
+mod certified;
 mod loading;
 mod namesakes;
 mod registrar;
@@ -29,6 +30,7 @@ mod results;
 mod runner;
 mod script;
 
+pub(crate) use certified::unlisted;
 pub(crate) use definition::{CheckDefinition, Definition, Probe, Source};
 pub(crate) use document::Fields;
 pub(crate) use files::{

@@ -51,6 +51,7 @@ impl Registrar {
         let registrar =
             Arc::new(Registrar { node, state: Mutex::default(), saver, runners, clock });
         registrar.restore(saved, files);
+        registrar.hidden().iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(registrar)
     }
 
@@ -63,6 +64,7 @@ impl Registrar {
         warnings: Vec<String>,
     ) -> Result<(), Error> {
         let (mut state, id) = (self.state(), service.id.clone());
+        self.node.services().may_offer(&service)?;
         let kept =
             if only { Vec::from_iter(state.maintenance_check(&id)) } else { state.results(&id) };
         let new = checks.iter().map(|check| check.record(Health::Critical));
@@ -183,6 +185,9 @@ impl Registrar {
     pub(super) fn publish(&self, state: &State, owner: &str) {
         let (services, checks) = (self.node.services(), state.results(owner));
         match state.services().get(owner) {
+            Some(known) if services.may_offer(&known.service).is_err() => {
+                services.withdraw(owner);
+            }
             Some(known) => drop(services.replace(Service { checks, ..known.service.clone() })),
             None if owner == NODE => drop(services.set_node_checks(checks)),
             None => drop(services.withdraw(owner)),

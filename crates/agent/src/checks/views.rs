@@ -54,12 +54,12 @@ impl Registrar {
 
     /// What is ignored or unusable in the current definitions.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let namesakes = namesakes::warnings(&self.node);
+        let namesakes = namesakes::warnings(&self.node).into_iter().chain(self.hidden());
         let state = self.state();
         let over_http = state.warnings.iter().flat_map(|(subject, warnings)| {
             warnings.iter().map(|warning| subject.warning(warning))
         });
-        listed(namesakes.into_iter().chain(state.file_warnings.iter().cloned()).chain(over_http))
+        listed(namesakes.chain(state.file_warnings.iter().cloned()).chain(over_http))
     }
 
     /// Those of the warnings that concern service files.

@@ -66,6 +66,13 @@ pub(crate) enum Command {
     Keygen(keygen::Flags),
     /// List the encryption keys: which one is in use, and which members lack each key.
     Keys(Json),
+    /// Issue and revoke the certificates with which members sign. This needs no agent.
+    #[command(subcommand)]
+    Authority(super::authority::Command),
+    /// List the certificates of the members, the authorities, and the protected keyspaces.
+    Certificates(Json),
+    /// Replace all keys of a protected keyspace by a new, signed version.
+    Publish(super::publish::Flags),
     /// Declare and list keyspaces: the type of their values and their consistency.
     #[command(subcommand)]
     Keyspace(keyspace::Keyspace),

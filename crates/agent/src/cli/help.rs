@@ -9,7 +9,17 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
         "Run",
         "tidings agent --join 10.0.0.1",
-        &["agent", "demo", "reload", "leave", "config", "validate", "keygen", "completions"],
+        &[
+            "agent",
+            "demo",
+            "reload",
+            "leave",
+            "config",
+            "validate",
+            "keygen",
+            "authority",
+            "completions",
+        ],
     ),
     (
         "Cluster",
@@ -26,6 +36,7 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "force-leave",
             "tags",
             "keys",
+            "certificates",
             "consensus",
             "ring",
             "kubernetes-reporter",
@@ -35,14 +46,25 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
     (
         "Data",
         "tidings kv put greeting hello",
-        &["kv", "store", "lock", "keyspace", "flag", "snapshot", "event", "aggregate", "trace"],
+        &[
+            "kv",
+            "store",
+            "lock",
+            "keyspace",
+            "publish",
+            "flag",
+            "snapshot",
+            "event",
+            "aggregate",
+            "trace",
+        ],
     ),
     ("Study", "tidings plan --nodes 1000", &["plan", "advise", "sim"]),
 ];
 
 /// The commands that ask no agent.
-const WITHOUT_AGENT: [&str; 8] =
-    ["agent", "demo", "config", "validate", "keygen", "completions", "advise", "sim"];
+const WITHOUT_AGENT: [&str; 9] =
+    ["agent", "demo", "config", "validate", "keygen", "authority", "completions", "advise", "sim"];
 
 pub(crate) fn version() -> Result<(), Failure> {
     super::print_line(concat!("tidings ", env!("CARGO_PKG_VERSION")))

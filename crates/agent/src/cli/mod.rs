@@ -4,7 +4,9 @@ mod agent;
 mod aggregate;
 mod anomalies;
 pub(crate) mod args;
+mod authority;
 mod backup;
+mod certificates;
 mod client;
 mod config;
 #[cfg(feature = "consensus")]
@@ -30,6 +32,7 @@ mod members;
 mod monitor;
 mod private_file;
 mod progress;
+mod publish;
 mod query;
 mod receipt;
 mod reload;
@@ -80,6 +83,9 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Reload(flags) => reload::run(&agent?, &flags),
         Command::Keygen(flags) => keygen::run(&flags),
         Command::Keys(flags) => keys::run(&agent?, &flags),
+        Command::Authority(command) => authority::run(&command),
+        Command::Certificates(flags) => certificates::run(&agent?, &flags),
+        Command::Publish(flags) => publish::run(&agent?, &flags),
         Command::Keyspace(command) => keyspace::run(&agent?, command),
         Command::Kv(flags) => kv::run(&agent?, flags),
         Command::Lock(flags) => lock::run(&agent?, &flags),
@@ -116,7 +122,6 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
     }
 }
 
-#[cfg(not(all(feature = "store", feature = "lab")))]
 fn not_built(commands_are: &str) -> Failure {
     let advice = "run `make build`, then use target/release/tidings";
     Failure::Misuse(format!("{commands_are} not in this build: {advice}"))

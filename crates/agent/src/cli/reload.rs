@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Load the keyring even if this cuts off a live member.
+    /// Reload even if this cuts off a live member, or hides a service that the certificate lacks.
     #[arg(long)]
     force: bool,
     /// Print JSON.

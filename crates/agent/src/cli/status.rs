@@ -102,6 +102,7 @@ fn screen(status: &Status) -> String {
     if status.zones.iter().any(|zone| !zone.zone.is_empty()) {
         lines.extend(status.zones.iter().map(|it| ("zone", zone(it))));
     }
+    lines.extend(status.signatures.iter().flat_map(super::certificates::status_lines));
     lines.extend(status.consensus.as_ref().map(|it| ("consensus", consensus(it))));
     lines.extend(status.store.as_ref().map(|it| ("store", store(it))));
     lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));

@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::{counted, plain, print, print_json, print_line, to_json};
 use crate::config::consul::{self, Outcome, Verdict};
-use crate::config::{self, Loaded};
+use crate::config::{self, Loaded, Settings};
+use crate::daemon::signatures::check_services;
 use crate::failure::{Failure, print_error};
 use crate::http::Guard;
-use crate::{checks, text};
+use crate::{checks, os, text};
 
 const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
     write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";
@@ -86,12 +87,18 @@ impl Report {
         self.warnings.extend(loaded.doubts());
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [Guard::new(&loaded, &loaded.settings).err(), keyring_fault(&loaded)];
+        let signing_fault = signing_fault(&loaded.settings);
+        self.errors.extend(signing_fault.clone());
         self.errors.extend(refused.iter().flatten().map(ToString::to_string));
         let Some(path) = &loaded.settings.services else { return };
         let files = self.list(path);
         let (defined, errors) =
             checks::examine_files(files, std::slice::from_ref(path), loaded.settings.scripts);
         self.errors.extend(errors);
+        if signing_fault.is_none() {
+            let checked = check_services(&loaded.settings.signatures, defined.services());
+            self.errors.extend(checked.err().map(|unlisted| unlisted.to_string()));
+        }
         self.warnings.extend(defined.warnings.iter().map(ToString::to_string));
         self.notes.push(format!("{}: {}", path.display(), summary(defined.counts())));
     }
@@ -177,6 +184,10 @@ fn keyring_fault(loaded: &Loaded) -> Option<Failure> {
     let fault = tidings::keyring::count_keys(path).err()?;
     let expected = format!("a usable keyring ({fault})");
     Some(loaded.refuse("keyring", &config::existing_path(path), &expected))
+}
+
+fn signing_fault(Settings { signatures, name, gossip, .. }: &Settings) -> Option<String> {
+    Some(signatures.signing()?.check_for(name, gossip, os::unix_ms()).err()?.to_string())
 }
 
 /// Settings are TOML under any name, and have none of the fields that only service files have.

@@ -62,6 +62,21 @@ pub(crate) struct Agent {
     /// Encrypt with the keys of this file, the same for all nodes. `tidings keygen FILE` makes it.
     #[arg(long, value_name = "FILE")]
     pub(crate) keyring: Option<String>,
+    /// off, warn or require: whether members must prove with a certificate who they are [default: off].
+    #[arg(long, value_name = "MODE")]
+    pub(crate) signatures: Option<String>,
+    /// The key and the certificate of this node. `tidings authority issue NAME` makes the file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) certificate: Option<String>,
+    /// The trusted authorities and their revocations. `tidings authority init` makes the file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) authorities: Option<String>,
+    /// Show in this keyspace only what a publisher has signed; may be repeated.
+    #[arg(long, value_name = "KEYSPACE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) protect: Vec<String>,
+    /// Gossip only with this network, such as 10.0.0.0/8; may be repeated [default: all].
+    #[arg(long, value_name = "CIDR", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) gossip_allow: Vec<String>,
     /// File or directory that defines services and their checks.
     #[arg(long, value_name = "PATH")]
     pub(crate) services: Option<String>,

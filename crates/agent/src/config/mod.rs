@@ -6,6 +6,7 @@ pub(crate) mod dns;
 pub(crate) mod flags;
 pub(crate) mod handlers;
 pub(crate) mod program;
+pub(crate) mod signatures;
 mod sources;
 mod store;
 pub(crate) mod strong;
@@ -26,6 +27,7 @@ use tracing_subscriber::filter::LevelFilter;
 use self::dns::DnsAnswers;
 use self::flags::Agent;
 use self::handlers::Handler;
+use self::signatures::SignatureSettings;
 use self::sources::{from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
@@ -73,6 +75,9 @@ pub(crate) struct Settings {
     pub(crate) keyring: Option<PathBuf>,
     /// Whether other hosts may reach this node without a keyring.
     pub(crate) plaintext: bool,
+    pub(crate) signatures: SignatureSettings,
+    /// The networks with which this node gossips; all, if it is empty.
+    pub(crate) gossip_allow: Vec<IpNet>,
     pub(crate) gossip: Config,
     /// A file or directory that defines services.
     pub(crate) services: Option<PathBuf>,
@@ -150,6 +155,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     for (handler, origins) in handlers {
         loaded.add_handler(handler, origins);
     }
+    failures.extend(signatures::check(&loaded).err());
     failures.extend(restrict_to_loopback(&mut loaded).err());
     failures.extend(strong::check(&loaded).err());
     failures.extend(store::check(&loaded).err());
@@ -201,7 +207,7 @@ impl Loaded {
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        stray.map(doubt).chain(self.handler_doubts()).collect()
+        stray.map(doubt).chain(self.handler_doubts()).chain(signatures::warning(self)).collect()
     }
 
     fn origin(&self, key: &str) -> Origin {
@@ -213,7 +219,6 @@ impl Loaded {
     }
 
     /// Whether no source sets a value.
-    #[cfg(feature = "dns")]
     pub(crate) fn is_default(&self, key: &str) -> bool {
         self.origin(key) == Origin::Default
     }
@@ -263,6 +268,7 @@ impl Loaded {
         self.settings.redis = old.settings.redis;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
+        self.settings.signatures = old.settings.signatures; // a reload applies them first
         self.settings.gossip.cluster = old.settings.gossip.cluster;
     }
 }
@@ -292,6 +298,8 @@ impl Settings {
             log_level: LevelFilter::INFO,
             keyring: None,
             plaintext: false,
+            signatures: SignatureSettings::default(),
+            gossip_allow: Vec::new(),
             services: None,
             scripts: false,
             gossip: Config::lan(),
@@ -497,7 +505,8 @@ mod tests {
         for setting in settings() {
             let mut settings = loaded.settings.clone();
             let text = setting.show(&settings);
-            let empty = ["keyring", "data_dir", "http_tokens", "services"];
+            let empty =
+                ["keyring", "data_dir", "http_tokens", "services", "certificate", "authorities"];
             if empty.contains(&setting.key) {
                 continue;
             }

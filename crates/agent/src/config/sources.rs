@@ -28,6 +28,9 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("cluster", &flags.cluster),
         ("log_level", &flags.log_level),
         ("keyring", &flags.keyring),
+        ("signatures", &flags.signatures),
+        ("certificate", &flags.certificate),
+        ("authorities", &flags.authorities),
         ("services", &flags.services),
     ];
     let table = settings();
@@ -40,7 +43,12 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("store", flags.store),
     ];
     let switches = switches.map(|(key, on)| (key, on.then(|| true.to_string())));
-    let lists = [("join", &flags.join), ("strong", &flags.strong)];
+    let lists = [
+        ("join", &flags.join),
+        ("strong", &flags.strong),
+        ("protected_keyspaces", &flags.protect),
+        ("gossip_allow", &flags.gossip_allow),
+    ];
     let lists = lists.map(|(key, items)| (key, (!items.is_empty()).then(|| items.join(","))));
     let single = single.map(|(key, text)| (key, text.clone()));
     for (key, text) in single.into_iter().chain(switches).chain(lists) {
@@ -250,8 +258,16 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
 }
 
 /// Settings that a file can give as an array.
-const LISTS: [&str; 6] =
-    ["dns_clients", "dns_recursors", "dns_service_ttl", "http_hosts", "join", "strong"];
+const LISTS: [&str; 8] = [
+    "dns_clients",
+    "dns_recursors",
+    "dns_service_ttl",
+    "gossip_allow",
+    "http_hosts",
+    "join",
+    "protected_keyspaces",
+    "strong",
+];
 
 /// Converts a value of the file to the text that a flag would have.
 fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {

@@ -58,12 +58,14 @@ pub(super) fn is_live(key: &str) -> bool {
         |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
     ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
         .contains(&key)
+        || key == "gossip_allow"
         || of_core(name)
 }
 
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
     let mut table = own_settings();
+    table.extend(super::signatures::rows());
     table.extend(
         super::dns::ROWS
             .map(|(key, expected, read, show)| setting(key, None, expected, read, show)),
@@ -78,7 +80,7 @@ pub(super) fn settings() -> Vec<Setting> {
     table
 }
 
-fn setting(
+pub(super) fn setting(
     key: &'static str,
     flag: Option<&'static str>,
     expected: &'static str,
@@ -144,6 +146,9 @@ fn own_settings() -> Vec<Setting> {
         setting("plaintext", Some("--plaintext"), BOOLEAN_EXPECTED, read_plaintext, |s| {
             s.plaintext.to_string()
         }),
+        setting("gossip_allow", Some("--gossip-allow"), ALLOW_EXPECTED, read_gossip_allow, |s| {
+            s.gossip_allow.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
+        }),
         setting(
             "services",
             Some("--services"),
@@ -162,6 +167,7 @@ const ADVERTISE_EXPECTED: &str =
 const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
+const ALLOW_EXPECTED: &str = "networks such as 10.0.0.0/8, or IP addresses";
 const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
     true => "IP:PORT such as 127.0.0.1:6379, or off",
     false => "off, or a build with the store: run `make build`, then use target/release/tidings",
@@ -217,6 +223,13 @@ fn read_dns(settings: &mut Settings, text: &str) -> Option<()> {
 fn read_dns_clients(settings: &mut Settings, text: &str) -> Option<()> {
     let networks = text.split(',').map(str::trim).filter(|network| !network.is_empty());
     settings.dns_clients = networks.map(|network| network.parse().ok()).collect::<Option<_>>()?;
+    Some(())
+}
+
+fn read_gossip_allow(settings: &mut Settings, text: &str) -> Option<()> {
+    let networks = text.split(',').map(text::trim).filter(|network| !network.is_empty());
+    let read = |text: &str| text.parse().ok().or_else(|| bare_ip(text).map(IpNet::from));
+    settings.gossip_allow = networks.map(read).collect::<Option<_>>()?;
     Some(())
 }
 
@@ -307,6 +320,6 @@ fn read_log_level(settings: &mut Settings, text: &str) -> Option<()> {
 
 /// A path to a file with secrets. A secret in its place is refused, as users of other programs may
 /// expect it here.
-fn secret_file(text: &str) -> Option<PathBuf> {
+pub(super) fn secret_file(text: &str) -> Option<PathBuf> {
     (!text.is_empty() && !is_key(text::trim(text))).then(|| text::path(text))
 }

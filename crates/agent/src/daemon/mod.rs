@@ -1,6 +1,8 @@
 //! Runs an agent: starts the node and its HTTP interface, reacts to signals, and leaves the cluster
 //! at the end.
 
+mod networks;
+pub(crate) mod signatures;
 pub(crate) mod systemd;
 
 use std::io;
@@ -98,6 +100,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let wanted = loaded.settings.http;
     let guard = Guard::new(&loaded, &loaded.settings)?;
     let services = service_files(&loaded.settings, checks::read_files)?;
+    signatures::check_services(&loaded.settings.signatures, services.services())?;
     let data_dir = loaded.settings.data_dir.clone();
     let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
     let listener = http::listen(wanted).map_err(|error| {
@@ -109,7 +112,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     #[cfg(feature = "store")]
     let redis = loaded.settings.redis.map(listen_for_redis).transpose()?;
     let node = tokio::select! {
-        node = start(&loaded.settings) => node?,
+        node = start(&loaded) => node?,
         () = signals.end() => return Ok(()),
     };
     let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
@@ -211,11 +214,13 @@ fn service_files(
     read(path, settings.scripts).map_err(Failure::Misuse)
 }
 
-async fn start(settings: &Settings) -> Result<Node, Failure> {
+async fn start(loaded: &Loaded) -> Result<Node, Failure> {
+    let settings = &loaded.settings;
     let mut builder = Node::builder(settings.name.clone())
         .bind(settings.bind.to_string())
         .config(settings.gossip.clone())
         .cluster(settings.gossip.cluster.clone())
+        .allow_networks(&settings.gossip_allow)
         .join(settings.join.clone());
     if let Some(addr) = settings.advertised() {
         builder = builder.advertise(addr);
@@ -228,6 +233,11 @@ async fn start(settings: &Settings) -> Result<Node, Failure> {
     }
     if settings.plaintext {
         builder = builder.plaintext();
+    }
+    if let Some(signing) = settings.signatures.signing() {
+        builder = builder.signatures(signing);
+    } else if loaded.is_default("signatures") {
+        builder = builder.refuse_forgotten_signatures();
     }
     #[cfg(feature = "consensus")]
     if settings.voter {
@@ -286,18 +296,47 @@ async fn reload(
     log: &Log,
     force: bool,
 ) -> Result<Reloaded, Failure> {
-    let nothing = |failure: Failure| failure.after("nothing changed");
-    let newer = config::load(flags).map_err(nothing)?;
-    let rekeyed = reload_keyring(&running.settings, &app.node, force).await.map_err(nothing)?;
-    let reloaded = reload_settings(running, newer, app, handlers, log).await;
+    let mut early = Reloaded::default();
+    let reloaded = match reload_security(flags, running, app, force, &mut early).await {
+        Ok(newer) => reload_settings(running, newer, app, handlers, log).await,
+        Err(failure) => Err(failure),
+    };
     match reloaded {
         Ok(mut reloaded) => {
-            reloaded.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
-            Ok(Reloaded { cut_off: rekeyed.cut_off, ..reloaded })
+            reloaded.changed.extend(early.changed);
+            Ok(Reloaded { cut_off: early.cut_off, ..reloaded })
         }
-        Err(failure) if rekeyed.changed => Err(failure.after("nothing changed but the keyring")),
-        Err(failure) => Err(nothing(failure)),
+        Err(failure) if early.changed.is_empty() => Err(failure.after("nothing changed")),
+        Err(failure) => {
+            Err(failure.after(&format!("nothing changed but the {}", early.changed.join(" and "))))
+        }
     }
+}
+
+/// Reads the settings, and applies those that keep hosts out. They can be urgent, so they come first,
+/// and stay if a later step fails.
+async fn reload_security(
+    flags: &Agent,
+    running: &mut Loaded,
+    app: &App,
+    force: bool,
+    done: &mut Reloaded,
+) -> Result<Loaded, Failure> {
+    let (newer, settings) = (config::load(flags), &mut running.settings);
+    let wanted = newer.as_ref().ok().map(|newer| &newer.settings.signatures);
+    let signed =
+        signatures::reload(&mut settings.signatures, wanted, app, force, &mut done.changed).await;
+    let newer = newer?;
+    signed?;
+    let rekeyed = reload_keyring(settings, &app.node, force).await?;
+    done.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
+    done.cut_off = rekeyed.cut_off;
+    if settings.gossip_allow != newer.settings.gossip_allow {
+        networks::reload(&newer.settings.gossip_allow, &app.node, force).await?;
+        settings.gossip_allow.clone_from(&newer.settings.gossip_allow);
+        done.changed.push("gossip_allow".to_owned());
+    }
+    Ok(newer)
 }
 
 async fn reload_keyring(settings: &Settings, node: &Node, force: bool) -> Result<Rekeyed, Failure> {
@@ -322,6 +361,7 @@ async fn reload_settings(
     let guard = Guard::new(&newer, &running.settings)?;
     let services =
         service_files(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
+    signatures::check_services(&running.settings.signatures, services.services())?;
     handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
     apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
@@ -342,6 +382,7 @@ async fn reload_settings(
     }
     handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();
+    warnings.extend(app.registrar.hidden());
     warnings.extend(newer.handler_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
     running.apply_reloadable(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })

@@ -19,7 +19,7 @@ use crate::cli::client::{Client, segment, segment_of_bytes};
 use crate::cli::{block_on, read_json};
 use crate::failure::{Failure, print_error};
 
-pub(super) use self::restore::import;
+pub(super) use self::restore::{import, open};
 pub(super) use self::save::export;
 
 const ROUTE: &str = "/v1/tidings/snapshot";
@@ -86,7 +86,8 @@ pub(crate) struct Source {
     /// Name of its cluster [default: the name in the directory, or else tidings].
     #[arg(long, value_name = "NAME", requires = "data_dir")]
     cluster: Option<String>,
-    /// Save only what gossip has, without the keys of the Raft log.
+    /// Save only what gossip has, without the keys of the Raft log; with --data-dir, also without
+    /// signed keys.
     #[arg(long)]
     gossip_only: bool,
 }
@@ -121,8 +122,14 @@ type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
 impl Source {
     fn records(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
         let Some(dir) = &self.data_dir else { return self.download(agent, selection) };
-        let node = tidings::kv::read_directory(dir, self.cluster.as_deref());
-        let node = node.map_err(|error| Failure::Failed(error.to_string()))?;
+        let read = tidings::kv::read_unsigned(dir, self.cluster.as_deref());
+        let (node, has_signed) = read.map_err(|error| Failure::Failed(error.to_string()))?;
+        if has_signed && !self.gossip_only {
+            return Err(Failure::Failed(format!(
+                "{dir:?} was used with signatures, and only a running agent can give protected \
+                 keyspaces and signed external services: add --gossip-only to leave them out"
+            )));
+        }
         let view = node.view();
         // A node that remembers members begins by joining them.
         if view.vector().is_empty() && !view.joining() {

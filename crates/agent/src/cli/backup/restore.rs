@@ -136,7 +136,7 @@ impl Checked {
 async fn send(agent: &Client, route: &str, checked: Checked, done: &str) -> Result<(), Failure> {
     let (total, mut records) = (checked.keys, checked.writes()?.peekable());
     let (mut restored, mut expired, mut refused) = (0, 0, 0);
-    let mut progress = Progress::new();
+    let (mut progress, mut printed) = (Progress::new(), String::new());
     while records.peek().is_some() {
         let state = format!("{done} {restored} of {total} keys");
         let outcome = progress.during(&state, put(agent, route, batch(&mut records)?)).await;
@@ -146,8 +146,11 @@ async fn send(agent: &Client, route: &str, checked: Checked, done: &str) -> Resu
         expired += outcome.expired;
         refused += outcome.refused.len();
         for reason in outcome.refused {
-            progress.erase();
-            print_error(&plain(&reason));
+            if reason != printed {
+                progress.erase();
+                print_error(&plain(&reason));
+                printed = reason;
+            }
         }
     }
     progress.erase();
@@ -181,7 +184,7 @@ async fn put(agent: &Client, route: &str, body: Vec<u8>) -> Result<Outcome, Fail
     }
 }
 
-fn open(file: &Path) -> Result<Box<dyn BufRead>, String> {
+pub(crate) fn open(file: &Path) -> Result<Box<dyn BufRead>, String> {
     if file == "-" {
         return Ok(Box::new(io::stdin().lock()));
     }

@@ -12,7 +12,7 @@ use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
 /// The alarm of each kind, and the counter that `/metrics` shows for it.
-const KINDS: [(&str, fn(&Stats) -> u64); 8] = [
+const KINDS: [(&str, fn(&Stats) -> u64); 10] = [
     ("unknown_key", |stats| stats.drop_unknown_key + stats.drop_plain),
     ("broken_packet", |stats| stats.drop_broken),
     ("unproven_connection", |stats| stats.connections_unproven),
@@ -21,7 +21,11 @@ const KINDS: [(&str, fn(&Stats) -> u64); 8] = [
     ("two_values", |stats| stats.entries_contradicted),
     ("clock_ahead", |stats| stats.clock_alarms),
     ("incarnation_jump", |stats| stats.record_incarnation_jump),
+    ("rejected", |stats| stats.signatures_rejected),
+    ("network_refused", |stats| stats.drop_network),
 ];
+/// In `warn` nothing is dropped, so this kind has no counter, and its alarms are counted.
+const UNCERTIFIED: &str = "uncertified";
 
 pub(super) async fn anomalies(
     State(app): State<Arc<App>>,
@@ -37,7 +41,10 @@ pub(super) async fn anomalies(
         };
         rows.map(row).collect::<Vec<_>>()
     });
-    json(&records.await?, query.pretty())
+    let (mut records, count) = (records.await?, app.journal.count(UNCERTIFIED));
+    let (last_ms, source) = app.journal.latest(UNCERTIFIED).unzip();
+    records.push(Anomaly { kind: UNCERTIFIED.to_owned(), count, last_ms, source });
+    json(&records, query.pretty())
 }
 
 /// The name of the member with this identity; other sources are addresses.

@@ -32,7 +32,7 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     for ((name, value), (_, help)) in stats.each().zip(Stats::explained()) {
         page.counter(&format!("tidings_{name}_total"), help, value as f64);
     }
-    for (name, help, value) in gauges {
+    for (name, help, value) in gauges.into_iter().chain(super::signatures::gauges(&app).await?) {
         page.gauge(name, help, value);
     }
     page.keys(&app.node.keys().await?);

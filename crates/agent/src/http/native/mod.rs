@@ -23,6 +23,7 @@ mod reports;
 mod ring;
 mod rtt;
 mod services;
+mod signatures;
 mod snapshot;
 mod status;
 #[cfg(feature = "store")]
@@ -69,6 +70,8 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/reload", put(reload::reload).post(reload::reload))
         .route("/v1/tidings/anomalies", get(anomalies::anomalies))
         .route("/v1/tidings/keys", get(keys::keys))
+        .route("/v1/tidings/signatures", get(signatures::signatures))
+        .route("/v1/tidings/published/{keyspace}", put(signatures::publish))
         .route("/v1/tidings/receipt", get(receipt::receipt))
         .route("/v1/tidings/agreement", get(receipt::agreement))
         .route("/v1/tidings/trace", get(receipt::trace))

@@ -39,6 +39,7 @@ pub(super) async fn status(
     let key = app.node.keys().await?.into_iter().find(|key| key.in_use);
     let status = api::Status {
         encryption: key.map(|key| key.key),
+        signatures: super::signatures::summary(&app).await?,
         cluster: app.about.cluster.clone(),
         profile: app.about.profile(),
         http: app.about.http.to_string(),

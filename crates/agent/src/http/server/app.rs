@@ -49,6 +49,8 @@ pub(crate) struct App {
     pub(crate) listings: listing::Listings,
     /// Two restores at once would both add what a counter lacks.
     pub(crate) restoring: tokio::sync::Mutex<()>,
+    /// Only one version of a protected keyspace is read at a time, because it can be large.
+    pub(crate) publishing: tokio::sync::Mutex<()>,
 }
 
 /// Facts about the agent itself. Only a reload changes some of them.
@@ -58,6 +60,8 @@ pub(crate) struct AgentInfo {
     pub(crate) datacenter: String,
     pub(crate) profile: Mutex<String>,
     pub(crate) data_dir: Option<String>,
+    /// Whether signatures are on.
+    pub(crate) signs: bool,
     #[cfg(feature = "consensus")]
     pub(crate) is_voter: bool,
     #[cfg(feature = "store")]
@@ -101,6 +105,7 @@ impl App {
             sums: super::sums::Sums::default(),
             listings: listing::Listings::default(),
             restoring: tokio::sync::Mutex::default(),
+            publishing: tokio::sync::Mutex::default(),
         }
     }
 
@@ -147,6 +152,7 @@ impl AgentInfo {
             datacenter: settings.datacenter.clone(),
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
+            signs: settings.signatures.is_on(),
             #[cfg(feature = "consensus")]
             is_voter: settings.voter,
             #[cfg(feature = "store")]

@@ -133,6 +133,7 @@ fn status_of(refused: &CommandError) -> StatusCode {
         | CommandError::TooManyWrites { .. }
         | CommandError::Lifetime { .. }
         | CommandError::FactsLength { .. }
+        | CommandError::SignedFactsLength { .. }
         | CommandError::Tag { .. }
         | CommandError::Full { what: "tags", .. } => StatusCode::BAD_REQUEST,
         CommandError::ValueLength { .. } | CommandError::EventLength { .. } => {
@@ -154,7 +155,14 @@ fn status_of(refused: &CommandError) -> StatusCode {
             StatusCode::CONFLICT
         }
         CommandError::SessionExpired => StatusCode::GONE,
-        CommandError::Reserved { .. } => StatusCode::FORBIDDEN,
+        CommandError::Reserved { .. }
+        | CommandError::Role { .. }
+        | CommandError::Certificate { .. }
+        | CommandError::Protected { .. } => StatusCode::FORBIDDEN,
+        CommandError::NotProtected { .. } => StatusCode::CONFLICT,
+        CommandError::Full { what, .. } if what.ends_with("in a signed document") => {
+            StatusCode::PAYLOAD_TOO_LARGE
+        }
         CommandError::Operation(_) | CommandError::Setting(_) => StatusCode::BAD_REQUEST,
         CommandError::NoReceipt { .. } => StatusCode::BAD_REQUEST,
         CommandError::NotEnough(_) => StatusCode::GATEWAY_TIMEOUT,

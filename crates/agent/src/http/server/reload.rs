@@ -10,7 +10,7 @@ use crate::failure::Failure;
 
 /// A request for a reload. The agent's main loop answers one after another.
 pub(crate) struct ReloadRequest {
-    /// Loads the keyring even if this cuts off a live member.
+    /// Reloads even if this cuts off a live member or hides a service.
     pub(crate) force: bool,
     pub(crate) answer: oneshot::Sender<Result<Reloaded, Failure>>,
 }

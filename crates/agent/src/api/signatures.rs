@@ -1,0 +1,145 @@
+//! The answers of `/v1/tidings/signatures` and `/v1/tidings/published`.
+
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+use tidings::signatures::{CertificateStatus, Published, SignatureStatus};
+
+/// With the mode `off`, all else is empty.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Signatures {
+    pub(crate) mode: String,
+    pub(crate) certificate: Option<Certificate>,
+    /// The ids of those that this agent trusts.
+    pub(crate) authorities: Vec<String>,
+    pub(crate) revoked: Vec<String>,
+    /// The members that `require` refuses, or would refuse.
+    pub(crate) refused: Vec<Refused>,
+    pub(crate) lacking_roles: Vec<LackingRole>,
+    /// In `warn`, the services that `require` would hide.
+    pub(crate) unlisted_services: Vec<Unlisted>,
+    /// The live members that sign. `/v1/tidings/status` leaves them out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<Vec<Signer>>,
+    pub(crate) protected: Vec<Protected>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Certificate {
+    pub(crate) name: String,
+    pub(crate) authority: String,
+    pub(crate) issued_ms: u64,
+    pub(crate) expires_ms: u64,
+    pub(crate) roles: Vec<String>,
+    pub(crate) services: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Signer {
+    pub(crate) mode: String,
+    #[serde(flatten)]
+    pub(crate) certificate: Certificate,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Refused {
+    pub(crate) name: String,
+    /// `missing`, `foreign`, `expired`, `revoked` or `forged`.
+    pub(crate) flaw: String,
+    /// The cause and the remedy.
+    pub(crate) reason: String,
+}
+
+/// A member that offers to vote or to store without that role. `require` ignores its offer.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LackingRole {
+    pub(crate) name: String,
+    pub(crate) role: String,
+}
+
+/// A service that the certificate of its node does not list.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Unlisted {
+    pub(crate) node: String,
+    pub(crate) service: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Protected {
+    pub(crate) keyspace: String,
+    /// `null` before the first version, like the next two.
+    pub(crate) version: Option<u64>,
+    pub(crate) publisher: Option<String>,
+    pub(crate) root: Option<String>,
+    /// Whether the certificate of the publisher has ceased to count.
+    pub(crate) withdrawn: bool,
+}
+
+/// A version that an agent has signed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) keyspace: String,
+    pub(crate) version: u64,
+    pub(crate) keys: usize,
+}
+
+impl Signatures {
+    pub(crate) fn of(status: &SignatureStatus) -> Signatures {
+        let refused = status.refused.iter().map(|it| Refused {
+            name: it.name.clone(),
+            flaw: it.flaw.as_str().to_owned(),
+            reason: it.flaw.to_string(),
+        });
+        let lacking = status
+            .lacking_roles
+            .iter()
+            .map(|(name, role)| LackingRole { name: name.clone(), role: role.to_string() });
+        let members = status.members.iter().map(|(mode, certificate)| Signer {
+            mode: mode.to_string(),
+            certificate: Certificate::of(certificate),
+        });
+        let protected = status.protected.iter().map(|(name, it)| Protected::of(name, it.as_ref()));
+        Signatures {
+            mode: status.mode.to_string(),
+            certificate: status.certificate.as_ref().map(Certificate::of),
+            authorities: status.authorities.clone(),
+            revoked: status.revoked.clone(),
+            refused: refused.collect(),
+            lacking_roles: lacking.collect(),
+            unlisted_services: Vec::new(),
+            members: Some(members.collect()),
+            protected: protected.collect(),
+        }
+    }
+}
+
+impl Certificate {
+    pub(crate) fn of(status: &CertificateStatus) -> Certificate {
+        let unix_ms = |time: SystemTime| {
+            time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+        };
+        Certificate {
+            name: status.name.clone(),
+            authority: status.authority.clone(),
+            issued_ms: unix_ms(status.issued),
+            expires_ms: unix_ms(status.expires),
+            roles: status.roles.iter().map(ToString::to_string).collect(),
+            services: status.services.clone(),
+        }
+    }
+}
+
+impl Protected {
+    fn of(keyspace: &str, shown: Option<&Published>) -> Protected {
+        Protected {
+            keyspace: keyspace.to_owned(),
+            version: shown.map(|it| it.version),
+            publisher: shown.map(|it| it.publisher.clone()),
+            root: shown.map(|it| blake3::Hash::from_bytes(it.root).to_string()),
+            withdrawn: shown.is_some_and(|it| it.is_withdrawn),
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! `tidings authority`: issues and revokes certificates. It works on files alone, and shows no key.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use tidings::signatures::{Authority, FileError, Role, Terms, read_certificate};
+use tidings_proto::limits::NAME_BYTES_MAX;
+
+use super::certificates::{expiry, listed};
+use super::{plain, print_json, print_line, timestamp, to_json};
+use crate::api::signatures::Certificate;
+use crate::config::is_key;
+use crate::failure::Failure;
+use crate::text;
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Make the key of a new authority, and add it to the file of authorities.
+    Init(Files),
+    /// Write a key and a certificate for a node, such as `issue web-1 --service web`.
+    Issue(Issue),
+    /// Revoke all certificates that this authority has issued for a node so far.
+    Revoke {
+        /// Name of the node.
+        #[arg(value_parser = name)]
+        name: String,
+        #[command(flatten)]
+        files: Files,
+    },
+    /// Print what a certificate states, without its key.
+    Show {
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Files {
+    /// The private key of the authority.
+    #[arg(long, value_name = "FILE", default_value = "authority.key")]
+    key: PathBuf,
+    /// The public file of authorities and revocations.
+    #[arg(long, value_name = "FILE", default_value = "authorities.txt")]
+    authorities: PathBuf,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Issue {
+    /// Name of the node, as its agent has it.
+    #[arg(value_parser = name)]
+    name: String,
+    /// A service that it may offer; `web-*` stands for many, and `*` for all. May be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    service: Vec<String>,
+    /// A role of the node; may be repeated.
+    #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
+    role: Vec<Role>,
+    /// The time after which the certificate expires.
+    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = lifetime)]
+    lifetime: Duration,
+    /// The file to write [default: NAME.cert].
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    files: Files,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(command: &Command) -> Result<(), Failure> {
+    if !cfg!(feature = "encryption") {
+        return Err(super::not_built("`authority` is"));
+    }
+    match command {
+        Command::Init(files) => init(files),
+        Command::Issue(flags) => issue(flags),
+        Command::Revoke { name, files } => revoke(name, files),
+        Command::Show { file, json } => {
+            let certificate = Certificate::of(&read_certificate(&path(file)?).map_err(refused)?);
+            if *json { print_json(&to_json(&certificate)?) } else { print_terms(&certificate) }
+        }
+    }
+}
+
+fn init(files: &Files) -> Result<(), Failure> {
+    let (key, authorities) = (path(&files.key)?, path(&files.authorities)?);
+    let is_first = !authorities.exists();
+    let id = Authority::create(&key, &authorities).map_err(refused)?.id();
+    let (key, authorities, flags) = (key.display(), authorities.display(), files.as_flags());
+    print_line(&format!("{key}: the key of the authority {id}; keep it offline, with a backup"))?;
+    print_line(&match is_first {
+        true => format!("{authorities}: public; copy it to every node"),
+        false => format!("{authorities}: copy it to every node, and run `tidings reload` on each"),
+    })?;
+    print_line(&format!("next: run `tidings authority issue NAME{flags}` for each node"))
+}
+
+fn issue(flags: &Issue) -> Result<(), Failure> {
+    let file = flags.out.as_deref().map_or_else(|| default_file(&flags.name), path)?;
+    let terms = Terms::new(&flags.name).lifetime(flags.lifetime);
+    let terms = flags.service.iter().map(|name| text::trim(name)).fold(terms, Terms::service);
+    let terms = flags.role.iter().copied().fold(terms, Terms::role);
+    let is_renewal = file.exists();
+    let certificate = Certificate::of(&flags.files.open()?.issue(&terms, &file).map_err(refused)?);
+    if flags.json {
+        return print_json(&to_json(&certificate)?);
+    }
+    print_terms(&certificate)?;
+    if certificate.services.is_empty() {
+        print_line(
+            "this node may offer no service: if it has any, issue again with --service NAME",
+        )?;
+    }
+    let (file, authorities) = (file.display(), flags.files.authorities.display());
+    let then = match is_renewal {
+        true => "run `tidings reload` there".to_owned(),
+        false => format!(
+            "start its agent with --signatures warn or require, --certificate {file} and \
+             --authorities {authorities}"
+        ),
+    };
+    print_line(&format!("next: {file} holds a private key; copy it only to that node, and {then}"))
+}
+
+fn revoke(name: &str, files: &Files) -> Result<(), Failure> {
+    let authority = files.open()?;
+    authority.revoke(name).map_err(refused)?;
+    let (id, file) = (authority.id(), files.authorities.display());
+    print_line(&format!(
+        "{file}: all certificates that the authority {id} has issued for {name:?} are revoked\n\
+         next: copy {file} to any other member and run `tidings reload` there; gossip does the rest\n\
+         then: change the keyring with `tidings keygen`, because that host still has it"
+    ))
+}
+
+fn print_terms(certificate: &Certificate) -> Result<(), Failure> {
+    let lines = [
+        ("name", certificate.name.clone()),
+        ("authority", certificate.authority.clone()),
+        ("issued", format!("{:.0}", timestamp(certificate.issued_ms))),
+        ("expires", expiry(certificate)),
+        ("roles", listed(&certificate.roles)),
+        ("services", listed(&certificate.services)),
+    ];
+    lines.iter().try_for_each(|(label, text)| print_line(&format!("{label:<11}{}", plain(text))))
+}
+
+impl Files {
+    fn open(&self) -> Result<Authority, Failure> {
+        Authority::open(&path(&self.key)?, &path(&self.authorities)?).map_err(refused)
+    }
+
+    /// The flags that differ from their defaults.
+    fn as_flags(&self) -> String {
+        let flags = [
+            ("--key", &self.key, "authority.key"),
+            ("--authorities", &self.authorities, "authorities.txt"),
+        ];
+        let given = flags.into_iter().filter(|(_, path, default)| *path != Path::new(default));
+        given.map(|(flag, path, _)| format!(" {flag} {}", path.display())).collect()
+    }
+}
+
+/// A name may come from an inventory that others write, so it never chooses the folder.
+fn default_file(name: &str) -> Result<PathBuf, Failure> {
+    let is_plain = name.starts_with(char::is_alphanumeric)
+        && name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
+    let refused =
+        || Failure::Misuse(format!("NAME {name:?} cannot name a file: expected --out FILE"));
+    is_plain.then(|| format!("{name}.cert").into()).ok_or_else(refused)
+}
+
+/// Errors name their file, so a key in its place is refused unseen.
+fn path(typed: &Path) -> Result<PathBuf, Failure> {
+    match typed.to_str().map(text::trim).is_some_and(is_key) {
+        true => {
+            Err(Failure::Misuse("authority: expected the path of a file, not a key".to_owned()))
+        }
+        false => Ok(text::path(typed)),
+    }
+}
+
+fn refused(error: FileError) -> Failure {
+    Failure::Misuse(error.to_string())
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
+    fits.then(|| text.to_owned()).ok_or("expected 1 to 128 bytes without control characters")
+}
+
+fn role() -> impl TypedValueParser<Value = Role> {
+    PossibleValuesParser::new(Role::ALL.map(Role::as_str)).try_map(|name| name.parse::<Role>())
+}
+
+fn lifetime(text: &str) -> Result<Duration, &'static str> {
+    tidings_settings::duration::parse(text).ok_or("expected a duration such as 90d or 12h")
+}

@@ -1,0 +1,121 @@
+//! `tidings certificates`, and the lines about signatures in `tidings status`.
+
+use std::collections::BTreeMap;
+
+use super::client::Client;
+use super::flags::Json;
+use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp};
+use crate::api::signatures::{Certificate, Protected, Signatures, Signer};
+use crate::failure::Failure;
+use crate::os;
+
+/// Members that one line of the status names.
+const NAMED_MAX: usize = 10;
+
+pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
+    let json = block_on(agent.get("/v1/tidings/signatures"))?;
+    if flags.json {
+        return print_json(&json);
+    }
+    let report: Signatures = read_json(&json)?;
+    if report.certificate.is_none() {
+        return print_line("signatures are off at this agent: see docs/operating/signatures.md");
+    }
+    let header = ["NAME", "MODE", "AUTHORITY", "EXPIRES", "ROLES", "SERVICES"];
+    print_line(&table(&header, report.members.iter().flatten().map(member_row).collect()))?;
+    if !report.protected.is_empty() {
+        let (header, rows) =
+            (["KEYSPACE", "VERSION", "PUBLISHER", "ROOT"], report.protected.iter());
+        print_line(&format!("\n{}", table(&header, rows.map(keyspace_row).collect())))?;
+    }
+    print_line("")?;
+    let trust =
+        [("authorities", listed(&report.authorities)), ("revoked", listed(&report.revoked))];
+    let mut lines = trust.into_iter().chain(faults(&report, usize::MAX));
+    lines.try_for_each(|(label, text)| print_line(&format!("{label:<14}{}", plain(&text))))
+}
+
+/// Each line with its label.
+pub(super) fn status_lines(report: &Signatures) -> Vec<(&'static str, String)> {
+    let own = report.certificate.iter().map(|own| {
+        let (mode, roles) = (&report.mode, listed(&own.roles));
+        ("signatures", format!("{mode}  certificate until {}  roles {roles}", expiry(own)))
+    });
+    own.chain(faults(report, NAMED_MAX)).collect()
+}
+
+pub(super) fn expiry(certificate: &Certificate) -> String {
+    let left = match certificate.expires_ms.checked_sub(os::unix_ms()).map(|ms| ms / 60_000) {
+        None => "EXPIRED".to_owned(),
+        Some(minutes @ ..120) => counted(minutes, "minute"),
+        Some(minutes @ ..2880) => counted((minutes + 30) / 60, "hour"),
+        Some(minutes) => counted((minutes + 720) / 1440, "day"),
+    };
+    format!("{:.0} ({left})", timestamp(certificate.expires_ms))
+}
+
+pub(super) fn listed(items: &[String]) -> String {
+    if items.is_empty() { "-".to_owned() } else { items.join(",") }
+}
+
+/// What needs attention. Members with the same cause share a line, which names at most `most`.
+fn faults(report: &Signatures, most: usize) -> Vec<(&'static str, String)> {
+    let named = |names: &[String]| match names.split_at_checked(most) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more (`tidings certificates`)", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    };
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for member in &report.refused {
+        by_reason.entry(&member.reason).or_default().push(member.name.clone());
+    }
+    let label = if report.mode == "require" { "refused" } else { "would refuse" };
+    let line = |(reason, names): (_, Vec<_>)| (label, format!("{}: {reason}", named(&names)));
+    let mut lines: Vec<_> = by_reason.into_iter().map(line).collect();
+    let lacking = report.lacking_roles.iter().map(|it| format!("{} ({})", it.name, it.role));
+    if let lacking @ [_, ..] = &lacking.collect::<Vec<_>>()[..] {
+        let remedy = "require ignores such an offer: issue a certificate with that --role";
+        lines.push(("lacks a role", format!("{}: {remedy}", named(lacking))));
+    }
+    let unlisted =
+        report.unlisted_services.iter().map(|it| format!("{} on {}", it.service, it.node));
+    if let unlisted @ [_, ..] = &unlisted.collect::<Vec<_>>()[..] {
+        let remedy = "the certificate does not list it: issue one with --service";
+        lines.push(("would hide", format!("{}: {remedy}", named(unlisted))));
+    }
+    for Protected { keyspace, .. } in report.protected.iter().filter(|it| it.withdrawn) {
+        let remedy = "its publisher is no longer trusted: run `tidings publish` again";
+        lines.push(("withdrawn", format!("keyspace {keyspace}: {remedy}")));
+    }
+    lines
+}
+
+fn member_row(Signer { mode, certificate }: &Signer) -> Vec<String> {
+    let Certificate { name, authority, roles, services, .. } = certificate;
+    let cells = [name, mode, authority, &expiry(certificate), &listed(roles), &listed(services)];
+    cells.map(|cell| plain(cell)).to_vec()
+}
+
+fn keyspace_row(it: &Protected) -> Vec<String> {
+    let version = it.version.map(|version| version.to_string());
+    let cells = [Some(&it.keyspace), version.as_ref(), it.publisher.as_ref(), it.root.as_ref()];
+    cells.map(|cell| cell.map_or("-".to_owned(), |text| plain(text))).to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::signatures::Refused;
+
+    #[test]
+    fn members_with_one_cause_share_a_line_of_limited_length() {
+        let refused = [("a", "x"), ("b", "y"), ("c", "x"), ("d", "x")].map(|(name, reason)| {
+            Refused { name: name.to_owned(), flaw: String::new(), reason: reason.to_owned() }
+        });
+        let report = Signatures { refused: refused.into(), ..Signatures::default() };
+        let texts = |most| Vec::from_iter(faults(&report, most).into_iter().map(|line| line.1));
+        assert_eq!(texts(3), ["a, c, d: x", "b: y"]);
+        assert_eq!(texts(2), ["a, c and 1 more (`tidings certificates`): x", "b: y"]);
+    }
+}

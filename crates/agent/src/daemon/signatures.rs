@@ -1,0 +1,122 @@
+//! What the start and a reload do for signatures.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use tidings::signatures::{Signatures, SigningError, read_certificate};
+use tidings::{Node, Service};
+use tidings_proto::trust::PublicKey;
+
+use crate::checks::unlisted;
+use crate::config::signatures::SignatureSettings;
+use crate::failure::Failure;
+use crate::http::App;
+
+/// Refuses the first service that `require` would hide, because the certificate does not list it.
+pub(crate) fn check_services<'a>(
+    settings: &SignatureSettings,
+    services: impl IntoIterator<Item = &'a Service>,
+) -> Result<(), Failure> {
+    let is_required = |_: &&PathBuf| settings.mode == Signatures::Require;
+    let Some(file) = settings.certificate.as_ref().filter(is_required) else { return Ok(()) };
+    let certificate = read_certificate(file).map_err(|error| Failure::Misuse(error.to_string()))?;
+    match services.into_iter().find(|service| !certificate.may_offer(&service.name)) {
+        Some(service) => Err(Failure::Misuse(format!("{}: {}", file.display(), unlisted(service)))),
+        None => Ok(()),
+    }
+}
+
+/// Reads both files again, and takes over `newer` unless that needs a restart. If that is refused, or
+/// if there are no usable settings, it still takes the revocations. It adds what it changed to `changed`.
+pub(super) async fn reload(
+    running: &mut SignatureSettings,
+    newer: Option<&SignatureSettings>,
+    app: &App,
+    force: bool,
+    changed: &mut Vec<String>,
+) -> Result<(), Failure> {
+    let usable = newer.filter(|newer| newer.is_on() == running.is_on());
+    let wanted = usable.unwrap_or(running).clone();
+    let before = InUse::of(&app.node, running).await?;
+    let applied = match newer {
+        Some(_) => apply(&wanted, app, force).await,
+        None => Ok(()),
+    };
+    let revoked = match wanted.signing().filter(|_| newer.is_none() || applied.is_err()) {
+        Some(signing) => app.node.reload_revocations(&signing).await.map_err(failure),
+        None => Ok(()),
+    };
+    if applied.is_ok() {
+        *running = wanted;
+    }
+    let differences = before.differences(&InUse::of(&app.node, running).await?);
+    if differences.iter().any(|key| key == "signatures" || key == "certificate") {
+        app.registrar.publish_again();
+    }
+    changed.extend(differences);
+    match (applied, revoked) {
+        (Err(first), Err(second)) if first.to_string() != second.to_string() => {
+            Err(second.after(&format!("{first}; the revocations are not read either")))
+        }
+        (applied, revoked) => applied.and(revoked),
+    }
+}
+
+async fn apply(wanted: &SignatureSettings, app: &App, force: bool) -> Result<(), Failure> {
+    let Some(signing) = wanted.signing() else { return Ok(()) };
+    if !force {
+        let mut offered = app.registrar.services();
+        offered.retain(|service| app.node.services().may_offer(service).is_ok());
+        signing.check().map_err(failure)?;
+        check_services(wanted, &offered)
+            .map_err(|hidden| Failure::Misuse(format!("{hidden}, or force the reload")))?;
+    }
+    app.node.reload_signatures(&signing, force).await.map_err(failure)
+}
+
+fn failure(error: SigningError) -> Failure {
+    match error {
+        SigningError::Stopped(_) => Failure::Failed(error.to_string()),
+        _ => Failure::Misuse(error.to_string()),
+    }
+}
+
+/// The settings, and what the node has from their files.
+#[derive(Default)]
+struct InUse {
+    settings: SignatureSettings,
+    certificate: Vec<u8>,
+    authorities: Vec<PublicKey>,
+    revocations: BTreeSet<Vec<u8>>,
+}
+
+impl InUse {
+    async fn of(node: &Node, settings: &SignatureSettings) -> Result<InUse, Failure> {
+        let trust = node.query(|view, _| view.trust().cloned()).await;
+        let settings = settings.clone();
+        let Some(trust) = trust.map_err(|stopped| failure(stopped.into()))? else {
+            return Ok(InUse { settings, ..InUse::default() });
+        };
+        let revocations = trust.revocations.iter().map(|it| it.bytes().to_vec()).collect();
+        let certificate = trust.certificate.bytes().to_vec();
+        Ok(InUse { settings, certificate, authorities: trust.authorities, revocations })
+    }
+
+    fn differences(&self, after: &InUse) -> Vec<String> {
+        let (old, new) = (&self.settings, &after.settings);
+        let differ = [
+            ("signatures", old.mode != new.mode),
+            (
+                "certificate",
+                old.certificate != new.certificate || self.certificate != after.certificate,
+            ),
+            (
+                "authorities",
+                old.authorities != new.authorities || self.authorities != after.authorities,
+            ),
+            ("revocations", !after.revocations.is_subset(&self.revocations)),
+            ("protected_keyspaces", old.protected != new.protected),
+        ];
+        differ.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| key.to_owned()).collect()
+    }
+}
