@@ -13,6 +13,8 @@ pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait Cluster: Send + Sync + 'static {
     /// The name of this node.
     fn name(&self) -> &str;
+    /// What this node may do, as it can change while the node runs.
+    fn own_party(&self) -> Arc<dyn Party>;
     /// One member for each name, this node included, in the order of their names.
     fn members(&self) -> Vec<Peer>;
     /// This is cheap.
@@ -27,6 +29,16 @@ pub trait Cluster: Send + Sync + 'static {
     fn publish(&self, log: LogId, record: Vec<u8>) -> Later<'_, Result<(), String>>;
     /// Spreads a ring of the store to all nodes, unless gossip has it or a later one.
     fn publish_ring(&self, ring: DecidedRing) -> Later<'_, Result<(), String>>;
+    /// The ring that the leader spreads while its log has none, because that log was recovered.
+    fn known_ring(&self) -> Option<DecidedRing>;
+    /// Whether a ring only takes the change that is under way to its next step. `present` is the ring
+    /// of a log with so many predecessors.
+    fn is_next_step(
+        &self,
+        present: Option<&DecidedRing>,
+        proposed: &DecidedRing,
+        recoveries: usize,
+    ) -> bool;
     /// Announces that this node can be a voter with this id; `None` if its storage has failed.
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>>;
     /// Stores a record durably for `Settings::remembered` at the next start. Without a data
@@ -52,7 +64,7 @@ pub trait Cluster: Send + Sync + 'static {
 pub struct Peer {
     pub name: String,
     pub health: Health,
-    /// What it has announced with [`Cluster::offer`].
+    /// What it has announced with [`Cluster::offer`], if it may vote.
     pub offers: Option<VoterId>,
     /// It runs a release without lasting streams.
     pub is_older: bool,
@@ -64,6 +76,42 @@ pub enum Health {
     Suspect,
     Failed,
     Left,
+}
+
+/// A node as the sender of messages. Unless this node requires signatures, it may do everything
+/// under any name.
+pub trait Party: Send + Sync {
+    fn may(&self, right: Right) -> bool;
+    fn is(&self, name: &str) -> bool;
+    /// Counts and reports something that it has sent although it may not.
+    fn reject(&self, what: &'static str, reason: &str);
+}
+
+/// What not every member may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right {
+    /// Take part in Raft, and answer for the log.
+    Vote,
+    /// Found, recover and back up a log, and change its voters, its prefixes and its ring.
+    Operate,
+    /// Take a change of the ring to its next step.
+    Advance,
+}
+
+impl Right {
+    /// The roles of which each gives this right.
+    pub(crate) fn roles(self) -> &'static str {
+        match self {
+            Right::Vote => "voter",
+            Right::Operate => "voter or administrator",
+            Right::Advance => "voter, administrator or store",
+        }
+    }
+
+    /// Why a node does not have this right.
+    pub fn lacked(self) -> String {
+        format!("its certificate lacks the role {}", self.roles())
+    }
 }
 
 /// Each kind of traffic has its own connections, so bulk data cannot delay heartbeats.
@@ -78,6 +126,8 @@ pub enum Lane {
 pub struct Stream {
     pub sender: Box<dyn Sender>,
     pub receiver: Box<dyn Receiver>,
+    /// The other end.
+    pub party: Arc<dyn Party>,
 }
 
 /// After an error or a cancelled call, the stream is useless.

@@ -39,6 +39,9 @@ pub enum Error {
     Blocked { reason: String },
     #[error("the node has stopped")]
     Stopped,
+    /// The certificate of the node that has asked lacks a role.
+    #[error("{reason}")]
+    Forbidden { reason: String },
 }
 
 impl Error {
@@ -65,6 +68,7 @@ variants!(Error {
     9 Conflict { reason },
     10 Blocked { reason },
     11 Stopped,
+    12 Forbidden { reason },
 });
 
 fn silence(silent: &[String]) -> String {

@@ -32,6 +32,10 @@ pub enum Input<'a> {
     Tick,
     /// What another node has sent. Packets may be lost, delayed or reordered, but not duplicated.
     Packet(&'a [u8]),
+    /// The same from a node that may not do everything.
+    Restricted(&'a [u8], Rights),
+    /// Whether other nodes take rings from this one. They do until this says otherwise.
+    SpreadsRings(bool),
     /// Packets to or from this node were lost, because its connection has broken or cannot be opened.
     Broken {
         peer: &'a str,
@@ -51,6 +55,18 @@ pub enum Input<'a> {
         id: u64,
         command: Command,
     },
+}
+
+/// What a node may do besides coordinating the requests of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rights {
+    /// It can be an owner or stand in for one, and its fences count.
+    pub replicates: bool,
+    pub spreads_rings: bool,
+}
+
+impl Rights {
+    pub const ALL: Rights = Rights { replicates: true, spreads_rings: true };
 }
 
 #[derive(Debug)]
@@ -275,6 +291,21 @@ pub enum Trouble {
     ForeignRing {
         id: u64,
     },
+    /// A node has sent something that its [`Rights`] do not cover.
+    Rejected {
+        peer: String,
+        overstep: Overstep,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overstep {
+    /// A question of repair, of a move or of a removal of tombstones.
+    Upkeep,
+    /// A write that is stamped more than an hour ahead.
+    Timestamp,
+    Answer,
+    Ring,
 }
 
 fn listed(members: &[Silent]) -> String {

@@ -13,6 +13,7 @@
 //! | [`io`] | inputs, outputs, commands and their results |
 //! | `disk` | the files of a node; only with the feature `disk`, and used only by the driver |
 //! | `message` | what nodes send to each other |
+//! | `lies` | packets that no honest node sends; only for tests |
 //! | `shelf` | the records of this node: the disk, the writes that wait for it, and their sums |
 //! | `node` | the state of this node, its calls to others, and its answers to theirs |
 //! | `request` | reads and writes of clients |
@@ -23,6 +24,8 @@ mod config;
 #[cfg(feature = "disk")]
 pub mod disk;
 pub mod io;
+#[cfg(feature = "_trials")]
+mod lies;
 pub mod limits;
 mod message;
 mod node;
@@ -36,6 +39,8 @@ mod upkeep;
 
 pub use config::{Config, Fault};
 pub use io::Disk;
+#[cfg(feature = "_trials")]
+pub use lies::Lie;
 pub use message::sender_of;
 pub use store::Store;
 pub use tidings_consensus::codec::{Bytes, Wire};

@@ -10,7 +10,7 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::{Now, Time};
 
 use crate::config::Config;
-use crate::io::{Command, Disk, Error, Input, Output, Refusal, Reply, Report, Stats};
+use crate::io::{Command, Disk, Error, Input, Output, Refusal, Reply, Report, Rights, Stats};
 use crate::limits::REQUESTS_MAX;
 use crate::message::Answer;
 use crate::node::{Node, Shared, Task, TaskId};
@@ -55,10 +55,9 @@ impl Store {
         node.now = now;
         match input {
             Input::Tick => node.run_timers(),
-            Input::Packet(packet) => {
-                let is_malformed = node.receive(packet).is_err();
-                node.stats.malformed_packets += u64::from(is_malformed);
-            }
+            Input::Packet(packet) => node.take_packet(packet, Rights::ALL),
+            Input::Restricted(packet, rights) => node.take_packet(packet, rights),
+            Input::SpreadsRings(spreads) => node.spreads_rings = spreads,
             Input::Broken { peer } => node.lose_calls_to(peer),
             Input::Peer { name, is_alive, rtt } => {
                 if node.peers.learn(name, is_alive, rtt) {

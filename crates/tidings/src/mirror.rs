@@ -14,6 +14,8 @@ use tidings_proto::{NodeId, View};
 use crate::flags::Flag;
 use crate::kv::ChangeQueue;
 use crate::members::{Members, hide_reserved_tags};
+#[cfg(feature = "consensus")]
+use crate::signatures::Role;
 use crate::watch::locked;
 
 /// The readers' side. No code of the program runs while a lock is held.
@@ -27,6 +29,9 @@ pub(crate) struct Mirror {
     /// The ids that members offer as voters. Their tag is hidden in `members`.
     #[cfg(feature = "consensus")]
     voters: Mutex<BTreeMap<NodeId, u64>>,
+    /// The certificates of the members that have a role.
+    #[cfg(feature = "consensus")]
+    certified: Mutex<BTreeMap<NodeId, Arc<NodeCertificate>>>,
 }
 
 impl Mirror {
@@ -46,7 +51,33 @@ impl Mirror {
 #[cfg(feature = "consensus")]
 impl Mirror {
     pub(crate) fn voter(&self, member: NodeId) -> Option<u64> {
-        locked(&self.voters).get(&member).copied()
+        let offered = locked(&self.voters).get(&member).copied();
+        offered.filter(|_| self.member_has(member, Role::Voter))
+    }
+
+    pub(crate) fn requires_signatures(&self) -> bool {
+        locked(&self.certificate).is_some()
+    }
+
+    /// Whether this node may act in a role. It may, unless it requires signatures.
+    pub(crate) fn has_role(&self, role: Role) -> bool {
+        locked(&self.certificate).as_ref().is_none_or(|own| own.has(role))
+    }
+
+    /// The same for a member, by the certificate in its record.
+    pub(crate) fn member_has(&self, member: NodeId, role: Role) -> bool {
+        !self.requires_signatures()
+            || locked(&self.certified).get(&member).is_some_and(|it| it.has(role))
+    }
+
+    fn copy_roles(&self, view: &View<'_>, members: [Option<&Member>; 2]) {
+        for id in members.into_iter().flatten().map(|it| it.id).filter(|_| view.trust().is_some()) {
+            let proven = view.facts(id).and_then(|it| Some(it.proof.as_ref()?.certificate.clone()));
+            match proven.filter(|certificate| !certificate.grant.roles.is_empty()) {
+                Some(certificate) => locked(&self.certified).insert(id, certificate),
+                None => locked(&self.certified).remove(&id),
+            };
+        }
     }
 
     /// `new` takes the slot of `old`, which may have moved to another one.
@@ -123,6 +154,8 @@ impl MirrorWriter {
             self.slots.resize(self.slots.len().max(slot + 1), None);
             #[cfg(feature = "consensus")]
             self.shared.copy_voter(view, self.slots[slot].as_deref(), member.as_ref());
+            #[cfg(feature = "consensus")]
+            self.shared.copy_roles(view, [self.slots[slot].as_deref(), member.as_ref()]);
             member.iter_mut().for_each(hide_reserved_tags);
             if self.slots[slot].as_deref() != member.as_ref() {
                 let old = std::mem::replace(&mut self.slots[slot], member.map(Arc::new));

@@ -10,6 +10,8 @@ mod storage;
 pub(crate) use network::Peers;
 #[cfg(feature = "_trials")]
 pub use network::decode_message;
+#[cfg(feature = "_trials")]
+pub(crate) use network::heartbeat;
 pub(crate) use replica::{RaftError, Replica, ReplicaStatus, Timing};
 pub use runtime::{Gate, Tasks};
 #[cfg(feature = "testing")]

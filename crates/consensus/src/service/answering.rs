@@ -2,21 +2,34 @@
 
 use std::sync::Arc;
 
+use tokio::time::{Instant, timeout_at};
+
 use super::knowledge::Heard;
 use super::messages::{Answer, Hello, Refusal, Reply, Request, VERSION};
+use super::rights::{OTHER_NAME, RAFT};
 use super::seat::Order;
+use super::times::MEMBER_BEATS;
 use super::{Shared, backup};
 use crate::Error;
+use crate::cluster::{Party, Right};
 use crate::model::{Directory, LogId, VoterId};
 
 impl Shared {
-    pub(super) async fn answer(&self, request: Request) -> Reply {
+    pub(super) async fn answer(&self, request: Request, from: &dyn Party) -> Reply {
+        self.admit(&request, from)?;
         match request {
             Request::Raft { log, voter, message } => {
-                let answer = self.seat.enter(log, voter)?.replica.answer(&message).await;
+                let is_sender = |name: &str| {
+                    let is = from.is(name);
+                    if !is {
+                        from.reject(RAFT, OTHER_NAME);
+                    }
+                    is
+                };
+                let answer = self.seat.enter(log, voter)?.replica.answer(&message, is_sender).await;
                 answer.map(|bytes| Answer::Bytes(bytes.into())).ok_or(Refusal::NotVoter)
             }
-            Request::Leader { log, task } => self.seat.member_of(log)?.lead(self, task).await,
+            Request::Leader { log, task } => self.seat.member_of(log)?.lead(self, task, from).await,
             Request::Stale { log, read } => {
                 let member = self.seat.copy_of(log).ok_or(Refusal::NotVoter)?;
                 match read {
@@ -26,7 +39,7 @@ impl Shared {
             }
             // These are rare, so their futures should not enlarge those of all others.
             Request::Hello => Box::pin(self.hello()).await,
-            Request::Learn(directory) => Box::pin(self.confirm(directory)).await,
+            Request::Learn(directory) => Box::pin(self.confirm(directory, from)).await,
             Request::Salvage { log, voter } => Box::pin(self.salvage_own(log, voter)).await,
             Request::Accept { voter, founding } => {
                 done(self.seat.order(|done| Order::Accept(voter, founding, done)).await)
@@ -46,6 +59,8 @@ impl Shared {
 
     async fn hello(&self) -> Reply {
         let voter = self.seat.order(Order::Lend).await.map(|store| store.map(|store| store.id()));
+        let voter =
+            voter.map(|id| if self.own.may(Right::Vote) { id } else { Err(Right::Vote.lacked()) });
         let mut copy = None;
         if let Some(member) = self.seat.member() {
             copy = Some(member.describe().await);
@@ -61,13 +76,31 @@ impl Shared {
     }
 
     /// From the answer on, this node writes nothing to gossip under the prefixes of the directory.
-    async fn confirm(&self, directory: Directory) -> Reply {
-        if self.hear(&directory) == Heard::Foreign {
+    async fn confirm(&self, directory: Directory, from: &dyn Party) -> Reply {
+        let heard = match from.may(Right::Vote) {
+            true => self.hear(&directory),
+            false => self.hear_from_voters(&directory).await?,
+        };
+        if heard == Heard::Foreign {
             let reason = format!("it belongs to another log, {}", self.directory()?.founding.log);
             return Err(Error::Conflict { reason }.into());
         }
         self.remember().await.map_err(blocked)?;
         Ok(Answer::Bytes(self.cluster.written().await.map_err(blocked)?))
+    }
+
+    /// Waits for gossip to bring a directory that an administrator has sent, because only voters
+    /// say what the log has.
+    async fn hear_from_voters(&self, directory: &Directory) -> Result<Heard, Error> {
+        let end = Instant::now() + self.beats(MEMBER_BEATS * 3 / 4);
+        loop {
+            let (change, heard) = (self.knowledge.next_change(), self.knowledge.compare(directory));
+            if heard != Heard::Newer {
+                return Ok(heard);
+            }
+            let late = |_| blocked("no voter has announced these prefixes to it".to_owned());
+            timeout_at(end, change).await.map_err(late)?;
+        }
     }
 
     async fn salvage_own(&self, log: LogId, voter: VoterId) -> Reply {

@@ -60,8 +60,12 @@ impl Shared {
     }
 
     async fn spread_directory(&self, member: &Member) {
-        let log = member.founding.log;
+        let (log, mut losses) = (member.founding.log, self.losses.subscribe());
         loop {
+            if losses.has_changed().is_ok_and(|has| has) {
+                losses.mark_unchanged();
+                *locked(&self.gossiped) = None;
+            }
             let (change, other) =
                 (member.replica.next_change(), member.replica.machine().next_other_change());
             let directory = member.directory();
@@ -93,13 +97,19 @@ impl Shared {
 
     /// This is the leader's duty, because the node that has proposed a ring may die at any time.
     async fn spread_ring(&self, member: &Member) {
-        let mut spread = 0;
+        let (mut spread, mut losses) = (0, self.losses.subscribe());
         loop {
             self.wait_for_leadership(member).await;
             let change = member.replica.machine().next_other_change();
-            let ring = member.state(|state| state.ring().filter(|it| it.epoch > spread).cloned());
-            let Some(ring) = ring else {
-                change.await;
+            let ring = member.state(|state| state.ring().cloned());
+            // To encode that ring is too slow for each change of a session.
+            let ring = ring.or_else(|| (spread == 0).then(|| self.cluster.known_ring())?);
+            let Some(ring) = ring.filter(|it| it.epoch > spread) else {
+                tokio::select! {
+                    biased;
+                    Ok(()) = losses.changed() => spread = 0,
+                    () = change => {}
+                }
                 continue;
             };
             let epoch = ring.epoch;

@@ -13,7 +13,7 @@ use super::messages::{Answer, Found, Read, Refusal, Reply, Request, Subject, Tas
 use super::times::{COPY_BEATS, DOUBT_BEATS, LEASE_BEATS, MEMBER_BEATS};
 use super::{Consistency, Shared, Wait};
 use crate::Error;
-use crate::cluster::{Lane, Later};
+use crate::cluster::{Lane, Later, Right};
 use crate::model::{Command, Directory, LogId, Outcome};
 
 impl Shared {
@@ -30,7 +30,7 @@ impl Shared {
     ) -> Later<'a, Result<Reply, Lost>> {
         if name == self.cluster.name() {
             return Box::pin(async move {
-                timeout(limit, self.answer(request)).await.map_err(|_| Lost::Sent)
+                timeout(limit, self.answer(request, &*self.own)).await.map_err(|_| Lost::Sent)
             });
         }
         Box::pin(self.links.call(name, Lane::Forwarding, &request).within(limit))
@@ -99,7 +99,7 @@ impl Shared {
         if *leader.name == *self.cluster.name() {
             return tokio::select! {
                 biased;
-                reply = self.answer(request) => Ok(reply),
+                reply = self.answer(request, &*self.own) => Ok(reply),
                 () = hopeless => Err(Lost::Sent),
             };
         }
@@ -215,7 +215,8 @@ impl Shared {
         let (log, mut asking) = (directory.founding.log, FuturesUnordered::new());
         let names = || directory.voters.iter().map(|voter| voter.name.as_str());
         let me = self.cluster.name();
-        if names().any(|name| name == me) && self.seat.copy_of(log).is_some() {
+        let is_voter = names().any(|name| name == me) && self.own.may(Right::Vote);
+        if is_voter && self.seat.copy_of(log).is_some() {
             return Ok((me.to_owned(), log));
         }
         for name in names() {
@@ -234,7 +235,11 @@ impl Shared {
         let member = self.seat.member()?;
         let (term, log) = (member.replica.leading()?, member.founding.log);
         let is_known = self.knowledge.directory()?.founding.log == log;
-        is_known.then(|| Leader { name: self.cluster.name().into(), log, term })
+        (is_known && self.own.may(Right::Vote)).then(|| Leader {
+            name: self.cluster.name().into(),
+            log,
+            term,
+        })
     }
 
     /// The pause keeps a request from spinning while a leader is confirmed but refuses it.

@@ -42,21 +42,18 @@ impl Knowledge {
     /// A node keeps the first log that it hears of, until a recovery replaces that.
     pub(super) fn hear(&self, new: &Directory) -> Heard {
         let mut directory = locked(&self.directory);
-        if let Some(old) = directory.as_deref() {
-            let same = new.founding.log == old.founding.log;
-            if same && new.position <= old.position
-                || old.founding.predecessors.contains(&new.founding.log)
-            {
-                return Heard::Known;
-            }
-            if !same && !new.founding.predecessors.contains(&old.founding.log) {
-                return Heard::Foreign;
-            }
+        let heard = compare(directory.as_deref(), new);
+        if heard == Heard::Newer {
+            *directory = Some(Arc::new(new.clone()));
+            self.has_directory.store(true, Ordering::SeqCst);
+            self.changed.notify_waiters();
         }
-        *directory = Some(Arc::new(new.clone()));
-        self.has_directory.store(true, Ordering::SeqCst);
-        self.changed.notify_waiters();
-        Heard::Newer
+        heard
+    }
+
+    /// What [`Knowledge::hear`] would return.
+    pub(super) fn compare(&self, new: &Directory) -> Heard {
+        compare(self.directory().as_deref(), new)
     }
 
     /// Completes when the directory has changed since this call.
@@ -102,6 +99,19 @@ impl Knowledge {
         let listed = directory.iter().flat_map(|directory| &directory.prefixes);
         let inherited = directory.iter().flat_map(|directory| &directory.founding.inherited);
         self.configured.iter().chain(inherited).chain(listed.map(|prefix| &prefix.bytes))
+    }
+}
+
+fn compare(old: Option<&Directory>, new: &Directory) -> Heard {
+    let Some(old) = old else { return Heard::Newer };
+    let same = new.founding.log == old.founding.log;
+    if same && new.position <= old.position || old.founding.predecessors.contains(&new.founding.log)
+    {
+        Heard::Known
+    } else if same || new.founding.predecessors.contains(&old.founding.log) {
+        Heard::Newer
+    } else {
+        Heard::Foreign
     }
 }
 

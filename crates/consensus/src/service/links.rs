@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::messages::{Kind, Reply, Request};
-use crate::cluster::{Lane, Later, Receiver, Sender, Stream};
+use super::rights::screen;
+use crate::cluster::{Lane, Later, Party, Receiver, Sender, Stream};
 use crate::codec::Wire;
 use crate::limits::STATE_BYTES_MAX;
 use crate::machine::locked;
@@ -32,6 +33,7 @@ pub(super) type Connect =
 pub(super) struct Call {
     link: Arc<Link>,
     number: u64,
+    is_for_voters: bool,
     reply: oneshot::Receiver<Result<Vec<u8>, Lost>>,
 }
 
@@ -50,6 +52,8 @@ struct Link {
     lane: Lane,
     calls: Mutex<Calls>,
     has_work: Notify,
+    /// The other end, once the stream is open.
+    party: OnceLock<Arc<dyn Party>>,
 }
 
 #[derive(Default)]
@@ -79,7 +83,8 @@ impl Links {
         // A link takes no call after it has left this map, so none can wait for a closed link.
         let mut open = locked(&self.open);
         let link = open.entry((name.to_owned(), lane)).or_insert_with(|| {
-            let link = Arc::new(Link { lane, calls: Mutex::default(), has_work: Notify::new() });
+            let (calls, has_work, party) = Default::default();
+            let link = Arc::new(Link { lane, calls, has_work, party });
             self.tasks.spawn(self.clone().run(name.to_owned(), link.clone()));
             link
         });
@@ -90,7 +95,7 @@ impl Links {
         request.put(&mut bytes);
         calls.waiting.insert(number, Waiting { bytes, reply });
         link.has_work.notify_one();
-        Call { link: link.clone(), number, reply: replied }
+        Call { link: link.clone(), number, is_for_voters: request.is_for_voters(), reply: replied }
     }
 
     /// Closes the stream to a member unless a call waits. An operation that asks thousands of
@@ -108,12 +113,15 @@ impl Links {
         let error = match timeout(self.heartbeat * CONNECT_BEATS, connecting).await {
             Err(_) => io::ErrorKind::TimedOut.into(),
             Ok(Err(error)) => error,
-            Ok(Ok(stream)) => tokio::select! {
-                biased;
-                Err(error) = link.receive(stream.receiver) => error,
-                Err(error) = link.send(stream.sender) => error,
-                error = self.watch(&name, &link) => error,
-            },
+            Ok(Ok(stream)) => {
+                link.party.get_or_init(|| stream.party);
+                tokio::select! {
+                    biased;
+                    Err(error) = link.receive(stream.receiver) => error,
+                    Err(error) = link.send(stream.sender) => error,
+                    error = self.watch(&name, &link) => error,
+                }
+            }
         };
         tracing::debug!("the {:?} stream to {name:?} has ended: {error}", link.lane);
         if self.is_listed(&name, &link) {
@@ -222,10 +230,12 @@ impl Call {
     /// Do not call this again after it has returned.
     pub(super) async fn reply(&mut self) -> Result<Reply, Lost> {
         let bytes = (&mut self.reply).await.unwrap_or(Err(Lost::Sent))?;
-        Reply::decode(&bytes).map_err(|error| {
+        let reply = Reply::decode(&bytes).map_err(|error| {
             tracing::warn!("the reply of a member cannot be read: {error}");
             Lost::Sent
-        })
+        })?;
+        let party = self.link.party.get().expect("a reply has come on the stream");
+        screen(reply, self.is_for_voters, &**party)
     }
 
     pub(super) async fn within(mut self, limit: Duration) -> Result<Reply, Lost> {

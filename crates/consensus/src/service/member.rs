@@ -13,6 +13,7 @@ use super::timers::Timers;
 use super::times::{CONTACT_BEATS, VOTER_SILENCE_BEATS};
 use super::{SessionScope, Shared, backup};
 use crate::Error;
+use crate::cluster::{Party, Right};
 use crate::machine::locked;
 use crate::model::{
     Command, Directory, Founding, Listing, Outcome, SessionId, Sessions, Voter, VoterId,
@@ -46,9 +47,14 @@ impl Member {
         Member { founding, id, replica, timers, changing, lacks_quorum, was_used, heartbeat }
     }
 
-    pub(super) async fn lead(&self, shared: &Shared, task: Task) -> Reply {
+    pub(super) async fn lead(&self, shared: &Shared, task: Task, from: &dyn Party) -> Reply {
         match task {
-            Task::Propose(command) => self.propose(command).await.map(Answer::Outcome),
+            Task::Propose(command) => match &*command {
+                Command::DecideRing { after, ring } if !from.may(Right::Operate) => {
+                    Box::pin(shared.advance_ring(self, (*after, ring.clone()), from)).await
+                }
+                _ => self.propose(command).await.map(Answer::Outcome),
+            },
             Task::Evaluate(operations) => {
                 self.confirm().await?;
                 let transacted = self.state(|state| state.evaluate(&operations))?;

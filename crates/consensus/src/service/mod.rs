@@ -2,7 +2,7 @@
 //!
 //! | role | modules |
 //! |---|---|
-//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
+//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving`, `rights` |
 //! | a voter | its file (`seat`), its answers (`member`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, all by `survey` |
 
@@ -13,12 +13,15 @@ mod duties;
 mod forwarding;
 mod founding;
 mod knowledge;
+#[cfg(feature = "_trials")]
+mod lies;
 mod links;
 mod member;
 mod messages;
 mod options;
 mod prefixes;
 mod recovery;
+mod rights;
 mod seat;
 mod serving;
 mod shared;
@@ -35,6 +38,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+#[cfg(feature = "_trials")]
+pub use self::lies::Lie;
 use self::messages::{Answer, Found, Subject, Task};
 pub use self::options::{
     Consistency, Counters, Place, SessionScope, Settings, VoterCounters, Wait,
@@ -75,7 +80,8 @@ impl Consensus {
 
     /// Serves a stream that another node has opened, until it ends. Dropping the future closes it.
     pub async fn serve(&self, stream: Stream) {
-        let serving = serving::serve(stream, self.0.heartbeat, |request| self.0.answer(request));
+        let party = stream.party.clone();
+        let serving = serving::serve(stream, self.0.heartbeat, |it| self.0.answer(it, &*party));
         self.0.tasks.run(serving).await;
     }
 
@@ -87,6 +93,17 @@ impl Consensus {
     /// Takes a record of [`Cluster::publish`], whenever gossip has a new one, and at the start.
     pub fn learn(&self, record: &[u8]) {
         self.0.learn(record);
+    }
+
+    /// Gossip has lost a record or a ring, as it does when their signer is revoked. The leader then
+    /// spreads both again.
+    pub fn note_loss(&self) {
+        self.0.losses.send_replace(());
+    }
+
+    /// Fails unless this node may commit a plan for the ring.
+    pub fn may_change_ring(&self) -> Result<(), Error> {
+        self.0.may_operate(rights::RING)
     }
 
     /// This is cheap, and takes no lock in a cluster without a log.
@@ -249,16 +266,19 @@ impl Consensus {
     /// Founds the log, and opens the configured prefixes of this node and of the voters. Repeating
     /// an interrupted call resumes it; after a complete one, it fails with `Conflict`.
     pub async fn init(&self, voters: Vec<String>, import: bool) -> Result<Status, Error> {
+        self.0.may_operate(rights::FOUNDING)?;
         self.operation(self.0.init(&voters, import)).await?;
         self.status().await
     }
 
     /// Returns how many gossip keys it has imported.
     pub async fn add_prefix(&self, prefix: Bytes, import: bool) -> Result<u64, Error> {
+        self.0.may_operate(rights::PREFIXES)?;
         self.operation(self.0.add_prefix(prefix, import)).await
     }
 
     pub async fn cancel_prefix(&self, prefix: Bytes) -> Result<(), Error> {
+        self.0.may_operate(rights::PREFIXES)?;
         self.operation(async {
             recovery::check_recovered(&self.0.latest_directory().await?)?;
             self.0.propose(Command::CancelPrefix { prefix }).await?;
@@ -271,6 +291,7 @@ impl Consensus {
     }
 
     pub async fn set_voters(&self, voters: Vec<String>) -> Result<Status, Error> {
+        self.0.may_operate(rights::VOTERS)?;
         let names = voters::checked_names(&voters)?;
         self.operation(async {
             self.0.latest_directory().await?;
@@ -293,6 +314,7 @@ impl Consensus {
 
     /// A linearizable copy of the state, as a file with a version and a checksum.
     pub async fn backup(&self) -> Result<Vec<u8>, Error> {
+        self.0.may_operate(rights::BACKUP)?;
         recovery::check_recovered(&self.operation(self.0.latest_directory()).await?)?;
         match self.operation(self.0.ask_leader(|| Task::Backup)).await? {
             Answer::Bytes(file) => Ok(file.to_vec()),
@@ -303,6 +325,7 @@ impl Consensus {
     /// The same kind of file, without a quorum: all entries of the most advanced voter that answers.
     /// Also returns its name.
     pub async fn salvage(&self) -> Result<(String, Vec<u8>), Error> {
+        self.0.may_operate(rights::BACKUP)?;
         let (name, file) = self.operation(self.0.salvage()).await?;
         Ok((name, file.to_vec()))
     }
@@ -315,6 +338,7 @@ impl Consensus {
         backup: Vec<u8>,
         force: bool,
     ) -> Result<Recovered, Error> {
+        self.0.may_operate(rights::RECOVERY)?;
         self.operation(self.0.recover(&voters, backup, force)).await.map_err(Error::midway)
     }
 

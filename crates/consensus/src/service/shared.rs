@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::answering::blocked;
 use super::contact::Contact;
@@ -12,13 +12,14 @@ use super::links::{Connect, Links};
 use super::seat::{self, Seat};
 use super::{Counters, Settings};
 use crate::Error;
-use crate::cluster::{Cluster, Trouble};
+use crate::cluster::{Cluster, Party, Trouble};
 use crate::machine::locked;
 use crate::model::{Directory, LogId};
 use crate::raft::{Tasks, Timing};
 
 pub(super) struct Shared {
     pub(super) cluster: Arc<dyn Cluster>,
+    pub(super) own: Arc<dyn Party>,
     pub(super) tasks: Tasks,
     pub(super) heartbeat: Duration,
     pub(super) replace_after: Duration,
@@ -32,6 +33,8 @@ pub(super) struct Shared {
     /// The log and the position of the directory that gossip has. It can fall, because the later
     /// write wins there.
     pub(super) gossiped: Mutex<Option<(LogId, u64)>>,
+    /// Changes whenever gossip loses a record or a ring.
+    pub(super) losses: watch::Sender<()>,
     /// The directory that is on disk. The lock is held while it is written.
     remembered: Arc<tokio::sync::Mutex<Option<Arc<Directory>>>>,
 }
@@ -56,6 +59,7 @@ impl Shared {
         });
         let shared = Arc::new(Shared {
             links: Links::new(connect, tasks.clone(), heartbeat),
+            own: cluster.own_party(),
             cluster,
             tasks,
             heartbeat,
@@ -68,6 +72,7 @@ impl Shared {
             seat: Seat::new(orders),
             counters: Mutex::default(),
             gossiped: Mutex::default(),
+            losses: watch::Sender::new(()),
         });
         if let Some((location, orders)) = settings.voter.zip(orders_in) {
             let timing = Timing { heartbeat, snapshot_entries };

@@ -100,6 +100,9 @@ pub(super) fn explain(name: &str, reply: Result<Reply, Lost>) -> Result<Answer, 
         Ok(Err(Refusal::Error(Error::Conflict { reason }))) => {
             Error::Conflict { reason: format!("{name:?} refuses: {reason}") }
         }
+        Ok(Err(Refusal::Error(Error::Forbidden { reason }))) => {
+            Error::Forbidden { reason: format!("{name:?} refuses: {reason}") }
+        }
         Ok(Err(Refusal::Error(error))) => blocked(format!("{name:?} refuses: {error}")),
         Ok(Err(_)) => blocked(format!("the file of the voter {name:?} has changed meanwhile")),
         Err(Lost::Unsupported) => blocked(format!("{name:?} was built without consensus")),

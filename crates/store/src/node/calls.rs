@@ -10,7 +10,7 @@ use tidings_proto::Time;
 use super::Node;
 use super::tasks::Address;
 use crate::config::Fault;
-use crate::io::Refusal;
+use crate::io::{Overstep, Refusal, Rights};
 use crate::limits::WAITING_ANSWERS_MAX;
 use crate::message::{self, Call, Fence, Mark, Message, Outcome, Question};
 use crate::ring::{Member, StoreId};
@@ -94,7 +94,7 @@ impl Node {
         });
         let call = Call { id, to: to.id, epoch, scope, question };
         if to.name == *self.peers.name() {
-            self.serve(None, call);
+            self.serve(None, Rights::ALL, call);
         } else {
             self.peers.send(&to.name, &Message::Call(call));
         }
@@ -104,14 +104,26 @@ impl Node {
         self.ring.as_ref().is_some_and(|ring| ring.owns(id, partition))
     }
 
-    pub(crate) fn receive(&mut self, packet: &[u8]) -> Decoded<()> {
+    pub(crate) fn take_packet(&mut self, packet: &[u8], rights: Rights) {
+        let is_malformed = self.receive(packet, rights).is_err();
+        self.stats.malformed_packets += u64::from(is_malformed);
+    }
+
+    fn receive(&mut self, packet: &[u8], rights: Rights) -> Decoded<()> {
         let (sender, mut messages) = message::open(packet)?;
         let sender: Arc<str> = sender.into();
         self.peers.note_heard(&sender);
         while !messages.is_empty() {
             match Message::read(&mut messages)? {
-                Message::Call(call) => self.serve(Some(Arc::clone(&sender)), call),
-                Message::Ring(ring) => self.adopt(ring),
+                Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
+                Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
+                Message::Ring(ring) if self.ring.as_ref() == Some(&ring) => {}
+                Message::Ring(_) => self.reject(&sender, Overstep::Ring),
+                Message::Reply { id, .. } if !rights.replicates => {
+                    self.reject(&sender, Overstep::Answer);
+                    self.peers.note_silent(&sender, self.now.mono);
+                    self.close(id, &sender, None, Err(Refusal::Silent));
+                }
                 Message::Reply { id, epoch, fence, result } => {
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);
@@ -161,13 +173,15 @@ impl Node {
     /// Sends the ring to a node that has named an earlier epoch.
     fn inform(&mut self, peer: &Arc<str>, epoch: u64) {
         if let Some(ring) = self.ring.as_ref().filter(|ring| ring.epoch > epoch)
+            && self.spreads_rings
             && self.peers.needs_ring(peer, ring.epoch, self.now.mono)
         {
             self.peers.send(peer, &Message::Ring(Arc::clone(ring)));
         }
     }
 
-    fn serve(&mut self, peer: Option<Arc<str>>, Call { id, to, epoch, scope, question }: Call) {
+    fn serve(&mut self, peer: Option<Arc<str>>, rights: Rights, call: Call) {
+        let Call { id, to, epoch, scope, question } = call;
         let mut caller = Caller { peer, id, partition: None };
         if to != self.id {
             return self.reply(caller, Err(Refusal::Stranger));
@@ -178,8 +192,16 @@ impl Node {
         if epoch != self.epoch() && !is_excused {
             return self.reply(caller, Err(Refusal::Epoch));
         }
+        if let Some(outcome) =
+            caller.peer.as_ref().and_then(|it| self.screen(it, rights, &question))
+        {
+            return self.reply(caller, outcome);
+        }
         let scope = scope.map(|(partition, fence)| {
-            self.observe(partition, epoch, fence);
+            // A false fence would make this node discard the partition.
+            if rights.replicates {
+                self.observe(partition, epoch, fence);
+            }
             Scope { partition, promised: fence.promised }
         });
         caller.partition = scope.map(|scope| scope.partition);

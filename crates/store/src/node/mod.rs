@@ -5,6 +5,7 @@ mod calls;
 mod collecting;
 mod hints;
 mod peers;
+mod rights;
 mod standing;
 mod tasks;
 
@@ -49,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) is_warm: bool,
     /// Whether another node has asked for a comparison.
     pub(crate) should_compare: bool,
+    /// Whether other nodes take rings from this one.
+    pub(crate) spreads_rings: bool,
     /// Edits that other nodes have sent, and that have no task yet.
     pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
     standings: Vec<Standing>,
@@ -92,6 +95,7 @@ impl Node {
             to_copy: BTreeSet::new(),
             is_warm: false,
             should_compare: false,
+            spreads_rings: true,
             forwarded: Vec::new(),
             standings,
             calls: Calls::new(rng.u64() >> 16),

@@ -8,7 +8,7 @@ use tidings_consensus::raft::{Gate, Tasks};
 use tidings_consensus::service::Place;
 use tidings_proto::View;
 use tidings_proto::base::operation::Operation;
-use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS, RINGS};
 use tidings_proto::io::{Alarm, Command, CommandError, Event};
 use tokio::time::Instant;
 
@@ -63,7 +63,13 @@ impl Attachment {
     }
 
     pub(crate) fn note(&mut self, event: &Event) {
-        let Event::Key { keyspace, key, value: Some(value), .. } = event else { return };
+        let Event::Key { keyspace, key, value, .. } = event else { return };
+        let Some(value) = value else {
+            if matches!(&**keyspace, LOGS | RINGS) {
+                self.shared.get().inspect(|consensus| consensus.note_loss());
+            }
+            return;
+        };
         if **keyspace == *LOGS {
             self.shared.get().inspect(|consensus| consensus.learn(value));
             self.hidden.suspect();

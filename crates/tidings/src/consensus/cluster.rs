@@ -4,13 +4,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Peer, Stream, Trouble};
+use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Party, Peer, Stream, Trouble};
 use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
 use tidings_proto::io::{Alarm, Command, CommandError, Member, Status};
 use tidings_proto::membership::facts::STREAMS_SINCE;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::parties::{Own, Rejections};
 use super::{gossip, known, streams};
 use crate::disk::{KNOWN_FILE, Remember};
 use crate::driver::DriverRequest;
@@ -27,6 +28,9 @@ pub(super) struct NodeCluster {
     mirror: Arc<Mirror>,
     catalog: Arc<Catalog>,
     streams: Arc<Streams>,
+    pub(super) rejections: Arc<Rejections>,
+    #[cfg(feature = "store")]
+    store: Arc<crate::store::Attached>,
     /// Alarms also come from threads outside it.
     runtime: Handle,
 }
@@ -39,6 +43,9 @@ impl NodeCluster {
             mirror: node.mirror.clone(),
             catalog: node.services.catalog.clone(),
             streams: node.streams.clone(),
+            rejections: Arc::new(Rejections::new(node, Handle::current())),
+            #[cfg(feature = "store")]
+            store: node.store.clone(),
             runtime: Handle::current(),
         }
     }
@@ -58,6 +65,10 @@ impl NodeCluster {
 impl Cluster for NodeCluster {
     fn name(&self) -> &str {
         &self.name
+    }
+
+    fn own_party(&self) -> Arc<dyn Party> {
+        Arc::new(Own(self.mirror.clone()))
     }
 
     fn members(&self) -> Vec<Peer> {
@@ -86,7 +97,7 @@ impl Cluster for NodeCluster {
                 Some(member) => (name, member.addr),
             };
             let opened = self.streams.connect(to, streams::PROTOCOL, streams::lane_number(lane));
-            opened.await.map(streams::stream)
+            opened.await.map(|halves| streams::stream(halves, &self.rejections))
         })
     }
 
@@ -96,6 +107,33 @@ impl Cluster for NodeCluster {
 
     fn publish_ring(&self, ring: DecidedRing) -> Later<'_, Result<(), String>> {
         Box::pin(in_words(gossip::publish_ring(&self.link, ring)))
+    }
+
+    /// Without signatures, every store does that.
+    #[cfg(feature = "store")]
+    fn known_ring(&self) -> Option<DecidedRing> {
+        self.mirror.requires_signatures().then(|| self.store.decided_ring())?
+    }
+
+    #[cfg(feature = "store")]
+    fn is_next_step(
+        &self,
+        present: Option<&DecidedRing>,
+        proposed: &DecidedRing,
+        recoveries: usize,
+    ) -> bool {
+        self.store.next_step(present, recoveries).as_ref() == Some(proposed)
+    }
+
+    /// A build without the store cannot read rings.
+    #[cfg(not(feature = "store"))]
+    fn known_ring(&self) -> Option<DecidedRing> {
+        None
+    }
+
+    #[cfg(not(feature = "store"))]
+    fn is_next_step(&self, _: Option<&DecidedRing>, _: &DecidedRing, _: usize) -> bool {
+        false
     }
 
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>> {

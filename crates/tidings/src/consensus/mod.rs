@@ -7,6 +7,7 @@
 //! | `start` | the start, and the settings that follow from those of the node |
 //! | `cluster` | the node as consensus sees it |
 //! | `streams` | the protocol of consensus among the lasting streams |
+//! | `parties` | the rights that roles give, and the report of what exceeds them |
 //! | `gossip` | the records of logs, rings, and Consul's keys on their way into the log |
 //! | `known` | the format of what a node remembers |
 //! | `attachment` | the part that runs in the node's loop |
@@ -18,6 +19,7 @@ mod gossip;
 mod hidden;
 mod known;
 mod options;
+mod parties;
 mod start;
 mod streams;
 
@@ -28,6 +30,8 @@ pub(crate) use self::attachment::{Attached, Attachment};
 pub(crate) use self::gossip::publish_ring;
 pub(crate) use self::options::Options;
 pub use self::options::parse_prefix;
+#[cfg(feature = "store")]
+pub(crate) use self::parties::Rejections;
 use crate::node::Node;
 
 impl Node {

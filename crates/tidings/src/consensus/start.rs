@@ -38,6 +38,7 @@ impl Options {
         }
         self.tunings.iter().for_each(|tune| tune(&mut settings));
         let (cluster, tasks) = (Arc::new(NodeCluster::new(shared)), shared.consensus.tasks());
+        let rejections = cluster.rejections.clone();
         let consensus = Consensus::start(cluster, tasks, settings).await.map_err(unreadable)?;
         shared.consensus.set(consensus.clone());
         // The loop passes on later records. It runs this too, so none is lost in between.
@@ -46,7 +47,7 @@ impl Options {
             view.entries(LOGS, b"").filter_map(|it| it.value).for_each(|it| learner.learn(&it));
         });
         let _ = learned.await; // the node has ended, and `Node::stopped` says why
-        Ok((streams::PROTOCOL, streams::handler(consensus)))
+        Ok((streams::PROTOCOL, streams::handler(consensus, rejections)))
     }
 }
 

@@ -7,6 +7,7 @@ use tidings_consensus::Consensus;
 use tidings_consensus::cluster::{self, Lane, Later, Stream};
 use tidings_consensus::limits::MESSAGE_BYTES_MAX;
 
+use super::parties::{Rejections, Remote};
 use crate::net::lasting::{Handler, Protocol, Receiver, Sender};
 
 /// Only voters open the first two lanes. Every member may open the third.
@@ -21,15 +22,19 @@ pub(super) fn lane_number(lane: Lane) -> u8 {
     }
 }
 
-pub(super) fn handler(consensus: Consensus) -> Handler {
+pub(super) fn handler(consensus: Consensus, rejections: Arc<Rejections>) -> Handler {
     Arc::new(move |sender, receiver| {
-        let consensus = consensus.clone();
-        Box::pin(async move { consensus.serve(stream((sender, receiver))).await })
+        let (consensus, stream) = (consensus.clone(), stream((sender, receiver), &rejections));
+        Box::pin(async move { consensus.serve(stream).await })
     })
 }
 
-pub(super) fn stream((sender, receiver): (Sender, Receiver)) -> Stream {
-    Stream { sender: Box::new(sender), receiver: Box::new(receiver) }
+pub(super) fn stream(
+    (sender, receiver): (Sender, Receiver),
+    rejections: &Arc<Rejections>,
+) -> Stream {
+    let party = Arc::new(Remote { peer: receiver.peer(), rejections: rejections.clone() });
+    Stream { sender: Box::new(sender), receiver: Box::new(receiver), party }
 }
 
 impl cluster::Sender for Sender {

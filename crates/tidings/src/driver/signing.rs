@@ -64,6 +64,8 @@ impl Driver {
         let replaced = self.core.set_trust(now, trust, &mut self.outbox);
         self.dispatch_outbox(now);
         self.mirror.copy_certificate(&self.core.view());
+        #[cfg(feature = "store")]
+        self.store.note_trust();
         // The mode decides which services count.
         self.services.restart(&self.core.view());
         replaced.map_err(|refused| signing.refused(refused))

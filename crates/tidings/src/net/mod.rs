@@ -31,6 +31,8 @@ pub(crate) struct Losses {
     pub(crate) unproven: AtomicU64,
     pub(crate) unsigned: AtomicU64,
     pub(crate) network: AtomicU64,
+    /// Messages on lasting streams whose senders lack a role.
+    pub(crate) rejected: AtomicU64,
 }
 
 impl Losses {
@@ -57,6 +59,7 @@ impl Losses {
             (&mut stats.connections_unproven, &self.unproven),
             (&mut stats.drop_unsigned, &self.unsigned),
             (&mut stats.drop_network, &self.network),
+            (&mut stats.signatures_rejected, &self.rejected),
         ] {
             *stat += counter.load(Ordering::Relaxed);
         }

@@ -50,6 +50,11 @@ impl Attachment {
         Attachment(Arc::new(attached))
     }
 
+    /// The mode or the certificate of this node has changed, and so has who may be an owner.
+    pub(crate) fn note_trust(&self) {
+        self.0.pass_on(Arrival::Members);
+    }
+
     pub(crate) fn note(&self, event: &Event) {
         match event {
             Event::Key { keyspace, value: Some(ring), .. } if **keyspace == *RINGS => {

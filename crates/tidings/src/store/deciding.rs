@@ -53,7 +53,7 @@ impl Decider {
         if in_log < base {
             self.confirm_latest(base, &ring).await?;
             let recoveries = self.consensus.directory().map(|it| it.founding.predecessors.len());
-            ring.epoch += EPOCHS_SKIPPED * recoveries.unwrap_or(0).max(1) as u64;
+            ring.epoch += skipped(recoveries.unwrap_or(0));
             decided = self.consensus.decide_ring(in_log, for_the_log(&ring)).await?;
         }
         let decided = decided.ok_or(RingError::Changed)?;
@@ -96,6 +96,31 @@ impl Decider {
             names.join(", ")
         )))
     }
+}
+
+impl Attached {
+    pub(crate) fn decided_ring(&self) -> Option<DecidedRing> {
+        self.ring().as_deref().map(for_the_log)
+    }
+
+    /// What [`Decider::decide`] proposes as the next step of a change, if the log has this ring.
+    pub(crate) fn next_step(
+        &self,
+        in_log: Option<&DecidedRing>,
+        recoveries: usize,
+    ) -> Option<DecidedRing> {
+        let later = self.ring().filter(|known| in_log.is_none_or(|it| it.epoch < known.epoch));
+        let (base, skip) = match later {
+            Some(known) => (known, skipped(recoveries)),
+            None => (Arc::new(Ring::decode(&in_log?.encoded).ok()?), 0),
+        };
+        let next = base.step().map(|_| base.advanced())?;
+        Some(for_the_log(&Ring { epoch: next.epoch.saturating_add(skip), ..next }))
+    }
+}
+
+fn skipped(recoveries: usize) -> u64 {
+    EPOCHS_SKIPPED * recoveries.max(1) as u64
 }
 
 pub(super) fn for_the_log(ring: &Ring) -> DecidedRing {

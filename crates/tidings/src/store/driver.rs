@@ -91,11 +91,12 @@ impl Driver {
         *locked(&attached.shown) = Some((store.stats(), store.report()));
         let arrivals = attached.ring().map(Arrival::Ring).into_iter().collect();
         store.ring().inspect(|ring| attached.follow(ring));
+        let rejections = network.rejections.clone();
         Ok(Driver {
             store,
             commits,
             links: Links::new(network),
-            gossip: Gossip::start(consensus.clone(), link, attached.clone(), weight),
+            gossip: Gossip::start(consensus.clone(), link, attached.clone(), rejections, weight),
             proposals: Decider { consensus, attached: attached.clone() }.start(),
             attached,
             gate,
@@ -145,7 +146,9 @@ impl Driver {
                 self.repliers[id] = Some(replier);
                 self.store.handle(now, Input::Command { id: id as u64, command });
             }
-            Arrival::Packet(packet, _room) => self.store.handle(now, Input::Packet(&packet)),
+            Arrival::Packet(packet, rights, _room) => {
+                self.store.handle(now, Input::Restricted(&packet, rights));
+            }
             Arrival::Persisted(result) => self.store.handle(now, Input::Persisted(result)),
             Arrival::Ring(ring) => self.store.handle(now, Input::Ring(ring)),
             Arrival::Members => self.review_peers(now),
@@ -163,6 +166,7 @@ impl Driver {
     }
 
     fn review_peers(&mut self, now: Now) {
+        self.store.handle(now, Input::SpreadsRings(self.links.spreads_rings()));
         let ring = self.store.ring();
         self.links.review(ring.as_deref(), |input| self.store.handle(now, input));
     }

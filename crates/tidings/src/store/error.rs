@@ -73,6 +73,9 @@ pub enum RingError {
     /// The log or the members do not answer, or the node has stopped. A commit may have happened.
     #[error("{0}")]
     Unavailable(String),
+    /// Signatures are required, and this node has neither the role voter nor administrator.
+    #[error("{0}")]
+    Forbidden(String),
 }
 
 #[doc(hidden)]
@@ -98,6 +101,7 @@ impl From<tidings_consensus::Error> for RingError {
     fn from(error: tidings_consensus::Error) -> RingError {
         match error {
             tidings_consensus::Error::NoLog => RingError::NoLog,
+            tidings_consensus::Error::Forbidden { reason } => RingError::Forbidden(reason),
             other => {
                 RingError::Unavailable(format!("the Raft log cannot decide the ring: {other}"))
             }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_consensus::Consensus;
+use tidings_proto::View;
 use tidings_proto::io::{Alarm, Command, CommandError, Member};
-use tidings_store::io::Trouble;
+use tidings_store::io::{Overstep, Trouble};
 use tidings_store::ring::{self, Ring, StoreId};
 use tokio::time::sleep;
 
@@ -15,15 +16,17 @@ use super::deciding::for_the_log;
 use super::inbox::Arrival;
 use super::links::{MEETING_TIME, is_live};
 use super::options::WEIGHT_MAX;
-use crate::consensus::publish_ring;
+use crate::consensus::{Rejections, publish_ring};
 use crate::driver::DriverRequest;
 use crate::errors::Error;
 use crate::members::STORE_TAG;
 use crate::services::Link;
+use crate::signatures::Role;
 
 pub(super) struct Gossip {
     tasks: Consensus,
     link: Link,
+    rejections: Arc<Rejections>,
     /// `None` if this node keeps no keys.
     weight: Option<u64>,
 }
@@ -33,10 +36,11 @@ impl Gossip {
         tasks: Consensus,
         link: Link,
         attached: Arc<Attached>,
+        rejections: Arc<Rejections>,
         weight: Option<u64>,
     ) -> Gossip {
         tasks.spawn(follow_round_trips(link.clone(), attached));
-        Gossip { tasks, link, weight }
+        Gossip { tasks, link, rejections, weight }
     }
 
     pub(super) fn offer(&self, id: StoreId) {
@@ -65,6 +69,9 @@ impl Gossip {
         self.tasks.spawn(async move {
             sleep(SPREADING_TIME).await;
             while let Err(error) = publish_ring(&link, for_the_log(&ring)).await {
+                if matches!(error, Error::Refused(CommandError::Role { .. })) {
+                    return; // where only voters may, the leader does this too
+                }
                 tracing::debug!("the ring is not spread yet: {error}");
                 sleep(SPREADING_TIME).await;
             }
@@ -75,6 +82,10 @@ impl Gossip {
         let alarm = match trouble {
             Trouble::Disk { reason } => Alarm::StoreDisk { reason },
             Trouble::DiskRecovered => return tracing::info!("the store can use its disk again"),
+            Trouble::Rejected { peer, overstep } => {
+                let (what, reason) = in_words(overstep);
+                return self.rejections.report(Some(&peer), what, reason);
+            }
             Trouble::Damaged { slot } => Alarm::StoreDamaged { slot },
             Trouble::Outdated { records } => Alarm::StoreOutdated { records },
             Trouble::ForeignRing { id } => Alarm::StoreForeignRing { ring: format!("{id:016x}") },
@@ -87,14 +98,28 @@ impl Gossip {
 }
 
 /// The store that a live node offers. The member has to come from the core, which shows all tags.
-pub(super) fn offer_of(member: &Member) -> Option<ring::Member> {
-    let mut words = member.tag(STORE_TAG).filter(|_| is_live(member))?.split(' ');
+pub(super) fn offer_of(view: &View<'_>, member: &Member) -> Option<ring::Member> {
+    let has_role = || Some(view.facts(member.id)?.proof.as_ref()?.certificate.has(Role::Store));
+    let may = view.trust().is_none_or(|trust| !trust.requires) || has_role() == Some(true);
+    let mut words = member.tag(STORE_TAG).filter(|_| may && is_live(member))?.split(' ');
     Some(ring::Member {
         id: StoreId(u64::from_str_radix(words.next()?, 16).ok()?),
         name: member.name.as_str().into(),
         zone: member.tag("zone").unwrap_or_default().into(),
         weight: words.next()?.parse::<u64>().ok()?.clamp(1, WEIGHT_MAX),
     })
+}
+
+fn in_words(overstep: Overstep) -> (&'static str, &'static str) {
+    let no_store = "its certificate lacks the role store";
+    match overstep {
+        Overstep::Upkeep => ("a call for the upkeep of the store", no_store),
+        Overstep::Answer => ("the answer of an owner", no_store),
+        Overstep::Timestamp => {
+            ("a write to the store", "it is stamped over an hour ahead: check its clock")
+        }
+        Overstep::Ring => ("a ring", "its certificate lacks the role voter"),
+    }
 }
 
 async fn follow_round_trips(link: Link, attached: Arc<Attached>) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tidings_store::io::{Command, Error, Reply};
+use tidings_store::io::{Command, Error, Reply, Rights};
 use tidings_store::ring::Ring;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -18,8 +18,8 @@ pub(super) type Replier = oneshot::Sender<Result<Reply, Error>>;
 
 pub(super) enum Arrival {
     Command(Command, Replier),
-    /// With its share of the bytes that may wait here.
-    Packet(Vec<u8>, OwnedSemaphorePermit),
+    /// With the rights of its sender, and its share of the bytes that may wait here.
+    Packet(Vec<u8>, Rights, OwnedSemaphorePermit),
     Persisted(Result<(), String>),
     Ring(Arc<Ring>),
     /// Gossip has changed something about the members.

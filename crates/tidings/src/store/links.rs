@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tidings_proto::io::{Member, Status};
-use tidings_store::io::Input;
+use tidings_store::io::{Input, Rights};
 use tidings_store::limits::PACKET_BYTES_MAX;
 use tidings_store::ring::Ring;
 use tidings_store::sender_of;
@@ -22,9 +22,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Attached;
 use super::inbox::Arrival;
+use crate::consensus::Rejections;
 use crate::mirror::Mirror;
-use crate::net::lasting::{Protocol, Receiver, Sender, Streams};
+use crate::net::lasting::{Protocol, Receiver, Sender, StreamPeer, Streams};
 use crate::node::Shared;
+use crate::signatures::Role;
 
 pub(super) const PROTOCOL: Protocol =
     Protocol { number: 3, budgets: &[4096], message_bytes_max: PACKET_BYTES_MAX };
@@ -38,6 +40,7 @@ pub(super) struct Links {
 /// What the tasks of the streams share.
 pub(super) struct Network {
     pub(super) streams: Arc<Streams>,
+    pub(super) rejections: Arc<Rejections>,
     mirror: Arc<Mirror>,
     attached: Arc<Attached>,
     /// For the bytes of packets in the inbox. Without room, streams are not read.
@@ -123,6 +126,11 @@ impl Links {
         times.into_iter().for_each(|(name, rtt)| self.peers.entry(name).or_default().rtt = rtt);
     }
 
+    /// Whether nodes with the mode of this one take rings from it.
+    pub(super) fn spreads_rings(&self) -> bool {
+        self.network.mirror.has_role(Role::Voter)
+    }
+
     /// Passes on what gossip knows about the members of the ring, and closes the streams with peers
     /// that have failed or moved.
     pub(super) fn review(&mut self, ring: Option<&Ring>, mut pass: impl FnMut(Input<'_>)) {
@@ -145,6 +153,9 @@ impl Links {
                 }
             }
             if in_ring.contains(name) {
+                // An owner without the role is as good as failed. It can still be a client.
+                let mirror = &self.network.mirror;
+                peer.has_failed |= member.is_some_and(|it| !mirror.member_has(it.id, Role::Store));
                 pass(Input::Peer { name, is_alive: !peer.has_failed, rtt: peer.rtt });
             }
         }
@@ -164,6 +175,7 @@ impl Network {
         let _clock = node.store.node_runtime.enter();
         Network {
             streams: node.streams.clone(),
+            rejections: Arc::new(Rejections::new(node, node.store.node_runtime.clone())),
             mirror: node.mirror.clone(),
             attached: node.store.clone(),
             room: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
@@ -200,9 +212,10 @@ impl Network {
         receiver.move_here()?;
         let first = timeout(FIRST_PACKET_LIMIT, receiver.receive()).await??;
         let peer: Arc<str> = sender_of(&first).ok_or(io::ErrorKind::InvalidData)?.into();
-        let (link, outgoing) = self.link();
+        let (rights, (link, outgoing)) =
+            (self.rights(&receiver.peer(), &peer, &first)?, self.link());
         self.attached.inbox.push(Arrival::Linked(peer.clone(), link));
-        self.deliver(first).await;
+        self.deliver(first, rights).await;
         self.carry(&peer, outgoing, async { Ok((sender, receiver)) }).await;
         Ok(())
     }
@@ -216,9 +229,14 @@ impl Network {
     ) {
         let carrying = async {
             let (mut sender, mut receiver) = opening.await?;
+            let proven = sender.peer();
             let writing = async {
                 let mut packets = Vec::new();
                 while queue.recv_many(&mut packets, PACKETS_PER_WRITE).await > 0 {
+                    // The stream may date from a time when names were not checked.
+                    if !proven.is(peer) {
+                        return Err(io::ErrorKind::PermissionDenied.into());
+                    }
                     sender.send(&packets).await?;
                     let bytes = packets.drain(..).map(|packet| packet.len()).sum();
                     queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -228,7 +246,7 @@ impl Network {
             tokio::select! {
                 biased;
                 result = writing => result,
-                error = self.read(&mut receiver) => Err(error),
+                result = self.read(&mut receiver, peer) => result,
             }
         };
         tokio::select! {
@@ -241,19 +259,30 @@ impl Network {
         }
     }
 
-    async fn read(&self, receiver: &mut Receiver) -> io::Error {
+    /// Returns only with an error.
+    async fn read(&self, receiver: &mut Receiver, name: &str) -> io::Result<()> {
+        let peer = receiver.peer();
         loop {
-            match receiver.receive().await {
-                Ok(packet) => self.deliver(packet).await,
-                Err(error) => return error,
-            }
+            let packet = receiver.receive().await?;
+            let rights = self.rights(&peer, name, &packet)?;
+            self.deliver(packet, rights).await;
         }
     }
 
-    async fn deliver(&self, packet: Vec<u8>) {
+    /// What the sender of a packet may do. Fails if the stream or the packet is under a false name.
+    fn rights(&self, peer: &StreamPeer, name: &str, packet: &[u8]) -> io::Result<Rights> {
+        if !peer.is(name) || sender_of(packet).is_some_and(|sender| !peer.is(sender)) {
+            let reason = "it speaks under another name than its certificate has";
+            self.rejections.report(peer.name(), "a packet of the store", reason);
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+        }
+        Ok(Rights { replicates: peer.has(Role::Store), spreads_rings: peer.has(Role::Voter) })
+    }
+
+    async fn deliver(&self, packet: Vec<u8>, rights: Rights) {
         let bytes = (packet.len() + size_of::<Arrival>()) as u32;
         let room = self.room.clone().acquire_many_owned(bytes).await.expect("it is never closed");
-        self.attached.inbox.push(Arrival::Packet(packet, room));
+        self.attached.inbox.push(Arrival::Packet(packet, rights, room));
     }
 }
 

@@ -60,6 +60,7 @@ impl Ring {
     ///
     /// The plan replaces a change that is still copying. An empty one commits nothing.
     pub async fn commit(&self, plan: &Plan) -> Result<u64, RingError> {
+        self.node.consensus().may_change_ring()?;
         if self.current().map_or(0, |ring| ring.epoch) != plan.epoch {
             return Err(RingError::Changed);
         }
@@ -90,7 +91,23 @@ impl Ring {
     /// The stores that live nodes offer. This exists for the agent too.
     #[doc(hidden)]
     pub async fn offers(&self) -> Result<Vec<tidings_store::ring::Member>, crate::Stopped> {
-        self.node.query(|view, _| view.members().filter_map(|it| offer_of(&it)).collect()).await
+        self.node
+            .query(|view, _| view.members().filter_map(|it| offer_of(view, &it)).collect())
+            .await
+    }
+}
+
+#[cfg(feature = "_trials")]
+impl Ring {
+    /// Sends any packet to the store of a member, and returns its next one. This exists for tests.
+    #[doc(hidden)]
+    pub async fn exchange(&self, to: &str, packet: Vec<u8>) -> std::io::Result<Vec<u8>> {
+        let shared = self.node.shared();
+        let addr = shared.mirror.members().get(to).ok_or(std::io::ErrorKind::NotFound)?.addr;
+        let (mut sender, mut receiver) =
+            shared.streams.connect((to, addr), super::links::PROTOCOL, 0).await?;
+        sender.send(&[packet]).await?;
+        receiver.receive().await
     }
 }
 

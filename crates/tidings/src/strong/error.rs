@@ -75,6 +75,12 @@ pub enum Error {
         /// What it waits for.
         reason: String,
     },
+    /// Signatures are required, and the certificate of this node lacks a role that the request needs.
+    #[error("{reason}")]
+    Forbidden {
+        /// Which role.
+        reason: String,
+    },
     /// The node has stopped. A write that was under way then may take effect. A request for a lock
     /// also gets this when the node leaves.
     #[error("the node has stopped")]
@@ -95,6 +101,7 @@ impl Error {
             Inner::Full { reason } => Error::Full { reason },
             Inner::Conflict { reason } => Error::Conflict { reason },
             Inner::Blocked { reason } => Error::Blocked { reason },
+            Inner::Forbidden { reason } => Error::Forbidden { reason },
             Inner::Stopped => Error::Stopped,
         }
     }

@@ -111,6 +111,7 @@ impl From<tidings_consensus::Error> for ApiError {
         let status = match &error {
             Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             Error::Conflict { .. } => StatusCode::CONFLICT,
+            Error::Forbidden { .. } => StatusCode::FORBIDDEN,
             Error::NotStrong { .. } => StatusCode::NOT_IMPLEMENTED,
             Error::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
             Error::NoLog

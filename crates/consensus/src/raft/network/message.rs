@@ -97,6 +97,16 @@ impl Request {
         let sender = vote.leader_id;
         (is_possible && sender.term > 0 && sender.voted_for != receiver).then_some(request)
     }
+
+    /// The voter that it claims to come from.
+    pub(super) fn sender(&self) -> VoterId {
+        let (Request::Append(Append { vote, .. })
+        | Request::PreVote(Candidacy { vote, .. })
+        | Request::Vote(Candidacy { vote, .. })
+        | Request::Snapshot(Part { vote, .. })
+        | Request::HandOver { vote, .. }) = self;
+        vote.leader_id.voted_for
+    }
 }
 
 impl Append {
@@ -148,6 +158,13 @@ fn could_hold(vote: &Vote, entry: Option<EntryId>) -> bool {
 
 fn term(entry: EntryId) -> u64 {
     entry.leader_id.term
+}
+
+/// For the tests of who may send it: the heartbeat of a leader.
+#[cfg(feature = "_trials")]
+pub(crate) fn heartbeat(leader: VoterId, term: u64) -> Vec<u8> {
+    let vote = Vote::new_committed(term, leader);
+    Request::Append(Append { vote, previous: None, committed: None, entries: Vec::new() }).encode()
 }
 
 /// For the fuzz target: decodes any bytes as a message, and says whether they are one.

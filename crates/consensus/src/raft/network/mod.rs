@@ -13,6 +13,8 @@ use crate::model::Voter;
 pub(super) use message::ENTRIES_BYTES_MAX;
 #[cfg(feature = "_trials")]
 pub use message::decode_message;
+#[cfg(feature = "_trials")]
+pub(crate) use message::heartbeat;
 pub(super) use receiving::Inbox;
 pub(super) use sending::Links;
 

@@ -39,9 +39,20 @@ struct Known {
 }
 
 impl Inbox {
-    /// `None`: the message was malformed or absurd, or Raft has stopped.
-    pub(crate) async fn answer(&self, raft: &Raft, message: &[u8]) -> Option<Vec<u8>> {
-        let reply = match Request::receive(message, *raft.node_id())? {
+    /// `None`: the message was malformed, absurd or in the name of another voter, or Raft has stopped.
+    pub(crate) async fn answer(
+        &self,
+        raft: &Raft,
+        message: &[u8],
+        is_sender: impl Fn(&str) -> bool,
+    ) -> Option<Vec<u8>> {
+        let request = Request::receive(message, *raft.node_id())?;
+        // A replica that lags does not know a new voter, and must still follow it.
+        let voters = raft.metrics().borrow_watched().membership_config.clone();
+        if voters.membership().get_node(&request.sender()).is_some_and(|name| !is_sender(name)) {
+            return None;
+        }
+        let reply = match request {
             Request::Append(append) => take_entries(raft, append).await?,
             Request::PreVote(candidacy) => voted(raft.pre_vote(candidacy.into()).await.ok()?),
             Request::Vote(candidacy) => voted(raft.vote(candidacy.into()).await.ok()?),

@@ -109,8 +109,13 @@ impl Replica {
     }
 
     /// Answers a message of another replica. `None`: it was malformed, or Raft has stopped.
-    pub(crate) async fn answer(&self, message: &[u8]) -> Option<Vec<u8>> {
-        self.shared.call(self.shared.inbox.answer(&self.shared.raft, message)).await?
+    /// `is_sender` says whether it has come from the member of a name.
+    pub(crate) async fn answer(
+        &self,
+        message: &[u8],
+        is_sender: impl Fn(&str) -> bool,
+    ) -> Option<Vec<u8>> {
+        self.shared.call(self.shared.inbox.answer(&self.shared.raft, message, is_sender)).await?
     }
 
     pub(crate) async fn propose(

@@ -196,7 +196,7 @@ impl Peers for Port {
         let exchange = async move {
             rig.travel(self.from, to).await;
             let (replica, tasks) = locked(&rig.0.wires).running.get(&to).cloned()?;
-            let reply = tasks.run(replica.answer(&message)).await?;
+            let reply = tasks.run(replica.answer(&message, |_| true)).await?;
             rig.travel(to, self.from).await;
             reply
         };

@@ -289,7 +289,7 @@ async fn no_message_with_one_wrong_byte_stops_a_replica() {
         for (at, change) in (0..message.len()).rev().flat_map(|at| [(at, 1), (at, 255)]) {
             let mut wrong = message.clone();
             wrong[at] = wrong[at].wrapping_add(change);
-            answered += usize::from(replica.answer(&wrong).await.is_some());
+            answered += usize::from(replica.answer(&wrong, |_| true).await.is_some());
             let running = replica.shared.raft.is_initialized().await;
             assert!(running.is_ok(), "{running:?} after byte {at} of {wrong:?}");
         }

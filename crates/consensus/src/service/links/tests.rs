@@ -24,6 +24,22 @@ struct Peer {
 struct Out(mpsc::UnboundedSender<Vec<u8>>, Arc<Peer>);
 struct In(mpsc::UnboundedReceiver<Vec<u8>>);
 
+struct Anybody;
+
+impl Party for Anybody {
+    fn may(&self, _: crate::cluster::Right) -> bool {
+        true
+    }
+
+    fn is(&self, _: &str) -> bool {
+        true
+    }
+
+    fn reject(&self, what: &'static str, reason: &str) {
+        panic!("{what}: {reason}");
+    }
+}
+
 impl Sender for Out {
     fn send<'a>(&'a mut self, messages: &'a [Vec<u8>]) -> Later<'a, io::Result<()>> {
         Box::pin(async move {
@@ -62,6 +78,7 @@ async fn connect(peer: Arc<Peer>) -> io::Result<Stream> {
     let end = |sender, receiver| Stream {
         sender: Box::new(Out(sender, peer.clone())),
         receiver: Box::new(In(receiver)),
+        party: Arc::new(Anybody),
     };
     let (near, far) = (end(there, returns), end(back, arrives));
     tokio::spawn(serve(far, BEAT, move |request| {

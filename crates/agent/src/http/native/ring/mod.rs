@@ -91,6 +91,7 @@ fn change(query: &Query) -> Result<Change, ApiError> {
 fn refusal(error: RingError) -> ApiError {
     let status = match error {
         RingError::Invalid(_) => StatusCode::BAD_REQUEST,
+        RingError::Forbidden(_) => StatusCode::FORBIDDEN,
         RingError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::CONFLICT,
     };

@@ -1,0 +1,60 @@
+//! Requests that no honest node sends, for the tests of who may send what.
+
+use std::sync::Arc;
+
+use super::Consensus;
+use super::messages::{Request, Task};
+use super::survey::explain;
+use super::times::LEASE_BEATS;
+use crate::Error;
+use crate::cluster::Lane;
+use crate::model::{Command, Directory, VoterId};
+
+/// Each names the log that the liar knows, and the voter id of its receiver.
+#[derive(Clone, Debug)]
+pub enum Lie {
+    /// A message of Raft: the voter with this id leads in this term.
+    Leads(VoterId, u64),
+    Learn(Directory),
+    Accept,
+    Initialize,
+    Discard,
+    Salvage,
+    Propose(Command),
+    /// A sign of life of the node with this name.
+    Lives(String),
+}
+
+impl Consensus {
+    /// Sends a request on the lane that is open to all. Fails unless the receiver takes it.
+    pub async fn lie(&self, to: &str, lie: Lie) -> Result<(), Error> {
+        let directory = self.0.directory()?;
+        let listed = directory.voters.iter().find(|voter| voter.name == to);
+        let (log, voter) = (directory.founding.log, listed.map_or(VoterId(0), |voter| voter.id));
+        let request = match lie {
+            Lie::Leads(leader, term) => {
+                Request::Raft { log, voter, message: crate::raft::heartbeat(leader, term).into() }
+            }
+            Lie::Learn(directory) => Request::Learn(directory),
+            Lie::Accept => Request::Accept { voter, founding: directory.founding.clone() },
+            Lie::Initialize => Request::Initialize { log, voter },
+            Lie::Discard => Request::Discard { log, voter, begun: true },
+            Lie::Salvage => Request::Salvage { log, voter },
+            Lie::Propose(it) => Request::Leader { log, task: Task::Propose(Arc::new(it)) },
+            Lie::Lives(node) => {
+                Request::Leader { log, task: Task::Contact { node, patient: false } }
+            }
+        };
+        explain(to, self.0.ask(to, request, self.0.beats(4 * LEASE_BEATS)).await).map(drop)
+    }
+
+    /// Whether a member accepts a stream on this lane.
+    pub async fn can_open(&self, to: &str, lane: Lane) -> bool {
+        self.0.cluster.connect(to, lane).await.is_ok()
+    }
+
+    /// Takes a directory from nowhere, so that this node reports it to all who ask.
+    pub fn believe(&self, directory: &Directory) {
+        self.0.hear(directory);
+    }
+}
