@@ -100,6 +100,9 @@ impl Node {
         if handled == Handled::Duplicate {
             self.env.stats.bytes_duplicate += body.len() as u64;
         }
+        if kind == kind::MEMBER && self.env.requires_signatures() && !self.swim.vouches_for(body) {
+            return Ok(Handled::Limited);
+        }
         let is_unused = kind == kind::MEMBER && self.swim.table().index() == members;
         Ok(if is_unused && handled == Handled::Fresh { Handled::Ignored } else { handled })
     }

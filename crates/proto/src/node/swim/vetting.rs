@@ -35,6 +35,19 @@ impl Swim {
         guard.is_some_and(|guard| guard.flaw_of(facts, now).is_none())
     }
 
+    /// Whether a record is exactly what this node holds. Only then may it be passed on unchanged,
+    /// because its receiver blames this node for a forgery. Its accusers may not have been checked.
+    pub(crate) fn vouches_for(&self, record: &[u8]) -> bool {
+        Record::decode(record).is_ok_and(|record| {
+            self.table.find(record.id).is_some_and(|slot| {
+                let facts = self.table.facts(slot);
+                let standing = facts.proof.as_ref().map(|proof| proof.standing);
+                (self.table.precedence(slot), &*facts.bytes) == (record.precedence(), record.facts)
+                    && standing == Some(record.standing as u8)
+            })
+        })
+    }
+
     /// Whether an identity can have ended: an administrator has removed it, or a later process has
     /// its name. Without `require`, the word of any member is enough.
     pub(super) fn may_be_retired(&self, slot: Slot, env: &Env) -> bool {
@@ -94,8 +107,14 @@ impl SwimCx<'_> {
             Standing::Retired => found.is_some_and(|it| self.swim.may_be_retired(it, self.env)),
         };
         // An honest peer's table also has conclusions whose reasons have not arrived here yet.
-        let is_lie = via.is_pushed() && found.is_some_and(|slot| self.swim.table.is_live(slot));
-        if !is_signed && is_lie {
+        // It pushes them only to the member that they are about, or if it is in `warn`.
+        let is_other = |slot| slot != ME && self.swim.table.is_live(slot);
+        let requires =
+            |id| Some(self.swim.table.facts(self.swim.slot_of(id)?).proof.as_ref()?.requires);
+        if !is_signed
+            && found.is_some_and(is_other)
+            && via.sender().and_then(requires) == Some(true)
+        {
             self.env.reject(RECORD, "its member has not signed this standing");
         }
         is_signed || (record.incarnation, record.standing) == UNMET
