@@ -51,7 +51,8 @@ pub struct Probe {
     pub repeat_at: Time,
     pub repeated: bool,
     pub escalated: bool,
-    pub helpers: u32,
+    /// The members that were asked to ping the target.
+    pub helpers: Vec<NodeId>,
     pub nacks: u32,
     /// The stream probe in flight.
     pub stream: Option<RequestId>,

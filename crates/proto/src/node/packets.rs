@@ -269,7 +269,7 @@ impl Node {
             kind::SHORT_PING => self.on_ping(Ping::decode_short(body, self.env.id)?, sender, from),
             kind::ACK => self.on_ack(Ack::decode(body)?, sender, from),
             kind::PING_REQ => self.swim().on_ping_req(&PingReq::decode(body)?, from),
-            kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?),
+            kind::INDIRECT_ACK => self.swim().on_indirect_ack(decode_answer(body)?, sender),
             kind::NACK => self.swim().on_nack(decode_answer(body)?),
             kind::NOT_ME => self.swim().on_not_me(decode_answer(body)?, sender, from),
             kind::BRANCH => {} // `on_branch` has read it

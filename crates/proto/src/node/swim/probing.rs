@@ -18,6 +18,7 @@ use crate::node::swim::SwimCx;
 use crate::node::swim::strangers::Belongs;
 use crate::node::swim::streams::BLOCKED_AFTER;
 use crate::peers;
+use crate::trust::is_bound;
 use crate::wire::codec::{Decoded, put_u64};
 use crate::wire::frame::{kind, put_frame};
 
@@ -155,7 +156,7 @@ impl SwimCx<'_> {
             repeat_at: Time::NEVER,
             repeated: false,
             escalated: purpose == Purpose::Recontact,
-            helpers: 0,
+            helpers: Vec::new(),
             nacks: 0,
             stream: None,
         };
@@ -267,7 +268,7 @@ impl SwimCx<'_> {
             self.env.stats.indirect_sent += 1;
         }
         if let Some(probe) = self.swim.probes.get_mut(seq) {
-            probe.helpers = helpers.len() as u32;
+            probe.helpers = helpers.iter().map(|&slot| self.swim.table.id(slot)).collect();
         }
         self.swim.picked = helpers;
     }
@@ -315,7 +316,7 @@ impl SwimCx<'_> {
             _ if self.has_moved(&probe) => {}
             Purpose::Round => {
                 self.env.stats.probes_failed += 1;
-                self.swim.health.probe_failed(probe.helpers, probe.nacks);
+                self.swim.health.probe_failed(probe.helpers.len() as u32, probe.nacks);
                 self.swim.health.found_silent(probe.target);
                 self.on_probe_failed(probe.target);
             }
@@ -355,7 +356,13 @@ impl SwimCx<'_> {
         self.reached(probe.target, probe.sent);
     }
 
-    pub(crate) fn on_indirect_ack(&mut self, seq: u16) {
+    pub(crate) fn on_indirect_ack(&mut self, seq: u16, sender: NodeId) {
+        // Only a helper's word counts, and not for a rival whose answer would cost this node its name.
+        let name = &self.swim.table.facts(ME).name;
+        let counts = |it: &mut Probe| it.helpers.contains(&sender) && !is_bound(it.target, name);
+        if self.env.requires_signatures() && !self.swim.probes.get_mut(seq).is_some_and(counts) {
+            return;
+        }
         if let Some(probe) = self.swim.probes.end(seq) {
             self.env.stats.indirect_acked += 1;
             self.probe_succeeded(&probe);
