@@ -180,7 +180,9 @@ impl Facts {
 
     /// Whether this is a later identity than another one with its name.
     pub fn succeeds(&self, old: &Facts) -> bool {
-        self.id != old.id && (self.replaces == Some(old.id) || self.accepted > old.accepted)
+        // The clock may have been set back between the two.
+        let is_later = self.accepted > old.accepted && old.replaces != Some(self.id);
+        self.id != old.id && (self.replaces == Some(old.id) || is_later)
     }
 
     fn without_proof(&self) -> &[u8] {

@@ -1,6 +1,8 @@
 //! Decides whether a node may join, and answers its request. A node is refused if another process
 //! may have its name or its identity.
 
+use std::sync::Arc;
+
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::io::{Alarm, Output, RequestId};
@@ -10,6 +12,7 @@ use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::Source;
 use crate::node::swim::SwimCx;
+use crate::trust::is_bound;
 use crate::wire::codec::{DecodeError, put_id};
 use crate::wire::frame::{Frames, kind, put_frame};
 use crate::wire::packet;
@@ -47,6 +50,13 @@ impl SwimCx<'_> {
     ) -> Result<Option<Refusal>, DecodeError> {
         if record.id != joiner {
             return Err(DecodeError::Invalid("joiner"));
+        }
+        // The stream has proven the id. A request under another name would raise a conflict over it.
+        let is_own = |facts: Arc<Facts>| is_bound(joiner, &facts.name);
+        if self.env.requires_signatures() && !self.swim.facts.decode(record.facts).is_ok_and(is_own)
+        {
+            self.env.reject("a request to join", "it has the name of another member");
+            return Ok(None);
         }
         if self.swim.joining.refused.is_some() || self.is_too_old(record) {
             return Ok(None);

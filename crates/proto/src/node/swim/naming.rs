@@ -24,8 +24,10 @@ impl Swim {
     pub(crate) fn is_own_old_identity(&self, facts: &Facts, standing: Standing) -> bool {
         let me = self.me();
         let here = facts.addr == me.addr;
+        // A refusal of a join can make this node name any identity, even that of another member.
+        let may_replace = facts.name == me.name || me.proof.as_ref().is_none_or(|it| !it.requires);
         here && facts.name == me.name
-            || me.replaces == Some(facts.id) && (here || !standing.is_live())
+            || me.replaces == Some(facts.id) && may_replace && (here || !standing.is_live())
     }
 }
 
