@@ -148,5 +148,5 @@ fn bucket_of(name: &str, count: usize) -> usize {
 
 const BUCKETS_MAX: usize = 1024;
 /// A peer checks the signatures of this many within one input.
-const PAGE_ITEMS_MAX: usize = 256;
+pub(super) const PAGE_ITEMS_MAX: usize = 256;
 const INLINE_BYTES_MAX: usize = 8 * 1024;

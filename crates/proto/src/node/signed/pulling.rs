@@ -10,9 +10,12 @@ use crate::anti_entropy::mismatch::{FingerprintState, Mismatch};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
+use crate::limits::SIGNED_PAGE_BYTES;
 use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::requests::{PendingRequest, RequestKind};
-use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_request, read_root};
+use crate::node::signed::answering::{
+    BLOBS_ASKED_MAX, PAGE_ITEMS_MAX, checked_top, put_blob_request, read_root,
+};
 use crate::node::signed::holding::{ROOT, has_own_keys};
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::Document;
@@ -216,6 +219,8 @@ impl SignedCx<'_> {
     /// Returns whether the pull can go on.
     fn read_response(&mut self, pull: &mut SignedPull, body: &[u8]) -> Decoded<bool> {
         let (asked, mut has_blobs) = (std::mem::take(&mut pull.asked), false);
+        let is_full =
+            body.len() >= SIGNED_PAGE_BYTES || Frames::new(body).nth(PAGE_ITEMS_MAX).is_some();
         for frame in Frames::new(body) {
             match frame? {
                 (kind::REVOCATION, body) => pull.is_useful |= self.on_revocation(body)?,
@@ -238,7 +243,9 @@ impl SignedCx<'_> {
                 }
                 (kind::SIGNED_END, body) => {
                     let next = Reader::new(body).varint("position")?;
-                    if asked.is_empty() {
+                    if next > 0 && !is_full {
+                        return Err(DecodeError::Invalid("page")); // it could go on without end
+                    } else if asked.is_empty() {
                         pull.cursor = pull.cursor.filter(|&cursor| next > cursor).map(|_| next);
                     } else if !has_blobs {
                         pull.wanted.pop_front(); // the peer has another version by now

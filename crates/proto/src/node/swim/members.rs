@@ -17,7 +17,8 @@ use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, CommandError, Event, Member, MemberChange, Reply, Status};
 use crate::limits::{
-    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX, TAGS_MAX,
+    FACTS_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, REMOVED_MEMBERS_MAX, SAME_NAME_MAX,
+    SIGNED_PAGE_BYTES, TAGS_MAX,
 };
 use crate::membership::facts::Facts;
 use crate::membership::record::{
@@ -39,6 +40,10 @@ use crate::state::disk;
 use crate::trust::Trust;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
+
+/// A page that is not the last one is full, so it has at least this many records. Under `require`,
+/// any other ends a sync, so that a peer cannot keep one going with empty pages.
+const PAGE_MEMBERS_MIN: u64 = 32;
 
 impl Swim {
     fn state_before(&self, slot: Slot) -> Before {
@@ -84,6 +89,7 @@ impl SwimCx<'_> {
         cursor: u64,
         mut see: impl FnMut(&RecordHead<'_>),
     ) -> Result<MembersEnd, DecodeError> {
+        let is_full = body.len() >= SIGNED_PAGE_BYTES;
         for frame in Frames::new(body) {
             let (kind, body) = frame?;
             match kind {
@@ -95,7 +101,12 @@ impl SwimCx<'_> {
                 }
                 kind::MEMBERS_END => {
                     let end = MembersEnd::decode(body)?;
-                    let goes_on = end.next.is_none_or(|next| next > cursor);
+                    let is_plausible = |next| {
+                        is_full && next - cursor >= PAGE_MEMBERS_MIN && next <= MEMBERS_MAX as u64
+                    };
+                    let goes_on = end.next.is_none_or(|next| {
+                        next > cursor && (!self.env.requires_signatures() || is_plausible(next))
+                    });
                     return if goes_on {
                         Ok(end)
                     } else {
