@@ -48,6 +48,8 @@ impl Node {
             return;
         }
         let member = self.swim.identify_sender(from, sealed_by, bytes, true);
+        // Otherwise a forged address and name would use up the allowance of that member.
+        let member = member.filter(|_| sealed_by.is_some() || !self.env.requires_signatures());
         let payer = RateLimitKey::of(member, from, self.env.boot);
         let terms = self.gossip().packet_limit(payer);
         if !self.gossip().admits_packet(payer, bytes, terms) {
