@@ -205,7 +205,9 @@ impl SignedCx<'_> {
 
     /// Whether an item of this node's document still has an effect.
     fn is_needed(&self, keyspace: &str, of: Authorship, key: &[u8], item: &SignedItem) -> bool {
-        let age = Duration::from_millis(self.env.now.wall_ms.saturating_sub(item.written_ms));
+        let now = self.env.now.wall_ms;
+        let age_of = |it: &SignedItem| Duration::from_millis(now.saturating_sub(it.written_ms));
+        let age = age_of(item);
         let others = || {
             let documents = self.signed.documents_of(keyspace);
             let others = documents.filter(|it| *it.root.subject.author != *self.swim.me().name);
@@ -214,7 +216,8 @@ impl SignedCx<'_> {
         match of {
             Authorship::Publishers => true,
             Authorship::Owners => item.value.is_some() && key.starts_with(&self.env.id.0),
-            Authorship::Shared(_) if others().any(|other| other > item) => false,
+            // A node that lacked the later write would otherwise show none of the two.
+            Authorship::Shared(_) if others().any(|it| it > item && age_of(it) >= HOUR) => false,
             Authorship::Shared(_) if keyspace == REMOVALS => {
                 let is_known = |id: &[u8; 16]| self.swim.table().find(NodeId(*id)).is_some();
                 age < self.env.config.member_retention || key.first_chunk().is_some_and(is_known)
