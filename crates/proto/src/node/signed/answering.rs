@@ -110,7 +110,10 @@ impl SignedCx<'_> {
             document.inspect(|document| put_root(out, document, INLINE_BYTES_MAX));
             sent += usize::from(out.len() > before);
         }
-        put_frame(out, kind::SIGNED_END, |out| put_varint(out, next));
+        put_frame(out, kind::SIGNED_END, |out| {
+            put_varint(out, next);
+            out.push(u8::from(self.signed.is_synced()));
+        });
         Ok(())
     }
 

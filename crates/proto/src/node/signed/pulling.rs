@@ -32,8 +32,10 @@ pub(super) struct Pulls {
     /// Roots that were properly signed, but whose content is invalid.
     rejected: VecDeque<u128>,
     mismatch: Mismatch,
-    /// Whether this node has once fetched all that a peer had, or has had no peer to ask.
+    /// Whether this node has once fetched all that enough peers had, or has had no peer to ask.
     is_synced: bool,
+    /// Until then, those peers by the hash of their name: since when, and whether each was synced.
+    sources: BTreeMap<u64, (Time, bool)>,
     /// When to pull from a random peer: until this node is synced, and if no ping brings a sum.
     unasked_at: Time,
 }
@@ -46,6 +48,7 @@ struct SignedPull {
     cursor: Option<u64>,
     /// Whether it asks for all that differs, and not only for pushed roots.
     is_whole: bool,
+    is_peer_synced: bool,
     wanted: VecDeque<Arc<SignedRoot>>,
     /// The blobs that were requested last.
     asked: Vec<BlobHash>,
@@ -58,8 +61,8 @@ struct SignedPull {
 
 impl Pulls {
     pub(super) fn new(now: Time) -> Pulls {
-        let (running, barren, rejected, mismatch) = Default::default();
-        Pulls { running, barren, rejected, mismatch, is_synced: false, unasked_at: now }
+        let (running, barren, rejected, mismatch, sources) = Default::default();
+        Pulls { running, barren, rejected, mismatch, is_synced: false, sources, unasked_at: now }
     }
 
     pub(super) fn next_deadline(&self) -> Time {
@@ -129,19 +132,34 @@ impl SignedCx<'_> {
             now + if is_synced { period * UNPINGED_PERIODS } else { period / 4 };
         let live = self.swim.table().live().iter().copied();
         let peers: Vec<Slot> = live.filter(|&it| self.swim.is_certified(it, self.env)).collect();
-        if !peers.is_empty() {
-            let slot = self.gossip.choose(&peers);
-            self.pull_all(slot);
-        } else if self.swim.is_synced() {
+        let name = |slot| name_hash(&self.swim.table().facts(slot).name);
+        let is_asked = |&slot: &Slot| self.signed.pulls.sources.contains_key(&name(slot));
+        let unasked: Vec<Slot> = peers.into_iter().filter(|it| !is_asked(it)).collect();
+        if !is_synced && self.swim.is_synced() && self.has_enough_sources(unasked.is_empty()) {
             self.set_synced();
+        } else if !unasked.is_empty() {
+            let slot = self.gossip.choose(&unasked);
+            self.pull_all(slot);
         }
     }
 
+    /// One peer may withhold documents, or have just started too. This node would then replace its own
+    /// earlier document by one without its keys. So it asks two that are synced, if it can find them.
+    fn has_enough_sources(&self, has_asked_all: bool) -> bool {
+        let (sources, now) = (&self.signed.pulls.sources, self.env.now.mono);
+        let patience = self.env.config.probe_period * SOURCES_PERIODS;
+        sources.values().filter(|(_, is_synced)| *is_synced).count() >= 2
+            || sources.len() >= SOURCES_MAX
+            || sources.values().any(|&(since, _)| now.since(since) >= patience)
+            || has_asked_all && (sources.is_empty() || !self.swim.is_searching())
+    }
+
     fn set_synced(&mut self) {
-        if !std::mem::replace(&mut self.signed.pulls.is_synced, true) {
-            self.signed.review_soon();
-            self.signed.mirror_soon(self.env.now.mono);
-        }
+        let (pulls, now) = (&mut self.signed.pulls, self.env.now.mono);
+        (pulls.is_synced, pulls.sources) = (true, BTreeMap::new());
+        pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
+        self.signed.review_soon();
+        self.signed.mirror_soon(now);
     }
 
     fn pull_all(&mut self, slot: Slot) {
@@ -161,6 +179,7 @@ impl SignedCx<'_> {
             addr: facts.addr,
             cursor: None,
             is_whole: false,
+            is_peer_synced: false,
             wanted,
             asked,
             blobs,
@@ -242,7 +261,9 @@ impl SignedCx<'_> {
                     pull.add_blob(blob);
                 }
                 (kind::SIGNED_END, body) => {
-                    let next = Reader::new(body).varint("position")?;
+                    let mut r = Reader::new(body);
+                    let next = r.varint("position")?;
+                    pull.is_peer_synced |= r.rest().first() == Some(&1);
                     if next > 0 && !is_full {
                         return Err(DecodeError::Invalid("page")); // it could go on without end
                     } else if asked.is_empty() {
@@ -285,8 +306,10 @@ impl SignedCx<'_> {
             return self.end_pull(name, pull.is_useful);
         }
         if pull.wanted.is_empty() && pull.cursor.is_none() {
-            if pull.is_whole {
-                self.set_synced();
+            let pulls = &mut self.signed.pulls;
+            if pull.is_whole && !pulls.is_synced {
+                let source = pulls.sources.entry(name).or_insert((self.env.now.mono, false));
+                (source.1, pulls.unasked_at) = (pull.is_peer_synced, Time::ZERO);
             }
             return self.end_pull(name, pull.is_useful);
         }
@@ -365,6 +388,9 @@ const WANTED_MAX: usize = 1024;
 /// A pull ends at these limits, which allow for the largest document twice.
 const PULL_TIME_MAX: Duration = Duration::from_secs(120);
 const PULL_BYTES_MAX: usize = 40 << 20;
+/// A node that finds no two synced peers goes on after this many others, or this many probe periods.
+const SOURCES_MAX: usize = 5;
+const SOURCES_PERIODS: u32 = 5;
 const REJECTED_MAX: usize = 256;
 const BARREN_PERIODS_MAX: u32 = 60;
 /// A node whose datagrams are blocked gets no sums, so it asks by itself.

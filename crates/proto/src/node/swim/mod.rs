@@ -263,6 +263,11 @@ impl Swim {
         self.synced
     }
 
+    /// Whether some seeds may still answer.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.joining.is_searching
+    }
+
     pub(crate) fn set_synced(&mut self, synced: bool) {
         self.synced = synced;
     }
