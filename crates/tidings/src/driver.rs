@@ -7,6 +7,7 @@ mod connections;
 pub(crate) mod keys;
 mod networks;
 mod renewal;
+mod senders;
 pub(crate) mod signing;
 mod streams;
 
@@ -36,6 +37,7 @@ use self::addresses::OwnAddress;
 use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
+use self::senders::Senders;
 use self::signing::SigningRequest;
 use self::streams::Lasting;
 use crate::alarms::AlarmLog;
@@ -87,7 +89,7 @@ pub(crate) enum DriverRequest {
     Seeds(Box<Seeds>),
     /// Asks the program on another node. Without an answer, `reply` is dropped.
     Ask {
-        to: SocketAddr,
+        to: (String, SocketAddr),
         text: Vec<u8>,
         limit: Duration,
         reply: oneshot::Sender<Vec<u8>>,
@@ -142,6 +144,8 @@ pub(crate) struct Driver {
     identity: Identity,
 
     security: Security,
+    /// `None` if signatures are off.
+    senders: Option<Box<Senders>>,
     key_watch: KeyWatch,
     datagrams: Datagrams,
     buffer: Vec<u8>,
@@ -221,6 +225,8 @@ impl Driver {
         let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
         let mut security =
             Security::new(parts.keyring, &cluster, me.id, me.incarnation, parts.last_key);
+        let senders = parts.trust.and_then(|(_, exchange)| Senders::new(exchange, &core.view()));
+        security.streams.gate = senders.as_ref().map(|senders| senders.gate.clone());
         security.streams.allowed = parts.allowed;
         let lasting = Streams::new(host.clone(), &me.name, &cluster, security.streams.clone());
         let driver = Driver {
@@ -235,6 +241,7 @@ impl Driver {
             outbox: Outbox::default(),
             identity: parts.identity,
             security,
+            senders,
             key_watch: KeyWatch::new(parts.last_key),
             datagrams: bound.datagrams,
             buffer: vec![0; DATAGRAM_BYTES_MAX],
@@ -348,6 +355,7 @@ impl Driver {
             busy |= self.poll_responses(cx);
             busy |= self.poll_incoming(cx);
             busy |= self.poll_accept(cx);
+            busy |= self.poll_notices(cx);
             busy |= self.poll_seeds(cx);
             busy |= self.choose_key();
         }
@@ -377,10 +385,7 @@ impl Driver {
             match self.datagrams.poll_receive(cx, &mut buffer) {
                 Poll::Pending => break,
                 Poll::Ready(Ok((_, from))) if !self.admits_address(from) => {}
-                Poll::Ready(Ok((len, from))) => match self.security.check(&mut buffer[..len]) {
-                    Ok(bytes) => self.feed(Input::Datagram { from, sender: None, bytes }),
-                    Err(why) => self.on_dropped(why, from),
-                },
+                Poll::Ready(Ok((len, from))) => self.on_datagram(from, &mut buffer[..len]),
                 Poll::Ready(Err(e)) => tracing::trace!("a datagram came back: {e}"),
             }
             busy = true;
@@ -540,6 +545,7 @@ impl Driver {
         let mut outbox = std::mem::take(&mut self.outbox);
         self.mirror.update(&self.core.view(), &outbox.items, self.identity.id);
         self.security.next_outbox();
+        self.follow_trust(now);
         for output in outbox.items.drain(..) {
             self.dispatch_output(output, &outbox.bytes, now);
         }
@@ -552,7 +558,7 @@ impl Driver {
 
     fn dispatch_output(&mut self, output: Output, bytes: &[u8], now: Now) {
         match output {
-            Output::Datagram { to, bytes: range } => self.send(to, bytes, range),
+            Output::Datagram { to, bytes: range } => self.send(to, bytes, range, now),
             Output::Request { to, id, bytes: range, timeout } => {
                 self.request(to, id, bytes, range, timeout);
             }
@@ -567,16 +573,23 @@ impl Driver {
         }
     }
 
-    fn send(&mut self, to: SocketAddr, bytes: &[u8], range: Range<usize>) {
+    fn send(&mut self, to: SocketAddr, bytes: &[u8], range: Range<usize>, now: Now) {
         if self.left.is_some() || !self.admits_address(to) {
             return;
         }
-        let packet = self.security.protect(bytes, range);
-        let Err(e) = self.datagrams.send(packet, to) else { return };
-        let full = e.kind() == std::io::ErrorKind::WouldBlock;
-        let counter = if full { &self.losses.sends_full } else { &self.losses.sends_failed };
-        counter.fetch_add(1, Ordering::Relaxed);
-        tracing::debug!(%to, "datagram not sent: {e}");
+        let send = |packet: &[u8]| {
+            let Err(e) = self.datagrams.send(packet, to) else { return };
+            let full = e.kind() == std::io::ErrorKind::WouldBlock;
+            let counter = if full { &self.losses.sends_full } else { &self.losses.sends_failed };
+            counter.fetch_add(1, Ordering::Relaxed);
+            tracing::debug!(%to, "datagram not sent: {e}");
+        };
+        match &mut self.senders {
+            None => send(self.security.protect(bytes, range)),
+            Some(it) => {
+                it.datagrams.protect(&self.security, (&bytes[range], to), now.wall_ms, send)
+            }
+        }
     }
 
     fn request(
@@ -595,8 +608,9 @@ impl Driver {
         }
         let (message, host) = (bytes[range].to_vec(), self.host.clone());
         let keys = self.security.streams.clone();
-        self.requests
-            .spawn(async move { (id, stream::exchange(&host, to, message, keys, timeout).await) });
+        self.requests.spawn(async move {
+            (id, stream::exchange(&host, (None, to), message, keys, timeout).await)
+        });
     }
 
     fn persist(&mut self, persist: Persist) {

@@ -318,6 +318,16 @@ pub enum RekeyError {
         /// What is wrong with the file.
         fault: KeyringFault,
     },
+    /// The file accepts plaintext, but this node signs.
+    #[error(
+        "keyring {}: signatures need encryption: expected a file without the line `plain`; this \
+         node keeps its keys, but cannot restart until you fix the file",
+        path.display()
+    )]
+    Plain {
+        /// The path of the keyring file.
+        path: PathBuf,
+    },
     /// A live member has none of these keys.
     #[error(
         "keyring {}: it shares no key with {member:?}: give that member the key first, or run \

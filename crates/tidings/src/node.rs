@@ -378,6 +378,9 @@ impl Node {
             Ok(keyring) => keyring,
             Err(fault) => return Err(RekeyError::Keyring { path, fault }),
         };
+        if keyring.plain && self.query(|view, _| view.trust().is_some()).await? {
+            return Err(RekeyError::Plain { path });
+        }
         let (reply, replied) = oneshot::channel();
         self.send_request(DriverRequest::Keys(KeyRequest::Replace { keyring, force, reply }))
             .await?;

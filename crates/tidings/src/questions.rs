@@ -57,7 +57,9 @@ impl Node {
         let found = self.query(move |view, _| view.member_by_id(member)).await?;
         let name = found.as_ref().map_or_else(|| member.to_string(), |member| member.name.clone());
         let no_answer = || Error::NoAnswer { name };
-        let Some(to) = found.map(|member| member.addr) else { return Err(no_answer()) };
+        let Some(to) = found.map(|member| (member.name, member.addr)) else {
+            return Err(no_answer());
+        };
         let (reply, replied) = oneshot::channel();
         self.send_request(DriverRequest::Ask { to, text, limit, reply }).await?;
         replied.await.map_err(|_| no_answer())

@@ -10,11 +10,11 @@ use std::task::{Context, Poll, ready};
 
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::net::stream::{CONNECTIONS_MAX, Progress};
-use crate::secure::packet::Dropped;
+use crate::net::source_network;
+use crate::net::stream::{CONNECTIONS_MAX, Progress, Unserved};
 
 /// Why a peer was refused, and its address.
-pub(super) type Refused = (Dropped, SocketAddr);
+pub(super) type Refused = (Unserved, SocketAddr);
 
 #[derive(Default)]
 pub(super) struct Connections {
@@ -91,12 +91,8 @@ impl Connection {
         self.progress.trusted.load(Ordering::Relaxed)
     }
 
-    /// A host with IPv6 usually has a whole /64 of addresses.
     fn network(&self) -> IpAddr {
-        match self.from.ip().to_canonical() {
-            IpAddr::V6(ip) => IpAddr::from((ip.to_bits() >> 64 << 64).to_be_bytes()),
-            ip => ip,
-        }
+        source_network(self.from.ip())
     }
 }
 

@@ -41,6 +41,11 @@ pub(super) struct KeyWatch {
     unproven: UnknownSenders,
     /// Addresses outside the allowed networks.
     outside: UnknownSenders,
+    /// Peers without a valid certificate: those that were refused, and those that `warn` let pass.
+    pub(super) uncertified: UnknownSenders,
+    pub(super) tolerated: UnknownSenders,
+    /// Peers that do not accept the certificate of this node.
+    pub(super) refusing: UnknownSenders,
 }
 
 impl KeyWatch {
@@ -59,7 +64,7 @@ impl KeyWatch {
 
 /// Addresses that send what this node refuses, to report the busiest ones.
 #[derive(Debug, Default)]
-struct UnknownSenders(Vec<UnknownSender>);
+pub(super) struct UnknownSenders(Vec<UnknownSender>);
 
 #[derive(Debug)]
 struct UnknownSender {
@@ -73,7 +78,7 @@ struct UnknownSender {
 impl UnknownSenders {
     /// Counts a packet or connection. If an alarm is due for its address, returns how many it is
     /// about. An address is reported if it sends at least `least` within the interval.
-    fn count(&mut self, ip: IpAddr, least: u64, now: Instant) -> Option<u64> {
+    pub(super) fn count(&mut self, ip: IpAddr, least: u64, now: Instant) -> Option<u64> {
         let is_recent = |it: &UnknownSender| now - it.since < UNKNOWN_SENDER_INTERVAL;
         let was_reported = |it: &UnknownSender| it.reported && is_recent(it);
         let at = self.0.iter().position(|it| it.ip == ip).unwrap_or_else(|| {

@@ -55,6 +55,7 @@ impl Driver {
             Err(e) => return self.end(Some(format!("no start under a new identity: {e}"))),
         }
         self.id.send_replace(id);
+        self.senders.iter_mut().for_each(|senders| senders.datagrams.peers.restart());
         self.services.restart(&self.core.view());
         self.mirror.restart(&self.core.view());
         self.subscribers.restart();

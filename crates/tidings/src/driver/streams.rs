@@ -10,9 +10,11 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Driver;
+use crate::net::certified::Distrust;
 use crate::net::lasting::Streams;
-use crate::net::stream::{self, Incoming, Received};
+use crate::net::stream::{self, Incoming, Received, Unanswered, Unserved};
 use crate::questions::{self, Question};
+use crate::secure::gate::Notice;
 use crate::secure::packet::Dropped;
 
 /// Closes the lasting streams when the loop ends, even if its task is cancelled.
@@ -41,19 +43,33 @@ impl Driver {
             let Poll::Ready(Some(done)) = self.requests.poll_join_next(cx) else { break };
             busy = true;
             let Ok((id, result)) = done else { continue };
-            match &result {
-                Ok(Received { fresh, encrypts, .. }) => {
-                    fresh.iter().for_each(|fresh| self.security.correct(*fresh));
-                    encrypts.iter().for_each(|key| self.security.follow(*key));
-                }
-                Err(unanswered) => {
-                    unanswered.refused.iter().for_each(|(why, peer)| self.on_refused(*why, *peer));
-                }
+            match result {
+                Ok(response) => self.on_response(id, &response),
+                Err(unanswered) => self.on_unanswered(id, unanswered),
             }
-            let result = result.as_ref().map(|received| &received.bytes[..]).map_err(|e| e.why);
-            self.feed(Input::Response { id, result });
         }
         busy
+    }
+
+    fn on_response(&mut self, id: RequestId, response: &Received) {
+        if let Err(flaw) = self.prove(response) {
+            self.losses.count(Dropped::Unsigned);
+            return self.on_unanswered(id, Distrust::Theirs(flaw).into());
+        }
+        response.encrypts.iter().for_each(|key| self.security.follow(*key));
+        self.feed(Input::Response { id, result: Ok(&response.bytes) });
+    }
+
+    fn on_unanswered(&mut self, id: RequestId, Unanswered { why, refused, distrust }: Unanswered) {
+        refused.iter().for_each(|(why, peer)| self.on_refused(*why, *peer));
+        match distrust {
+            None => return self.feed(Input::Response { id, result: Err(why) }),
+            Some(Distrust::Ours { by, flaw }) => self.on_notice(Notice::Refused { by, flaw }),
+            Some(_) => {}
+        }
+        let now = self.clock.now();
+        self.core.on_certificate_refused(now, id, &mut self.outbox);
+        self.dispatch_outbox(now);
     }
 
     pub(super) fn poll_incoming(&mut self, cx: &mut Context<'_>) -> bool {
@@ -61,18 +77,20 @@ impl Driver {
         for _ in 0..STREAMS_PER_TURN {
             let Poll::Ready(Some(incoming)) = self.incoming.poll_recv(cx) else { break };
             busy = true;
-            let Some(incoming) = self.route_question(incoming) else { continue };
+            let Some(Incoming { message, answer }) = self.route_question(incoming) else {
+                continue;
+            };
+            let Ok(sender) = self.prove(&message) else {
+                self.losses.count(Dropped::Unsigned);
+                continue;
+            };
             let id = RequestId(self.number());
             if self.answers.len() >= ANSWERS_MAX {
                 self.answers.retain(|_, answer| !answer.is_closed());
             }
-            self.answers.insert(id, incoming.answer);
-            let Incoming { from, message: Received { bytes, fresh, .. }, .. } = incoming;
-            if let Some(fresh) = fresh {
-                self.security.correct(fresh);
-            }
-            self.find_address_for(from);
-            self.feed(Input::Request { from, sender: None, id, bytes: &bytes });
+            self.answers.insert(id, answer);
+            self.find_address_for(message.from);
+            self.feed(Input::Request { from: message.from, sender, id, bytes: &message.bytes });
         }
         busy
     }
@@ -83,7 +101,11 @@ impl Driver {
         let Some(text) = questions::open(&incoming.message.bytes, cluster) else {
             return Some(incoming);
         };
-        let Incoming { from, answer, .. } = incoming;
+        if self.screen(&incoming.message).is_err() {
+            self.losses.count(Dropped::Unsigned);
+            return None;
+        }
+        let (from, answer) = (incoming.message.from, incoming.answer);
         // If the program does not take questions, the connection closes without an answer.
         let _ = self.questions.try_send(Question { from, text, answer });
         None
@@ -91,7 +113,7 @@ impl Driver {
 
     pub(super) fn ask(
         &mut self,
-        to: SocketAddr,
+        (name, to): (String, SocketAddr),
         text: &[u8],
         limit: Duration,
         reply: oneshot::Sender<Vec<u8>>,
@@ -101,6 +123,7 @@ impl Driver {
         let message = questions::seal(text, cluster, self.identity.id);
         let (host, keys) = (self.host.clone(), self.security.streams.clone());
         self.asking.spawn(async move {
+            let to = (Some(&*name), to);
             if let Ok(answer) = stream::exchange(&host, to, message, keys, limit).await {
                 let _ = reply.send(answer.bytes); // the caller gave up
             }
@@ -114,8 +137,10 @@ impl Driver {
         for _ in 0..STREAMS_PER_TURN {
             let Poll::Ready(dropped) = self.connections.poll_ended(cx) else { break };
             busy = true;
-            if let Some((why, from)) = dropped {
-                self.on_dropped(why, from);
+            match dropped {
+                Some((Unserved::Dropped(why), from)) => self.on_dropped(why, from),
+                Some((Unserved::Refused(flaw), by)) => self.on_notice(Notice::Refused { by, flaw }),
+                None => {}
             }
         }
         if self.accept_after.is_some_and(|at| at > Instant::now()) {

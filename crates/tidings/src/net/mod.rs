@@ -1,6 +1,7 @@
 //! The address of a node: one port for TCP and UDP.
 
 pub(crate) mod allowed;
+pub(crate) mod certified;
 pub(crate) mod lasting;
 #[cfg(target_os = "linux")]
 mod refusals;
@@ -9,7 +10,7 @@ pub(crate) mod stream;
 pub(crate) mod udp;
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use socket2::{Domain, Socket, Type};
@@ -63,6 +64,14 @@ impl Losses {
         ] {
             *stat += counter.load(Ordering::Relaxed);
         }
+    }
+}
+
+/// What limits for each source count under. A host with IPv6 usually has a whole /64 of addresses.
+pub(crate) fn source_network(ip: IpAddr) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) => IpAddr::from((ip.to_bits() >> 64 << 64).to_be_bytes()),
+        ip => ip,
     }
 }
 

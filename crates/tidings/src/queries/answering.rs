@@ -54,6 +54,10 @@ impl Answering {
     pub(super) async fn serve(&self, mut sender: Sender, mut receiver: Receiver) -> io::Result<()> {
         let message = timeout(QUERY_WAIT, receiver.receive()).await??;
         let asked = Asked::decode(&message).map_err(|error| io::Error::other(error.to_string()))?;
+        if !receiver.peer().is(&asked.from) {
+            let refusal = "the asker has stated another name than that of its certificate";
+            return sender.send(&[Reply::Failed(refusal.to_owned()).encode()]).await;
+        }
         let time_left = asked.time_left;
         let answer = async {
             let reply = match self.deliver(asked) {

@@ -18,6 +18,7 @@ use tidings_proto::NodeId;
 use zeroize::Zeroizing;
 
 use super::cipher::{Cipher, TAG_BYTES};
+use super::gate::Certified;
 use super::keyring::{KEY_ID_BYTES, Key, KeyId, Keyring};
 use super::packet::{Dropped, HEAD_BYTES, Head};
 
@@ -26,8 +27,9 @@ pub(crate) const PROOF_BYTES: usize = HEAD_BYTES + LENGTH_BYTES + TAG_BYTES;
 /// The random bytes of a challenge, and how many keys follow.
 pub(crate) const CHALLENGE_BYTES: usize = 17;
 const LENGTH_BYTES: usize = 4;
-/// Version of the messages on a stream.
-const STREAM: u8 = 3;
+/// A server that signs puts this in front of its key ids. Clients that do not sign take it for keys
+/// that they lack. No keyring has an id twice, so it cannot be mistaken.
+const SIGNS: [u8; 2 * KEY_ID_BYTES] = [0xff; 2 * KEY_ID_BYTES];
 /// This bit in the count of keys says that the server also accepts plaintext.
 const PLAIN_TOO: u8 = 0x80;
 
@@ -45,6 +47,37 @@ impl Challenge {
         Challenge { bytes }
     }
 
+    /// Adds that the server signs.
+    pub(crate) fn signing(mut self) -> Challenge {
+        self.bytes[CHALLENGE_BYTES - 1] += (SIGNS.len() / KEY_ID_BYTES) as u8;
+        self.bytes.splice(CHALLENGE_BYTES..CHALLENGE_BYTES, SIGNS);
+        self
+    }
+
+    pub(crate) fn signs(&self) -> bool {
+        self.bytes.get(CHALLENGE_BYTES..).is_some_and(|ids| ids.starts_with(&SIGNS))
+    }
+
+    /// The key for a connection between two processes with this secret. It has the id of `group`.
+    /// `credentials` are those of the client, then those of the server.
+    pub(crate) fn session_key(
+        &self,
+        group: &Key,
+        secret: &[u8; 32],
+        credentials: [&[u8]; 2],
+    ) -> Key {
+        let mut hasher = blake3::Hasher::new_keyed(&group.pairs);
+        hasher.update(b"connection").update(secret).update(&self.bytes);
+        for bytes in credentials {
+            hasher.update(&(bytes.len() as u32).to_le_bytes()).update(bytes);
+        }
+        let secret = Zeroizing::new(*hasher.finalize().as_bytes());
+        Key {
+            id: group.id,
+            ..Key::derive(&secret, "").expect("a build that has a key has a cipher")
+        }
+    }
+
     /// The length of the rest of the challenge.
     pub(crate) fn rest(first: &[u8; CHALLENGE_BYTES]) -> usize {
         usize::from(first[CHALLENGE_BYTES - 1] & !PLAIN_TOO) * KEY_ID_BYTES
@@ -56,6 +89,7 @@ impl Challenge {
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = KeyId> {
         let ids = self.bytes.get(CHALLENGE_BYTES..).unwrap_or_default();
+        let ids = ids.strip_prefix(&SIGNS).unwrap_or(ids);
         ids.as_chunks::<KEY_ID_BYTES>().0.iter().map(|id| KeyId(*id))
     }
 
@@ -69,6 +103,8 @@ impl Challenge {
 pub(crate) struct Agreed {
     pub(crate) key: Arc<Key>,
     pub(crate) challenge: Challenge,
+    /// The other end, if both sign and its certificate is valid. Then only the two have `key`.
+    pub(crate) peer: Option<Certified>,
 }
 
 impl Agreed {
@@ -98,16 +134,34 @@ pub(crate) enum Message {
     Response(u64),
 }
 
-/// Encrypts a message.
+/// What a message holds. This is the version in its head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// The request or the response for which the connection was opened.
+    Exchange = 3,
+    Credentials = 5,
+    Refusal = 6,
+}
+
+/// Encrypts a request or a response.
 pub(crate) fn encrypt(
     key: &Key,
-    StreamHead { number, sender }: StreamHead,
+    head: StreamHead,
     challenge: &Challenge,
     message: Message,
     plain: &[u8],
 ) -> Vec<u8> {
+    encrypt_content(key, head, challenge, (Content::Exchange, message, plain))
+}
+
+pub(crate) fn encrypt_content(
+    key: &Key,
+    StreamHead { number, sender }: StreamHead,
+    challenge: &Challenge,
+    (content, message, plain): (Content, Message, &[u8]),
+) -> Vec<u8> {
     let mut out = Vec::with_capacity(PROOF_BYTES + plain.len() + TAG_BYTES);
-    let head = Head { version: STREAM, key: key.id, number, sender };
+    let head = Head { version: content as u8, key: key.id, number, sender };
     out.extend_from_slice(&head.encode());
     out.extend_from_slice(&(plain.len() as u32).to_le_bytes());
     let context = context(head, challenge, message);
@@ -123,6 +177,7 @@ pub(crate) fn encrypt(
 #[derive(Debug)]
 pub(crate) struct Proven {
     pub(crate) head: Head,
+    pub(crate) content: Content,
     /// The length of the encrypted message with its tag.
     pub(crate) bytes: usize,
     key: Arc<Key>,
@@ -130,25 +185,26 @@ pub(crate) struct Proven {
 }
 
 impl Proven {
+    /// If the connection has a key of its own, a request or a response must have that one.
     pub(crate) fn check(
-        ring: &Keyring,
+        (ring, session): (&Keyring, Option<&Arc<Key>>),
         challenge: &Challenge,
         message: Message,
         mut proof: [u8; PROOF_BYTES],
     ) -> Result<Proven, Dropped> {
         let (head, length) = proof.split_first_chunk_mut::<HEAD_BYTES>().ok_or(Dropped::Broken)?;
         let head = Head::decode(head);
-        if head.version != STREAM {
-            return Err(Dropped::Broken);
-        }
-        let key = ring.find(head.key).ok_or(Dropped::UnknownKey(head.key))?.clone();
+        let mut contents = [Content::Exchange, Content::Credentials, Content::Refusal].into_iter();
+        let content = contents.find(|it| *it as u8 == head.version).ok_or(Dropped::Broken)?;
+        let key = session.filter(|_| content == Content::Exchange).or(ring.find(head.key));
+        let key = key.ok_or(Dropped::UnknownKey(head.key))?.clone();
         let context = context(head, challenge, message);
         if !key.cipher.decrypt(head.nonce(), &context, length) {
             return Err(Dropped::Broken);
         }
         let length = length.first_chunk::<LENGTH_BYTES>().ok_or(Dropped::Broken)?;
         let bytes = (u32::from_le_bytes(*length) as usize).saturating_add(TAG_BYTES);
-        Ok(Proven { head, bytes, key, context })
+        Ok(Proven { head, content, bytes, key, context })
     }
 
     /// Decrypts the second part.
@@ -205,7 +261,7 @@ mod tests {
         bytes: &[u8],
     ) -> Result<Vec<u8>, Dropped> {
         let (proof, rest) = bytes.split_first_chunk().ok_or(Dropped::Broken)?;
-        let proven = Proven::check(ring, challenge, message, *proof)?;
+        let proven = Proven::check((ring, None), challenge, message, *proof)?;
         assert_eq!(proven.bytes, rest.len(), "the length is proven");
         proven.open(rest.to_vec()).ok_or(Dropped::Broken)
     }

@@ -59,10 +59,12 @@ pub(crate) struct Key {
     pub(crate) cipher: Cipher,
     /// The keys of lasting streams are derived from this.
     pub(super) streams: Zeroizing<[u8; KEY_BYTES]>,
+    /// The keys that only two processes know are derived from this.
+    pub(super) pairs: Zeroizing<[u8; KEY_BYTES]>,
 }
 
 impl Key {
-    fn derive(secret: &[u8; KEY_BYTES], cluster: &str) -> Option<Key> {
+    pub(super) fn derive(secret: &[u8; KEY_BYTES], cluster: &str) -> Option<Key> {
         let derive = |purpose| {
             let mut hasher = blake3::Hasher::new_derive_key(purpose);
             hasher.update(secret).update(cluster.as_bytes());
@@ -71,7 +73,8 @@ impl Key {
         let id = derive("tidings 2026 key id");
         let key = derive("tidings 2026 packet key");
         let streams = derive("tidings 2026 stream key");
-        Some(Key { id: KeyId([id[0], id[1], id[2]]), cipher: Cipher::new(&key)?, streams })
+        let pairs = derive("tidings 2026 pair key");
+        Some(Key { id: KeyId([id[0], id[1], id[2]]), cipher: Cipher::new(&key)?, streams, pairs })
     }
 }
 

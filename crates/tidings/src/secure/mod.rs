@@ -6,6 +6,10 @@
 //! | `cipher` | the encryption of bytes |
 //! | `packet` | the layout of encrypted datagrams, and the recognition of replays |
 //! | `handshake` | the choice of a key for a connection, and its encrypted messages |
+//! | `credentials` | how a node that signs shows its certificate on a connection |
+//! | `gate` | the check of credentials, with its cache and its limits |
+//! | `peers` | the secret that this process shares with each member that signs |
+//! | `pairwise` | the datagrams of a node that signs |
 //!
 //! **A node encrypts with the newest key of its file that all live members hold, and accepts any
 //! key of its file.** Each member announces the ids of its keys in the tag [`KEYS_TAG`]. So a
@@ -17,11 +21,15 @@
 pub(crate) mod cipher;
 #[cfg(feature = "encryption")]
 pub(crate) mod cost;
+pub(crate) mod credentials;
 pub(crate) mod curve;
 pub(crate) mod encoding;
+pub(crate) mod gate;
 pub(crate) mod handshake;
 pub(crate) mod keyring;
 pub(crate) mod packet;
+pub(crate) mod pairwise;
+pub(crate) mod peers;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 #[doc(hidden)]
 pub(crate) mod trials;
@@ -36,9 +44,10 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::io::Status;
 use tokio::time::Instant;
 
+use self::gate::Gate;
 use self::handshake::StreamHead;
 use self::keyring::{Key, KeyId, Keyring, PLAIN};
-use self::packet::{Dropped, ENCRYPTED, FreshNumber, Heard};
+use self::packet::{Dropped, ENCRYPTED, FreshNumber, Head, Heard};
 use crate::net::allowed::AllowList;
 
 /// The tag in which a member says which keys it holds.
@@ -69,6 +78,8 @@ pub(crate) struct StreamKeys {
     pub(crate) plain: bool,
     pub(crate) me: NodeId,
     pub(crate) allowed: AllowList,
+    /// `None` if signatures are off.
+    pub(crate) gate: Option<Arc<Gate>>,
     numbers: Arc<AtomicU64>,
 }
 
@@ -76,6 +87,11 @@ impl StreamKeys {
     /// For the next message, which takes two numbers.
     pub(crate) fn head(&self) -> StreamHead {
         StreamHead { number: self.numbers.fetch_add(2, Ordering::Relaxed), sender: self.me }
+    }
+
+    /// The number for the next datagram.
+    fn next_number(&self) -> u64 {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Whether a connection may use this key, or plaintext if there is none.
@@ -147,6 +163,7 @@ impl Security {
                 ring: Arc::new(ring),
                 me,
                 allowed: AllowList::default(),
+                gate: None,
                 numbers,
             },
             cluster: HashKey::for_cluster(cluster),
@@ -168,7 +185,7 @@ impl Security {
     pub(crate) fn protect<'a>(&'a mut self, outbox: &'a [u8], range: Range<usize>) -> &'a [u8] {
         let Some(key) = &self.using else { return &outbox[range] };
         if self.encrypted.as_ref() != Some(&range) {
-            let number = self.streams.numbers.fetch_add(1, Ordering::Relaxed);
+            let number = self.streams.next_number();
             packet::encrypt(key, number, &outbox[range.clone()], &mut self.packet);
             self.encrypted = Some(range);
         }
@@ -183,12 +200,17 @@ impl Security {
     /// The packet of the core in a datagram, or why the core never sees it.
     pub(crate) fn check<'a>(&mut self, datagram: &'a mut [u8]) -> Result<&'a [u8], Dropped> {
         let ring = &self.streams.ring;
-        let now = Instant::now();
         if ring.plain && datagram.first() != Some(&ENCRYPTED) {
-            self.last_heard = now;
+            self.last_heard = Instant::now();
             return Ok(datagram);
         }
         let (head, packet) = packet::decrypt(ring, &self.cluster, datagram)?;
+        self.accept(head).map(|()| packet)
+    }
+
+    /// Takes note of a datagram with the key of the group, unless it was received before.
+    fn accept(&mut self, head: Head) -> Result<(), Dropped> {
+        let now = Instant::now();
         if !self.heard.accept(head.sender, head.number, now) {
             return Err(Dropped::Replayed);
         }
@@ -196,7 +218,7 @@ impl Security {
         if self.using.is_none() {
             self.follow(head.key);
         }
-        Ok(packet)
+        Ok(())
     }
 
     /// The time since the last packet that was accepted.

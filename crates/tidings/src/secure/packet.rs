@@ -17,11 +17,13 @@ use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 use tokio::time::Instant;
 
-use super::cipher::{NONCE_BYTES, TAG_BYTES};
+use super::cipher::{Cipher, NONCE_BYTES, TAG_BYTES};
 use super::keyring::{KEY_ID_BYTES, Key, KeyId, Keyring};
 
 /// Version of an encrypted datagram. Plaintext packets have 1.
 pub(crate) const ENCRYPTED: u8 = 2;
+/// Version of a datagram with the same layout, whose key only its two ends have.
+pub(crate) const PAIRWISE: u8 = 4;
 /// The bytes before the encrypted part.
 pub(crate) const HEAD_BYTES: usize = 28;
 /// Where the plaintext header begins once a packet is decrypted.
@@ -85,14 +87,23 @@ impl Head {
 
 /// Encrypts a packet of the core into `out`, which it replaces.
 pub(crate) fn encrypt(key: &Key, number: u64, plain: &[u8], out: &mut Vec<u8>) {
+    encrypt_with(&key.cipher, (ENCRYPTED, key.id, number), plain, out);
+}
+
+pub(super) fn encrypt_with(
+    cipher: &Cipher,
+    (version, key, number): (u8, KeyId, u64),
+    plain: &[u8],
+    out: &mut Vec<u8>,
+) {
     let mut sender = [0; 16];
     sender.copy_from_slice(&plain[packet::HEADER_BYTES - 16..packet::HEADER_BYTES]);
-    let head = Head { version: ENCRYPTED, key: key.id, number, sender: NodeId(sender) };
+    let head = Head { version, key, number, sender: NodeId(sender) };
     let bytes = head.encode();
     out.clear();
     out.extend_from_slice(&bytes);
     out.extend_from_slice(&plain[packet::HEADER_BYTES..]);
-    let tag = key.cipher.encrypt(head.nonce(), &bytes, &mut out[HEAD_BYTES..]);
+    let tag = cipher.encrypt(head.nonce(), &bytes, &mut out[HEAD_BYTES..]);
     out.extend_from_slice(&tag);
 }
 
@@ -103,28 +114,45 @@ pub(crate) fn decrypt<'a>(
     cluster: &HashKey,
     datagram: &'a mut [u8],
 ) -> Result<(Head, &'a [u8]), Dropped> {
-    if datagram.first() != Some(&ENCRYPTED) {
-        let plain = datagram.first() == Some(&packet::VERSION);
-        return Err(if plain { Dropped::Plain } else { Dropped::Broken });
+    match datagram.first() {
+        Some(&ENCRYPTED) => {}
+        Some(&packet::VERSION) => return Err(Dropped::Plain),
+        // Members still have the record of an earlier process that signed at this address.
+        Some(&PAIRWISE) if read_head(ring, datagram).is_ok() => return Err(Dropped::Unsigned),
+        _ => return Err(Dropped::Broken),
     }
-    let Some((head, _)) = datagram.split_first_chunk::<HEAD_BYTES>() else {
-        return Err(Dropped::Broken);
-    };
-    let bytes = *head;
-    let head = Head::decode(&bytes);
+    let (head, key) = read_head(ring, datagram)?;
+    let plain = decrypt_with(&key.cipher, head, cluster, datagram).ok_or(Dropped::Broken)?;
+    Ok((head, plain))
+}
+
+/// The head of a datagram that is long enough, and the key that it names.
+pub(super) fn read_head<'a>(
+    ring: &'a Keyring,
+    datagram: &[u8],
+) -> Result<(Head, &'a Key), Dropped> {
+    let head = Head::decode(datagram.first_chunk().ok_or(Dropped::Broken)?);
     let key = ring.find(head.key).ok_or(Dropped::UnknownKey(head.key))?;
-    if datagram.len() < HEAD_BYTES + TAG_BYTES {
-        return Err(Dropped::Broken);
-    }
-    if !key.cipher.decrypt(head.nonce(), &bytes, &mut datagram[HEAD_BYTES..]) {
-        return Err(Dropped::Broken);
+    if datagram.len() < HEAD_BYTES + TAG_BYTES { Err(Dropped::Broken) } else { Ok((head, key)) }
+}
+
+/// Continues after [`read_head`].
+pub(super) fn decrypt_with<'a>(
+    cipher: &Cipher,
+    head: Head,
+    cluster: &HashKey,
+    datagram: &'a mut [u8],
+) -> Option<&'a [u8]> {
+    let (bytes, encrypted) = datagram.split_at_mut(HEAD_BYTES);
+    if !cipher.decrypt(head.nonce(), bytes, encrypted) {
+        return None;
     }
     let end = datagram.len() - TAG_BYTES;
     let plain = &mut datagram[PLAIN_HEADER..end];
     plain[0] = packet::VERSION;
     plain[1..4].copy_from_slice(&cluster.cluster_tag());
     packet::seal(plain, 0, cluster);
-    Ok((head, plain))
+    Some(plain)
 }
 
 /// The packet numbers received from each sender, to drop replays. Only authenticated packets are
@@ -162,6 +190,11 @@ impl Heard {
                 true
             }
         }
+    }
+
+    /// Whether this is one of the last packets that were accepted.
+    pub(super) fn has(&self, sender: NodeId, number: u64) -> bool {
+        self.recent.get(&sender).is_some_and(|window| window.numbers.contains(&number))
     }
 
     /// A number that is drawn after a question is above all that were heard before it. If it is

@@ -76,7 +76,7 @@ fn handshake(data: &[u8]) {
     }
     let Some((proof, rest)) = data.split_first_chunk::<PROOF_BYTES>() else { return };
     let (challenge, request) = (challenge(), Message::Request);
-    let Ok(proven) = Proven::check(&ring, &challenge, request, *proof) else { return };
+    let Ok(proven) = Proven::check((&ring, None), &challenge, request, *proof) else { return };
     let Some(message) = proven.open(rest.to_vec()) else { return };
     let head = StreamHead { number: proven.head.number, sender: proven.head.sender };
     let again = handshake::encrypt(proven.key(), head, &challenge, request, &message);
@@ -84,8 +84,11 @@ fn handshake(data: &[u8]) {
 }
 
 pub(crate) fn agreed() -> &'static Agreed {
-    static AGREED: LazyLock<Agreed> =
-        LazyLock::new(|| Agreed { key: ring().keys[1].clone(), challenge: challenge() });
+    static AGREED: LazyLock<Agreed> = LazyLock::new(|| Agreed {
+        key: ring().keys[1].clone(),
+        challenge: challenge(),
+        peer: None,
+    });
     &AGREED
 }
 

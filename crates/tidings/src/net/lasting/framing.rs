@@ -151,7 +151,7 @@ mod tests {
     fn agreed(secret: &str, challenge: u8) -> Agreed {
         let ring = Keyring::parse(&secret.repeat(32), "c").unwrap();
         let challenge = Challenge::new(&ring, false, [challenge; 16]);
-        Agreed { key: ring.keys[0].clone(), challenge }
+        Agreed { key: ring.keys[0].clone(), challenge, peer: None }
     }
 
     fn codec(role: Role) -> Codec {

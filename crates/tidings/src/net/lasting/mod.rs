@@ -25,11 +25,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::io::RequestError;
+use tidings_proto::trust::certificate::NodeCertificate;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -39,9 +41,11 @@ pub(crate) use self::halves::{Receiver, Sender};
 use self::opening::{Opening, Verdict};
 pub(crate) use self::peer::StreamPeer;
 use self::socket::Socket;
-use super::stream;
+use super::certified::Distrust;
+use super::stream::{self, Unanswered};
 use crate::host::{Connection, Host};
 use crate::secure::StreamKeys;
+use crate::secure::gate::Certified;
 use crate::secure::handshake::Agreed;
 use crate::secure::keyring::KeyId;
 use crate::watch::locked;
@@ -52,6 +56,8 @@ pub(crate) struct Streams {
     name: String,
     cluster: HashKey,
     state: Mutex<State>,
+    /// When the first certificate of an open stream expires.
+    expires_ms: AtomicU64,
 }
 
 struct State {
@@ -68,6 +74,7 @@ struct OpenStream {
     addr: SocketAddr,
     /// `None` for plaintext.
     key: Option<KeyId>,
+    peer: Option<Certified>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,7 +117,8 @@ impl Streams {
     pub(crate) fn new(host: Host, name: &str, cluster: &str, keys: StreamKeys) -> Streams {
         let (protocols, open, serving) = (BTreeMap::new(), Vec::new(), JoinSet::new());
         let state = Mutex::new(State { keys, phase: Phase::Starting, protocols, open, serving });
-        Streams { host, name: name.to_owned(), cluster: HashKey::for_cluster(cluster), state }
+        let (name, cluster) = (name.to_owned(), HashKey::for_cluster(cluster));
+        Streams { host, name, cluster, state, expires_ms: AtomicU64::new(u64::MAX) }
     }
 
     /// Accepts streams of these protocols from now on, and calls all others unsupported.
@@ -135,12 +143,16 @@ impl Streams {
         lane: u8,
     ) -> io::Result<(Sender, Receiver)> {
         let keys = locked(&self.state).keys.clone();
+        if !keys.allowed.allows(to) {
+            let text = "its address is outside the allowed networks";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
         let random = self.host.random()?;
         let opening = Opening { protocol: protocol.number, lane, random, name: name.to_owned() };
         let request = opening.encode(&self.cluster, keys.me);
-        let asked = timeout(OPENING_LIMIT, stream::ask(&self.host, to, &request, &keys)).await;
-        let (connection, response, agreed) =
-            asked.map_err(io::Error::from)?.map_err(|unanswered| io_error(unanswered.why))?;
+        let asked = stream::ask(&self.host, (Some(name), to), &request, &keys);
+        let asked = timeout(OPENING_LIMIT, asked).await;
+        let (connection, response, agreed) = asked.map_err(io::Error::from)?.map_err(io_error)?;
         Verdict::read(&response.bytes, &self.cluster)?;
         let codec = Codec::new(agreed.as_ref(), &request, Role::Client, protocol.message_bytes_max);
         self.adopt((connection, to), agreed, codec, None)
@@ -187,9 +199,39 @@ impl Streams {
             return;
         }
         state.keys = keys.clone();
-        let barred: Vec<_> = state.open.extract_if(.., |open| !open.is_allowed(keys)).collect();
+        drop(state);
+        self.review();
+    }
+
+    /// Whether the certificate of a stream has expired since the last [`Streams::review`].
+    pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {
+        self.expires_ms.load(Ordering::Relaxed) <= wall_ms
+    }
+
+    /// Closes the streams that could not be opened now.
+    pub(crate) fn review(&self) {
+        let (mut state, wall_ms) = (locked(&self.state), self.host.wall_ms());
+        let State { open, keys, .. } = &mut *state;
+        let barred: Vec<_> = open.extract_if(.., |it| !it.is_allowed(keys, wall_ms)).collect();
+        // Under `warn`, a stream outlasts its certificate.
+        let next = open.iter().map(OpenStream::expires_ms).filter(|&at| at > wall_ms).min();
+        self.expires_ms.store(next.unwrap_or(u64::MAX), Ordering::Relaxed);
         drop(state);
         close_all(barred);
+    }
+
+    /// Closes the streams on which this node, or the holder of a `renewed` certificate, has proven
+    /// other roles than it has now. Their users open them again.
+    pub(crate) fn close_outdated(&self, own: bool, renewed: &[Arc<NodeCertificate>]) {
+        let is_outdated = |open: &mut OpenStream| {
+            let Some(old) = open.peer.as_ref().map(|it| &it.certificate.grant) else {
+                return false;
+            };
+            let mut renewed = renewed.iter().map(|new| &new.grant);
+            own || renewed.any(|new| new.name == old.name && new.roles != old.roles)
+        };
+        let outdated = locked(&self.state).open.extract_if(.., is_outdated).collect();
+        close_all(outdated);
     }
 
     /// Closes all streams for good, and returns the tasks that served them.
@@ -212,11 +254,13 @@ impl Streams {
         place: Option<OwnedSemaphorePermit>,
     ) -> io::Result<(Sender, Receiver)> {
         connection.make_lasting()?;
-        let (socket, key) = (Socket::new(connection, place), agreed.map(|agreed| agreed.key.id));
-        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key };
+        let (socket, key) = (Socket::new(connection, place), agreed.as_ref().map(|it| it.key.id));
+        let peer = agreed.and_then(|agreed| agreed.peer);
+        let certificate = peer.as_ref().map(|peer| peer.certificate.clone());
+        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key, peer };
         let mut state = locked(&self.state);
-        // The key may have been removed during the handshake.
-        if state.phase == Phase::Closed || !open.is_allowed(&state.keys) {
+        // The key may have been removed, or the certificate revoked, during the handshake.
+        if state.phase == Phase::Closed || !open.is_allowed(&state.keys, self.host.wall_ms()) {
             return Err(socket::closed());
         }
         // Looking only when the list would grow keeps the cost for each stream constant.
@@ -225,14 +269,23 @@ impl Streams {
             let kept = state.open.len();
             state.open.reserve(kept);
         }
+        self.expires_ms.fetch_min(open.expires_ms(), Ordering::Relaxed);
         state.open.push(open);
-        Ok(halves::split(socket, StreamPeer::default(), codec))
+        let requires = state.keys.gate.as_ref().map(|gate| gate.requires.clone());
+        Ok(halves::split(socket, StreamPeer { requires, certificate }, codec))
     }
 }
 
 impl OpenStream {
-    fn is_allowed(&self, keys: &StreamKeys) -> bool {
-        keys.allows(self.key) && keys.allowed.allows(self.addr)
+    fn is_allowed(&self, keys: &StreamKeys, wall_ms: u64) -> bool {
+        let gate = keys.gate.as_ref().filter(|gate| gate.requires());
+        keys.allows(self.key)
+            && keys.allowed.allows(self.addr)
+            && gate.is_none_or(|gate| gate.screen(self.peer.as_ref(), wall_ms).is_ok())
+    }
+
+    fn expires_ms(&self) -> u64 {
+        self.peer.as_ref().map_or(u64::MAX, |peer| peer.certificate.grant.expires_ms)
     }
 }
 
@@ -248,13 +301,22 @@ fn close_all(streams: Vec<OpenStream>) {
     streams.iter().filter_map(|open| open.socket.upgrade()).for_each(|socket| socket.close());
 }
 
-fn io_error(why: RequestError) -> io::Error {
-    match why {
+fn io_error(unanswered: Unanswered) -> io::Error {
+    let denied = |text: String| io::Error::new(io::ErrorKind::PermissionDenied, text);
+    match unanswered.distrust {
+        Some(Distrust::Theirs(flaw)) => return denied(flaw.to_string()),
+        Some(Distrust::Ours { flaw, .. }) => {
+            return denied(format!("it refuses this node because {flaw}"));
+        }
+        Some(Distrust::OtherName) => {
+            return io::Error::new(io::ErrorKind::NotFound, opening::OTHER_NODE);
+        }
+        None => {}
+    }
+    match unanswered.why {
         RequestError::Refused => io::ErrorKind::ConnectionRefused.into(),
         RequestError::Timeout => io::ErrorKind::TimedOut.into(),
-        RequestError::NoSharedKey => {
-            io::Error::new(io::ErrorKind::PermissionDenied, "no key in common")
-        }
+        RequestError::NoSharedKey => denied("no key in common".to_owned()),
         _ => io::Error::new(io::ErrorKind::ConnectionReset, "the connection broke"),
     }
 }

@@ -10,6 +10,8 @@ use tidings_proto::wire::codec::{Decoded, Reader, put_bytes};
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet;
 
+pub(super) const OTHER_NODE: &str = "another node has its address";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Opening {
     pub(crate) protocol: u8,
@@ -81,7 +83,7 @@ impl Verdict {
                 (ErrorKind::Unsupported, "its build lacks this feature")
             }
             _ if is(Verdict::Busy) => (ErrorKind::ResourceBusy, "it takes no further stream now"),
-            _ if is(Verdict::OtherNode) => (ErrorKind::NotFound, "another node has its address"),
+            _ if is(Verdict::OtherNode) => (ErrorKind::NotFound, OTHER_NODE),
             _ => (ErrorKind::Other, "it refuses the stream"),
         };
         Err(io::Error::new(kind, text))

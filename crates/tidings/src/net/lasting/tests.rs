@@ -179,8 +179,8 @@ mod keys {
 
     fn is_encrypted(node: &Node) -> Vec<bool> {
         let state = locked(&node.shared().streams.state);
-        let open = state.open.iter().filter(|(socket, _)| socket.strong_count() > 0);
-        open.map(|(_, key)| key.is_some()).collect()
+        let open = state.open.iter().filter(|open| open.socket.strong_count() > 0);
+        open.map(|open| open.key.is_some()).collect()
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,0 +1,4 @@
+//! Nodes with certificates, on the network in memory.
+
+mod fixture;
+mod transport;
