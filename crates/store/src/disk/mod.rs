@@ -3,6 +3,7 @@
 //! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block. The
 //! directory stays locked until both are dropped.
 
+mod cache;
 mod directory;
 #[cfg(test)]
 mod tests;
@@ -12,9 +13,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use quick_cache::unsync::Cache;
-use quick_cache::{OptionsBuilder, Weighter};
-
+use self::cache::Cache;
 use self::directory::Directory;
 use self::tree::Tree;
 use crate::{Bytes, Disk};
@@ -25,7 +24,7 @@ pub fn open(path: &Path) -> io::Result<(Reader, Writer)> {
     let opened = Directory::lock(path).and_then(|directory| {
         directory.prepare(Tree::create)?;
         let tree = Some(Arc::new(Tree::open(&directory.records())?));
-        let view = Mutex::new(View { tree: tree.clone(), recent: cache() });
+        let view = Mutex::new(View { tree: tree.clone(), recent: Cache::new(RECENT_BYTES) });
         let shared = Arc::new(Shared { view, directory });
         Ok((Reader { shared: Arc::clone(&shared) }, Writer { tree, shared }))
     });
@@ -48,11 +47,11 @@ impl Disk for Reader {
         // The lock is held throughout, so that an old value cannot replace that of a commit.
         let mut view = self.shared.view();
         if let Some(value) = view.recent.get(key) {
-            return Ok(Some(value.clone()));
+            return Ok(Some(value));
         }
         let value = self.shared.named(view.tree().and_then(|tree| tree.get(key)))?;
         if let Some(value) = &value {
-            view.recent.insert(key.into(), value.clone());
+            view.recent.set(key, Some(value));
         }
         Ok(value)
     }
@@ -80,12 +79,7 @@ impl Writer {
         tree.commit(changes)?;
         self.tree = Some(tree);
         let recent = &mut self.shared.view().recent;
-        for (key, value) in changes {
-            match value {
-                Some(value) => recent.insert(key.clone(), value.clone()),
-                None => drop(recent.remove(key)),
-            }
-        }
+        changes.iter().for_each(|(key, value)| recent.set(key, value.as_deref()));
         Ok(())
     }
 
@@ -114,9 +108,7 @@ struct Shared {
 
 struct View {
     tree: Option<Arc<Tree>>,
-    /// Records that were read or written lately. Keys are scattered, so a cache of blocks would
-    /// spend 4 KiB on each.
-    recent: Cache<Bytes, Bytes, Footprint>,
+    recent: Cache,
 }
 
 impl Shared {
@@ -137,30 +129,11 @@ impl View {
     }
 }
 
-/// The memory of a record in the cache, with its entry and the headers of its two allocations.
-#[derive(Clone)]
-struct Footprint;
-
-impl Weighter<Bytes, Bytes> for Footprint {
-    fn weight(&self, key: &Bytes, value: &Bytes) -> u64 {
-        (key.len() + value.len() + 128) as u64
-    }
-}
-
-/// A key displaces others if it comes again while the cache remembers it. By default, the cache
-/// remembers too few keys to take in a set of hot ones that would fit.
-fn cache() -> Cache<Bytes, Bytes, Footprint> {
-    let mut options = OptionsBuilder::new();
-    options.weight_capacity(RECENT_BYTES as u64).estimated_items_capacity(RECENT_BYTES / 256);
-    let options = options.ghost_allocation(1.0).build().expect("both capacities are set");
-    Cache::with_options(options, Footprint, Default::default(), Default::default())
-}
-
 fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Enough for about 125,000 records with values of 100 bytes. Those that are used least make room.
-const RECENT_BYTES: usize = 32 << 20;
+/// Enough for about 400,000 records with values of 100 bytes.
+const RECENT_BYTES: usize = 64 << 20;
 /// The room that the disk must have beyond a commit before the files are reopened.
 const SPARE_BYTES: usize = 1 << 20;

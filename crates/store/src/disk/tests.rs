@@ -71,22 +71,23 @@ fn commits_far_larger_than_a_memtable_never_stall() {
 }
 
 #[test]
-fn a_full_cache_takes_in_a_hundred_thousand_hot_keys() {
-    let (mut cache, value) = (cache(), Bytes::from([0; 105]));
+fn a_full_cache_takes_in_three_hundred_thousand_hot_keys() {
+    let (mut cache, value) = (Cache::new(RECENT_BYTES), [0; 121]);
     let mut misses = |keys: std::ops::Range<u32>| {
         let keys = keys.map(|key| Bytes::from(key.to_le_bytes().repeat(5)));
         keys.filter(|key| {
             let is_missing = cache.get(key).is_none();
             if is_missing {
-                cache.insert(key.clone(), value.clone());
+                cache.set(key, Some(&value));
             }
             is_missing
         })
         .count()
     };
-    misses(100_000..250_000);
-    let passes = [(); 4].map(|()| misses(0..100_000));
-    assert_eq!(passes[3], 0, "{passes:?}");
+    misses(300_000..800_000);
+    let passes = [(); 2].map(|()| misses(0..300_000));
+    // About one key in twenty has a bucket with more keys than places.
+    assert!(passes[1] < 20_000, "{passes:?}");
 }
 
 #[test]

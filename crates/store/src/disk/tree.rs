@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fjall::compaction::Leveled;
-use fjall::config::{PartitioningPolicy, PinningPolicy};
+use fjall::config::{PartitioningPolicy, PinningPolicy, RestartIntervalPolicy};
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
 use crate::Bytes;
@@ -125,6 +125,8 @@ fn options() -> KeyspaceCreateOptions {
     // go through the cache in small pieces, so that memory does not grow with the keys.
     KeyspaceCreateOptions::default()
         .max_memtable_size(u64::MAX)
+        // Neighbouring keys share only a few bytes, so long runs would save little and slow reads.
+        .data_block_restart_interval_policy(RestartIntervalPolicy::all(4))
         .filter_block_pinning_policy(PinningPolicy::new([true, false]))
         .index_block_pinning_policy(PinningPolicy::new([true, false]))
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
