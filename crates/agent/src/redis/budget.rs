@@ -3,13 +3,31 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
 /// What each connection may hold without being counted.
 pub(super) const FREE_BYTES: usize = 64 * 1024;
 /// Beyond this, large requests are refused, and clients with unread replies have to read first.
 const SHARED_BYTES_MAX: usize = 256 << 20;
+/// Reads under way behind another operation of their connection. Each may bring a value of the
+/// largest size, which can be counted only when it is there.
+const READS_AHEAD_MAX: usize = 256;
 
 #[derive(Clone, Default)]
 pub(super) struct Budget(Arc<AtomicUsize>);
+
+/// The places for reads that do not wait for the operation before them.
+pub(super) struct ReadsAhead(Arc<Semaphore>);
+
+impl ReadsAhead {
+    pub(super) fn new() -> ReadsAhead {
+        ReadsAhead(Arc::new(Semaphore::new(READS_AHEAD_MAX)))
+    }
+
+    pub(super) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_owned().ok()
+    }
+}
 
 impl Budget {
     pub(super) fn is_spent(&self) -> bool {

@@ -33,7 +33,7 @@ use tidings::store::Store;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use self::budget::Budget;
+use self::budget::{Budget, ReadsAhead};
 use self::session::Session;
 use crate::config::tokens::Tokens;
 use crate::connections::Connections;
@@ -50,6 +50,7 @@ struct Server {
     /// `None`: the port is on loopback, and needs no token.
     tokens: watch::Receiver<Option<Tokens>>,
     budget: Budget,
+    reads_ahead: ReadsAhead,
     started: Instant,
 }
 
@@ -67,7 +68,8 @@ pub(crate) async fn start(
         let _inside = runtime.enter();
         TcpListener::from_std(listener.into_std()?)?
     };
-    let server = Server { node, store, tokens, budget: Budget::default(), started: Instant::now() };
+    let (budget, reads_ahead) = (Budget::default(), ReadsAhead::new());
+    let server = Server { node, store, tokens, budget, reads_ahead, started: Instant::now() };
     // HTTP may take three quarters of the files, and the store needs some too.
     let limit = (os::raise_file_limit() / 8).clamp(1, CONNECTIONS_MAX);
     runtime.spawn(accept(listener, Arc::new(server), limit));

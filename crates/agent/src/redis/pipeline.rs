@@ -51,7 +51,8 @@ impl Pipeline {
     async fn finish_oldest(&mut self) -> bool {
         let Some((shape, result)) = self.window.next(&mut self.session).await else { return false };
         let result = result.map_err(errors::of_store);
-        if let Err(text) = result.and_then(|done| shape.write(&done, &mut self.replies)) {
+        let budget = &self.session.server.budget;
+        if let Err(text) = result.and_then(|done| shape.write(&done, budget, &mut self.replies)) {
             self.replies.error(&text);
         }
         true
@@ -68,11 +69,11 @@ impl Pipeline {
         }
         self.session.require(spec.access)?;
         if let Some(call) = single(spec.run, arguments) {
-            let (operation, shape) = call?;
-            while !self.window.admits(&self.session, &arguments[0]) {
+            let mut call = call?;
+            while let Err(refused) = self.window.start(&self.session, &arguments[0], call) {
+                call = refused;
                 self.finish_oldest().await;
             }
-            self.window.start(&self.session, &arguments[0], operation, shape);
             return Ok(());
         }
         self.finish().await;

@@ -30,16 +30,20 @@ pub(super) async fn each_key(
     }
     let (mut waiting, mut window) = (arguments.chunks(step).peekable(), Window::new());
     let (mut count, mut values, mut bytes, mut failure) = (0, Vec::new(), 0, None);
+    let mut share = session.server.budget.share();
     loop {
         while failure.is_none()
-            && let Some(next) = waiting.next_if(|next| window.admits(session, &next[0]))
+            && let Some(&next) = waiting.peek()
         {
             let operation = match each {
                 Each::Get | Each::Exists => Operation::Get,
                 Each::Set => keys::replacement(&next[1], Lifetime::Unlimited),
                 Each::Delete => Operation::Delete,
             };
-            window.start(session, &next[0], operation, &next[0]);
+            if window.start(session, &next[0], (operation, &next[0])).is_err() {
+                break;
+            }
+            waiting.next();
         }
         let Some((key, result)) = window.next(session).await else { break };
         match (result, each) {
@@ -50,7 +54,8 @@ pub(super) async fn each_key(
             (Ok(done), Each::Get) => {
                 let value = string_of(&done).cloned();
                 bytes += value.as_ref().map_or(0, |value| value.len());
-                check_values(bytes)?;
+                check_values(bytes, &session.server.budget)?;
+                share.hold(bytes);
                 values.push(value);
             }
             (Ok(done), Each::Exists) => count += i64::from(done.entry.is_some()),
@@ -80,12 +85,12 @@ pub(super) async fn getex(
     if lifetime != Lifetime::Unchanged && string_of(&done).is_some() {
         done = run(session, key, Operation::Expire(lifetime)).await?;
     }
-    Shape::String.write(&done, replies)
+    Shape::String.write(&done, &session.server.budget, replies)
 }
 
 async fn run(session: &mut Session, key: &Bytes, operation: Operation) -> Outcome<Done> {
     let mut window = Window::new();
-    window.start(session, key, operation, ());
+    window.start(session, key, (operation, ())).expect("an empty window takes any");
     window.next(session).await.expect("one has started").1.map_err(errors::of_store)
 }
 

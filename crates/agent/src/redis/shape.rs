@@ -2,8 +2,10 @@
 
 use tidings_store::Bytes;
 use tidings_store::io::Done;
+use tidings_store::limits::VALUE_BYTES_MAX;
 use tidings_store::record::Value;
 
+use super::budget::Budget;
 use super::errors::{Outcome, WRONG_TYPE};
 use super::replies::Replies;
 
@@ -30,7 +32,7 @@ pub(super) enum Shape {
 
 impl Shape {
     /// After an error, it has written nothing.
-    pub(super) fn write(&self, done: &Done, replies: &mut Replies) -> Outcome {
+    pub(super) fn write(&self, done: &Done, budget: &Budget, replies: &mut Replies) -> Outcome {
         let value = done.entry.as_ref().map(|entry| &entry.value);
         match self {
             Shape::Ok => replies.ok(),
@@ -56,7 +58,7 @@ impl Shape {
             Shape::Fields(names) => {
                 let fields = fields(value)?;
                 let values: Vec<_> = names.iter().map(|name| field(fields, name)).collect();
-                check_values(values.iter().flatten().map(|value| value.len()).sum())?;
+                check_values(values.iter().flatten().map(|value| value.len()).sum(), budget)?;
                 replies.array(values.len());
                 values.into_iter().for_each(|value| replies.optional(value));
             }
@@ -81,10 +83,14 @@ pub(super) fn type_of(value: &Value) -> &'static str {
     }
 }
 
-pub(super) fn check_values(bytes: usize) -> Outcome {
-    if bytes > VALUES_BYTES_MAX {
+pub(super) fn check_values(bytes: usize, budget: &Budget) -> Outcome {
+    let (most, why) = match budget.is_spent() {
+        true => (VALUE_BYTES_MAX, ", while other clients hold much memory"),
+        false => (VALUES_BYTES_MAX, ""),
+    };
+    if bytes > most {
         return Err(format!(
-            "ERR the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
+            "ERR the values have more than {most} bytes{why}: ask for fewer at once"
         ));
     }
     Ok(())

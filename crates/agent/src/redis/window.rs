@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Done, Error, Operation, Reply};
+use tidings_store::io::{Command, Done, Error, Lifetime, Operation, Reply};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::session::Session;
 
@@ -19,6 +20,7 @@ struct Started<T> {
     writes: bool,
     reply: Pending,
     note: T,
+    _place: Option<OwnedSemaphorePermit>,
 }
 
 impl<T> Window<T> {
@@ -27,21 +29,35 @@ impl<T> Window<T> {
     }
 
     /// The store orders no concurrent operations, so one on the same key has to end first.
-    pub(super) fn admits(&self, session: &Session, key: &Bytes) -> bool {
+    fn admits(&self, session: &Session, key: &Bytes) -> bool {
         let width = if session.server.budget.is_spent() { 1 } else { WIDTH };
         self.0.len() < width && self.0.iter().all(|started| started.key != *key)
     }
 
-    pub(super) fn start(&mut self, session: &Session, key: &Bytes, operation: Operation, note: T) {
+    /// Gives the operation back if an earlier one has to end first. An empty window takes any.
+    pub(super) fn start(
+        &mut self,
+        session: &Session,
+        key: &Bytes,
+        (operation, note): (Operation, T),
+    ) -> Result<(), (Operation, T)> {
+        let only_writes =
+            matches!(operation, Operation::Set { lifetime, .. } if lifetime != Lifetime::Unchanged);
+        let needs_place = !only_writes && !self.0.is_empty();
+        let place = needs_place.then(|| session.server.reads_ahead.take()).flatten();
+        if needs_place && place.is_none() || !self.admits(session, key) {
+            return Err((operation, note));
+        }
         let writes = !matches!(operation, Operation::Get);
         let command = Command::Key { key: key.clone(), operation, level: session.level };
         let reply = session.server.store.send(command);
-        self.0.push_back(Started { key: key.clone(), writes, reply, note });
+        self.0.push_back(Started { key: key.clone(), writes, reply, note, _place: place });
+        Ok(())
     }
 
     /// Waits for the oldest operation, if there is one.
     pub(super) async fn next(&mut self, session: &mut Session) -> Option<(T, Result<Done, Error>)> {
-        let Started { writes, reply, note, .. } = self.0.pop_front()?;
+        let Started { writes, reply, note, _place, .. } = self.0.pop_front()?;
         let result = reply.await.map(|reply| match reply {
             Reply::Done(done) => done,
             _ => unreachable!("a command on a key gets `Reply::Done`"),

@@ -115,7 +115,7 @@ fn stalled(agent: &Agent, path: &str) -> TcpStream {
     stream
 }
 
-fn memory_mib(agent: &Agent, field: &str) -> i64 {
+pub(crate) fn memory_mib(agent: &Agent, field: &str) -> i64 {
     let status = fs::read_to_string(format!("/proc/{}/status", agent.process.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
     line.split_whitespace().next().unwrap().parse::<i64>().unwrap() / 1024

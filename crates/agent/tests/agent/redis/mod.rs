@@ -189,6 +189,29 @@ fn a_client_may_send_before_it_reads_but_not_without_limit() {
     assert_eq!(Client::of(&agent).ask("PING"), "+PONG");
 }
 
+/// All values that these clients ask for would take 3 GiB.
+#[test]
+#[cfg(target_os = "linux")]
+fn clients_that_never_read_large_values_hold_bounded_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--store", "--voter", "--data-dir", folder.path().to_str().unwrap()];
+    let agent = Agent::start("a", &[&flags, &PORT[..]].concat());
+    eventually("a log", || command(&agent, &["consensus", "init", "a"]).then_some(()));
+    eventually("a ring", || command(&agent, &["ring", "commit"]).then_some(()));
+    let (mut client, value) = (Client::of(&agent), "v".repeat(512 * 1024));
+    client.wait_for("SET ready 1", "+OK");
+    (0..64).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
+    let gets: String = (0..64).map(|key| format!("GET {key}\r\n")).collect();
+    let mget = (0..32).fold("MGET".to_owned(), |text, key| format!("{text} {key}")) + "\r\n";
+    let mut idle: Vec<_> = (0..128).map(|_| Client::of(&agent)).collect();
+    idle.iter_mut().zip([&gets, &mget].iter().cycle()).for_each(|(it, text)| it.send(text));
+    // Each has the start of a reply, or has lost its connection.
+    idle.iter().for_each(|it| _ = it.0.get_ref().peek(&mut [0]));
+    assert_eq!(client.ask("GET ready"), "1");
+    let peak = crate::bounds::memory_mib(&agent, "VmHWM:");
+    assert!(peak < 1200, "{peak} MiB");
+}
+
 #[test]
 fn tokens_guard_the_port_and_a_reload_revokes_them() {
     let folder = tempfile::tempdir().unwrap();
