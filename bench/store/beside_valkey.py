@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
-from statistics import median
+from statistics import mean, median
 from typing import NamedTuple
 
 import loads
@@ -20,7 +20,7 @@ from loads import CLIENTS, Load, Result
 from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
 from voters import ETCD_VERSION, Etcd
 
-FILL_SECONDS = 240
+FILL_SECONDS = 480
 SECONDS_AFTER_KILL = 4
 
 
@@ -31,7 +31,7 @@ class Plan(NamedTuple):
     round_seconds: int
 
 
-FULL = Plan(500_000, 5_000_000, 3, 2)
+FULL = Plan(500_000, 5_000_000, 5, 4)
 QUICK = Plan(2_000, 20_000, 1, 1)
 
 
@@ -64,7 +64,7 @@ def in_turns(plan: Plan, work: dict[str, Load]) -> dict[str, list[Result]]:
     names = list(work)
     results: dict[str, list[Result]] = {name: [] for name in names}
     for number in range(plan.rounds):
-        for name in names[number:] + names[:number]:
+        for name in names[number % len(names) :] + names[: number % len(names)]:
             time.sleep(0.3)  # for what the previous system still writes in the background
             result = loads.run(work[name], plan.keys, plan.round_seconds)
             progress(f"{name}: {result.rate:,.0f} per second, {result.faults} faults")
@@ -130,14 +130,15 @@ def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
 
 {CLIENTS} clients, each with one connection and one request at a time, choose among {plan.keys:,} \
 keys at random. The systems
-take turns, in {plan.rounds} rounds of {plan.round_seconds} s, which is too short to show the full \
-cost of compaction. After each round of writes,
+take turns, in {plan.rounds} rounds of {plan.round_seconds} s. That includes some compaction, but not \
+that of hours. After each round of writes,
 the written keys are read back. CPU time is per request.
 
 - **Tidings** has three nodes unless the row says six, three copies and W = 2. The clients are \
 spread over all nodes and
   ignore who owns a key, so six nodes forward half of the requests. After the load, each of the \
 three nodes had a PSS of {loads.pss_megabytes(three.nodes):,.0f} MB.
+  A node's cache holds about 400,000 of these records; [Memory](#memory) has reads of far more keys.
 - **Valkey** has a primary, which the clients ask, and two replicas. All have `appendfsync always` \
 and never rewrite their log.
   `WAITAOF` goes in the same packet as its `SET`. Without it, an acknowledged write is on one disk \
@@ -226,10 +227,39 @@ page cache, which holds the files of Tidings here. Where they do not fit, reads 
 """
 
 
+def balance(_plan: Plan, root: Path, _stack: ExitStack) -> str:
+    rows = []
+    for zones in (1, 2, 3):
+        uneven, moved = [], []
+        with ExitStack() as stack:
+            store = Tidings(6, root, stack, zones, spare=6)
+            while store.spare:
+                change = store.join(zones)
+                owned = [member["partitions_after"] for member in change["members"]]
+                uneven += [abs(it / mean(owned) - 1) for it in owned]
+                moved.append(change["moves"] / (zones * mean(owned)))
+        is_met = max(uneven) <= 0.05 and max(moved) <= 1.2
+        target = verdict("≤ 5 % and ≤ 1.2", is_met)
+        rows.append(row(zones, f"{max(uneven) * 100:.1f} %", f"{max(moved):.3f}", target))
+    table = "\n".join(rows)
+    return f"""\
+| zones | the largest distance from an even load | the most that a join moves, in fair shares \
+| target |
+|--:|--:|--:|--:|
+{table}
+
+A ring with three copies grows from 6 to 12 agents. Each change adds one agent to every zone, so \
+the zones stay equal. The load of
+a member is the number of its partitions, and a fair share is the mean load after the change. Both \
+figures come from `ring plan`.
+"""
+
+
 PARTS = {
     "rates": ("Writes and reads", rates),
     "kill": ("After a node is killed", kills),
     "memory": ("Memory", memory),
+    "balance": ("Balance and joins", balance),
 }
 
 

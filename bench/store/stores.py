@@ -4,6 +4,8 @@ import shutil
 import socket
 from contextlib import ExitStack
 from pathlib import Path
+from subprocess import DEVNULL
+from typing import Any
 
 from support import INSTALLED, TIDINGS, call, free_port, once, wait
 from voters import Server
@@ -58,8 +60,13 @@ class Store:
 
 
 class Tidings(Store):
-    def __init__(self, count: int, root: Path, stack: ExitStack) -> None:
-        super().__init__("Tidings", Path(TIDINGS), count, root, stack)
+    """The first layout has all nodes but the `spare` ones, which are not started yet."""
+
+    def __init__(
+        self, count: int, root: Path, stack: ExitStack, zones: int = 1, spare: int = 0
+    ) -> None:
+        super().__init__("Tidings", Path(TIDINGS), count + spare, root, stack)
+        self.zones, self.nodes, self.spare = zones, self.nodes[:count], self.nodes[count:]
         # With a copy of their own, the nodes share its pages with no other process.
         self.program = str(shutil.copy(self.program, self.scratch / "tidings"))
         call([self.program, "keygen", self.scratch / "keyring"], capture_output=True)
@@ -75,8 +82,18 @@ class Tidings(Store):
         self.operate("ring", "commit", "--copies", str(min(count, 3)))
         self.settle()
 
+    def join(self, count: int) -> Any:
+        """Adds spare nodes to the layout, and returns the plan of that change."""
+        for _ in range(count):
+            self.nodes.append(self.spare.pop(0))
+            self.start(self.nodes[-1])
+        wait("all nodes offer a store", lambda: self.offers() == len(self.nodes))
+        plan = self.nodes[0].ask("GET", "/v1/tidings/ring/plan")
+        self.operate("ring", "commit")
+        return plan
+
     def operate(self, *words: str) -> None:
-        call([self.program, *words, "--http-addr", self.nodes[0].address], stdout=2)
+        call([self.program, *words, "--http-addr", self.nodes[0].address], stdout=DEVNULL)
 
     def offers(self) -> int:
         return len((self.nodes[0].ask("GET", "/v1/tidings/ring/plan") or {}).get("members", []))
@@ -85,6 +102,7 @@ class Tidings(Store):
         command = [self.program, "agent", f"--name={node.name}", "--dns=off", "--store"]
         command += [f"--http={node.address}", f"--bind={node.peer}", f"--redis={node.redis}"]
         command += [f"--data-dir={node.directory}", f"--keyring={self.scratch / 'keyring'}"]
+        command += [f"--tag=zone=z{self.nodes.index(node) % self.zones}"]
         command += [f"--join={other.peer}" for other in self.nodes[:2] if other is not node]
         node.start(command + (["--voter"] if node in self.nodes[:3] else []))
 
