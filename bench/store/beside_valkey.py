@@ -132,7 +132,10 @@ def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
 keys at random. The systems
 take turns, in {plan.rounds} rounds of {plan.round_seconds} s. That includes some compaction, but not \
 that of hours. After each round of writes,
-the written keys are read back. CPU time is per request.
+the written keys are read back. CPU time is per request, for all servers together. Each owner of a \
+key looks up the old record,
+merges it and keeps its files sorted, where Valkey appends to a log. So with few cores, the CPU \
+limits the writes of Tidings.
 
 - **Tidings** has three nodes unless the row says six, three copies and W = 2. The clients are \
 spread over all nodes and
