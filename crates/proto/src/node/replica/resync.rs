@@ -227,6 +227,9 @@ impl ReplicaCx<'_> {
         let (deleted, changed) = self.replica.store.follow(resync.held, &seen);
         for entry in deleted.iter().filter(|entry| entry.is_live()) {
             self.env.stats.entries_removed_by_resync += 1;
+            if self.env.is_signed(&entry.keyspace) {
+                continue; // its readers never saw this entry
+            }
             self.env.out.event(Event::Key {
                 keyspace: entry.keyspace.clone(),
                 key: entry.key.clone(),
