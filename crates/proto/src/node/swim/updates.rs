@@ -21,6 +21,15 @@ impl Updates for Swim {
         if !self.table.in_use(slot) {
             return Encoded::Gone;
         }
+        // A record that waited here may have ended since. Under `require`, each node concludes that.
+        let signed = || self.table.facts(slot).proof.as_ref().map(|proof| proof.standing);
+        let standing = self.table.standing(slot);
+        if env.requires_signatures()
+            && standing > Standing::Failed
+            && signed() != Some(standing as u8)
+        {
+            return Encoded::Gone;
+        }
         update.trail.put(out, env.now.mono);
         let (id, precedence) = (self.table.id(slot), self.table.precedence(slot));
         let (Precedence { incarnation, standing, sum, .. }, none) =
