@@ -107,8 +107,9 @@ impl SwimCx<'_> {
             Standing::Retired => found.is_some_and(|it| self.swim.may_be_retired(it, self.env)),
         };
         // An honest peer's table also has conclusions whose reasons have not arrived here yet.
-        // It pushes them only to the member that they are about, or if it is in `warn`.
-        let is_other = |slot| slot != ME && self.swim.table.is_live(slot);
+        // It pushes them only to the address of their member, or if it is in `warn`.
+        let is_here = found == Some(ME) || facts.addr == self.swim.me().addr;
+        let is_other = |slot| !is_here && self.swim.table.is_live(slot);
         let requires =
             |id| Some(self.swim.table.facts(self.swim.slot_of(id)?).proof.as_ref()?.requires);
         if !is_signed
