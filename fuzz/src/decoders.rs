@@ -95,7 +95,8 @@ pub fn facts(data: &[u8]) {
     assert_eq!(&f.bytes[..], data, "the bytes changed");
     let again = Facts::new(f.id, &f.name, f.addr, f.boot, f.accepted, f.replaces, &f.tags)
         .expect("accepted facts can be encoded");
-    let same = Facts { bytes: f.bytes.clone(), content: f.content, protocol: f.protocol, ..again };
+    let (bytes, proof) = (f.bytes.clone(), f.proof.clone());
+    let same = Facts { bytes, content: f.content, protocol: f.protocol, proof, ..again };
     assert_eq!(same, f);
 }
 
@@ -116,8 +117,9 @@ pub fn accusation(data: &[u8]) {
     }
     let Ok(charge) = Accusation::decode(data) else { return };
     let mut accusers = Accusers::default();
-    for &(accuser, cause) in &charge.accusers {
-        accusers.add(NodeId::first_with_short(accuser), cause);
+    for (at, &(accuser, cause)) in charge.accusers.iter().enumerate() {
+        let signature = charge.signatures.get(at).copied().flatten();
+        accusers.add_signed(NodeId::first_with_short(accuser), cause, signature);
     }
     let subject = NodeId::first_with_short(charge.subject);
     let again = body(|out| put_accusation(out, subject, charge.incarnation, &accusers));

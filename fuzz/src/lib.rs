@@ -9,6 +9,7 @@ pub mod decoders;
 pub mod machine;
 pub mod reseal;
 pub mod samples;
+pub mod signed;
 
 /// A fuzz target. `run` panics if the decoder misbehaves.
 pub struct Target {
@@ -22,7 +23,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
     Target { name, run, samples }
 }
 
-pub const TARGETS: [Target; 22] = [
+pub const TARGETS: [Target; 27] = [
     target("packet", decoders::packet, samples::packets),
     target("frames", decoders::frames, samples::frames),
     target("facts", decoders::facts, samples::facts),
@@ -44,6 +45,11 @@ pub const TARGETS: [Target; 22] = [
     target("tree_page", decoders::tree_page, samples::tree_pages),
     target("filter", decoders::filter, samples::filters),
     target("disk", decoders::disk, samples::disks),
+    target("certificate", signed::certificate, signed::certificates),
+    target("revocation", signed::revocation, signed::revocations),
+    target("signed_facts", signed::facts, signed::signed_facts),
+    target("signed_root", signed::root, signed::roots),
+    target("content", signed::content, signed::contents),
     target("node", machine::node, samples::nodes),
 ];
 

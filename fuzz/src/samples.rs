@@ -144,7 +144,13 @@ fn accusers(n: usize) -> Accusers {
 }
 
 pub fn accusations() -> Samples {
-    [0, 1, 3, 8].map(|n| body(|out| put_accusation(out, id(1), 1 << n, &accusers(n)))).to_vec()
+    let mut all = [0, 1, 3, 8].map(|n| (1 << n, accusers(n))).to_vec();
+    for unsigned in [0, 2, 7] {
+        let mut signed = accusers(unsigned);
+        signed.add_signed(id(1), Cause::Refused, Some([7; 64]));
+        all.push((5, signed));
+    }
+    all.iter().map(|(at, accusers)| body(|out| put_accusation(out, id(1), *at, accusers))).collect()
 }
 
 /// Unit, four components, height, adjustment and error.

@@ -1,0 +1,162 @@
+//! The targets and samples of all that is signed. Whatever is accepted can be encoded again, and
+//! nothing but the samples themselves has a valid signature.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use tidings_proto::base::clocks::Hlc;
+use tidings_proto::base::policy::{EXTERNALS, SERVICES};
+use tidings_proto::membership::facts::Facts;
+use tidings_proto::signed::content::{Blob, Content, Items, SignedItem, changed_keys};
+use tidings_proto::signed::root::SignedRoot;
+use tidings_proto::trust::certificate::{Grant, NodeCertificate, Role};
+use tidings_proto::trust::pretend::{PretendKey, verify};
+use tidings_proto::trust::revocation::Revocation;
+use tidings_proto::trust::verifier::Verifier;
+use tidings_proto::trust::{Signer, Trust, bound_id};
+use tidings_proto::wire::codec::{Reader, put_bytes};
+
+use super::decoders::CLUSTER;
+use super::machine::{addr, id};
+
+type Samples = Vec<Vec<u8>>;
+
+const NOW_MS: u64 = 1_700_000_000_000;
+/// The most keys and bytes in a document here, so low that inputs can exceed them.
+const LIMITS: (usize, usize) = (8, 1024);
+
+fn authority() -> PretendKey {
+    PretendKey::of("the authority")
+}
+
+fn verifier() -> Verifier {
+    let mut verifier = Verifier::new(CLUSTER, verify);
+    verifier.set_authorities(&[authority().public_key()]);
+    verifier
+}
+
+fn trusts() -> [Trust; 3] {
+    let all: [(&str, &[Role], &[&str]); 3] = [
+        ("n1", &[], &[]),
+        ("n2", &Role::ALL, &["web", "db-*"]),
+        ("\u{fc}", &[Role::Voter], &["*"]),
+    ];
+    all.map(|(name, roles, services)| {
+        let services = services.iter().map(|&name| name.to_owned()).collect();
+        let (name, roles, expires_ms) = (name.to_owned(), roles.to_vec(), NOW_MS + 1000);
+        authority().trust(Grant { name, issued_ms: NOW_MS - 1000, expires_ms, roles, services })
+    })
+}
+
+/// Asserts that an input passes its checks if it is a sample, and only then.
+fn assert_genuine(data: &[u8], is_accepted: bool, samples: &Samples) {
+    assert_eq!(is_accepted, samples.iter().any(|sample| sample == data), "accepted, and a sample");
+}
+
+pub fn certificates() -> Samples {
+    trusts().map(|trust| trust.certificate.bytes().to_vec()).to_vec()
+}
+
+pub fn certificate(data: &[u8]) {
+    static GENUINE: LazyLock<Samples> = LazyLock::new(certificates);
+    let Ok(read) = NodeCertificate::decode(data) else { return };
+    assert_eq!(read.bytes(), data, "the bytes changed");
+    let again = NodeCertificate::issue(&authority(), read.key, read.grant.clone());
+    assert_eq!(again.expect("an accepted grant").grant, read.grant);
+    assert!(read.grant.services.iter().all(|service| read.may_offer(service)));
+    assert_genuine(data, verifier().check(&read, NOW_MS).is_ok(), &GENUINE);
+}
+
+pub fn revocations() -> Samples {
+    let issue = |(name, until_ms)| Revocation::issue(&authority(), name, until_ms);
+    let all = [("n1", NOW_MS), ("\u{fc}", 0), ("n2", (1 << 46) - 1)].map(issue);
+    all.map(|revocation| revocation.expect("a revocation").bytes().to_vec()).to_vec()
+}
+
+pub fn revocation(data: &[u8]) {
+    static GENUINE: LazyLock<Samples> = LazyLock::new(revocations);
+    let Ok(read) = Revocation::decode(data) else { return };
+    assert_eq!(read.bytes(), data, "the bytes changed");
+    let again = Revocation::issue(&authority(), &read.name, read.until_ms).expect("accepted terms");
+    assert_eq!((&again.name, again.until_ms), (&read.name, read.until_ms));
+    assert_genuine(data, verifier().check_revocation(&read).is_ok(), &GENUINE);
+}
+
+pub fn signed_facts() -> Samples {
+    let sign = |(trust, n): (Trust, usize)| {
+        let (name, replaces) = (trust.certificate.name(), Some(id(0)).filter(|_| n == 2));
+        let tags = BTreeMap::from_iter((1..n).map(|at| (format!("t{at}").into(), "v".into())));
+        let facts = Facts::new(bound_id(name, id(n)), name, addr(n), 9, Hlc(1), replaces, &tags);
+        let signed = facts.expect("facts").signed(&trust, CLUSTER, 1 << (10 * n), n as u8 - 1);
+        signed.expect("the proof fits").bytes.to_vec()
+    };
+    trusts().into_iter().zip(1..).map(sign).collect()
+}
+
+pub fn facts(data: &[u8]) {
+    static GENUINE: LazyLock<Samples> = LazyLock::new(signed_facts);
+    static TRUSTS: LazyLock<[Trust; 3]> = LazyLock::new(trusts);
+    let Ok(read) = Facts::decode(data) else { return };
+    assert_genuine(data, read.flaw(&verifier(), NOW_MS).is_none(), &GENUINE);
+    // A new proof replaces the old one.
+    if read.proof.is_some()
+        && let Ok(again) = read.signed(&TRUSTS[0], CLUSTER, 7, 2)
+    {
+        let proof = again.proof.as_ref().expect("the new proof");
+        assert_eq!((proof.incarnation, proof.standing), (7, 2));
+        assert_eq!((again.id, &again.name, &again.tags), (read.id, &read.name, &read.tags));
+    }
+}
+
+pub fn roots() -> Samples {
+    let sign =
+        |(trust, keyspace)| SignedRoot::sign(&trust, &verifier(), keyspace, NOW_MS, &[7; 32]);
+    let roots = trusts().into_iter().zip([SERVICES, "config", EXTERNALS]).map(sign);
+    roots.map(|root| root.expect("a root").bytes().to_vec()).collect()
+}
+
+pub fn root(data: &[u8]) {
+    static GENUINE: LazyLock<Samples> = LazyLock::new(roots);
+    static TRUSTS: LazyLock<[Trust; 3]> = LazyLock::new(trusts);
+    let (Ok(read), verifier) = (SignedRoot::decode(data), verifier()) else { return };
+    assert_eq!(read.bytes(), data, "the bytes changed");
+    let again = SignedRoot::sign(&TRUSTS[0], &verifier, read.keyspace(), read.version, &read.hash);
+    let again = again.expect("an accepted root");
+    assert_eq!((again.authorship, again.version), (read.authorship, read.version));
+    assert!(!read.replaces(&read) && !(read.replaces(&again) && again.replaces(&read)));
+    assert_genuine(data, read.check(&verifier, NOW_MS).is_ok(), &GENUINE);
+}
+
+/// Each sample is a list of leaves.
+pub fn contents() -> Samples {
+    let leaf = |keys: &str| {
+        let item = |key: u8| {
+            let value = (key != b'b').then(|| vec![key; usize::from(key % 8)].into());
+            (vec![key].into(), SignedItem { written_ms: NOW_MS, value })
+        };
+        let mut out = Vec::new();
+        put_bytes(&mut out, &Content::new(keys.bytes().map(item).collect()).top.bytes);
+        out
+    };
+    let all: [&[&str]; 4] = [&[""], &["abc"], &["ab", "c", "de"], &["abcd", "efgh"]];
+    all.map(|leaves| leaves.iter().flat_map(|keys| leaf(keys)).collect()).to_vec()
+}
+
+/// Reads the first blob as a top, and all of them as the leaves of one.
+pub fn content(data: &[u8]) {
+    let mut r = Reader::new(data);
+    let read = || r.bytes(usize::MAX, "blob").ok().map(Blob::new);
+    let blobs: Vec<Blob> = std::iter::from_fn(read).take(16).collect();
+    let branch = Vec::from_iter([1].into_iter().chain(blobs.iter().flat_map(|blob| blob.hash)));
+    for top in blobs.first().cloned().into_iter().chain([Blob::new(&branch)]) {
+        let find = |hash: &_| Some(blobs.iter().find(|blob| blob.hash == *hash)?.bytes.clone());
+        let Ok(read) = Content::assemble(top, find, LIMITS) else { continue };
+        assert!(read.items.len() <= LIMITS.0);
+        assert!(read.top.children().is_empty() || read.bytes() <= LIMITS.1);
+        assert_eq!(changed_keys(&Items::new(), &read.items).len(), read.items.len());
+        let built = Content::new(read.items.clone());
+        let find = |hash: &_| built.blobs.get(hash).cloned();
+        let again = Content::assemble(built.top.clone(), find, (LIMITS.0, usize::MAX));
+        assert!(changed_keys(&read.items, &again.expect("accepted items").items).is_empty());
+    }
+}
