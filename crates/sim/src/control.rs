@@ -17,7 +17,10 @@ impl World {
         assert!(self.hosts[host].running(), "{} does not run", self.hosts[host].name);
         self.commands += 1;
         let id = CommandId(self.commands);
-        if matches!(command, Command::Write { .. } | Command::Update { .. }) {
+        // A signed write has no dot, so the rules for dots cannot follow it.
+        if matches!(&command, Command::Write { keyspace, .. } | Command::Update { keyspace, .. }
+            if !self.view(host).is_signed(keyspace))
+        {
             self.seen.pending.insert(id, (host, command.clone()));
         }
         let joined = match &command {

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use tidings_proto::io::{RequestError, Stats};
 use tidings_proto::node::renewal::Renewal;
+use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Node, NodeId, Time, Tuner};
 
 use crate::clock::Clock;
 use crate::disk::{Disk, Outcome};
+use crate::signing::Seal;
 
 /// Datagrams and payload bytes that a host sent and received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,10 +114,11 @@ impl AddAssign for BytesSent {
 /// An input that waits because the process is stopped or slow.
 #[derive(Debug)]
 pub(crate) enum Waiting {
-    Datagram { from: SocketAddr, bytes: Arc<[u8]> },
+    Datagram { from: SocketAddr, seal: Option<Box<Seal>>, bytes: Arc<[u8]> },
     Unreachable { to: SocketAddr },
-    Request { call: u64, from: SocketAddr, bytes: Arc<[u8]> },
+    Request { call: u64, from: SocketAddr, sender: Option<NodeId>, bytes: Arc<[u8]> },
     Response { id: u64, from: SocketAddr, result: Result<Arc<[u8]>, RequestError> },
+    CertificateRefused { id: u64 },
     Disk(Outcome),
     Tick,
 }
@@ -167,6 +170,8 @@ pub(crate) struct Host {
     pub(crate) addr: SocketAddr,
     pub(crate) config: Config,
     pub(crate) tags: Vec<(String, String)>,
+    /// `None` if signatures are off.
+    pub(crate) trust: Option<Trust>,
     pub(crate) id: NodeId,
     /// The boot number of the next process.
     pub(crate) boot: u64,

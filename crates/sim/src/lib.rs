@@ -16,6 +16,8 @@
 //! | [`disk`] | a disk that loses recent writes in a crash |
 //! | [`clock`] | clocks that are wrong, drift or step |
 //! | [`fault`] | crashes, restarts, pauses, slow nodes |
+//! | `signing` | nodes with certificates, and what their transport proves |
+//! | [`lying`] | lets a test speak for one of them |
 //! | [`observe`] | records events, acknowledged writes and traffic |
 //! | [`trace`] | hashes everything that happens, or writes it as text |
 //! | [`check`] | the rules that every run must keep, one per file |
@@ -35,6 +37,7 @@ pub mod disk;
 pub mod fault;
 pub mod firewall;
 mod host;
+pub mod lying;
 pub mod network;
 pub mod observe;
 mod queue;
@@ -42,6 +45,7 @@ pub mod reconcile;
 pub mod region;
 pub mod script;
 pub mod setup;
+mod signing;
 pub mod statistics;
 mod stream;
 pub mod swarm;
@@ -56,4 +60,5 @@ use tidings_settings::{self as setting, duration};
 pub use host::{BytesSent, Traffic};
 pub use network::{Conditions, Latency};
 pub use observe::Topic;
+pub use tap::Packet;
 pub use world::{Record, World, WorldConfig};

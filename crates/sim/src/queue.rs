@@ -8,6 +8,8 @@ use std::sync::Arc;
 use tidings_proto::Time;
 use tidings_proto::io::RequestError;
 
+use crate::signing::Seal;
+
 /// A future event. `life` is the number of the process that it is meant for; it is ignored if that
 /// process has ended.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(crate) enum Scheduled {
     Datagram {
         from: SocketAddr,
         to: SocketAddr,
+        seal: Option<Box<Seal>>,
         bytes: Arc<[u8]>,
     },
     Unreachable {

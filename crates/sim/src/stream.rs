@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_proto::io::{Input, RequestError, RequestId};
+use tidings_proto::io::{RequestError, RequestId};
 use tidings_proto::limits::STREAM_BYTES_MAX;
 
 use crate::host::Waiting;
+use crate::lying::Overheard;
 use crate::queue::Scheduled;
 use crate::world::World;
 
@@ -78,24 +79,44 @@ impl World {
     pub(crate) fn request_arrives(&mut self, call: u64) {
         let Some(open) = self.calls.open.get_mut(&call) else { return };
         let (to, from, bytes) = (open.to, open.from_addr, Arc::clone(&open.bytes));
+        let (asker, id) = (open.from, open.id.0);
         let Some(target) = self.host_at(to) else { return };
         if self.hosts[target].node.is_none() {
             self.break_call(call, target);
             return;
         }
+        if self.refuses_stream(asker, target) {
+            self.calls.open.remove(&call);
+            return self.offer(asker, Waiting::CertificateRefused { id });
+        }
+        let sender = self.stream_sender(asker, target, &bytes);
         let served_by = Some((target, self.hosts[target].life));
         self.calls.open.get_mut(&call).expect("the call was found above").served_by = served_by;
         self.hosts[target].traffic.stream_bytes_received += bytes.len() as u64;
         let bytes = self.rewrite_received(target, bytes);
-        self.offer(target, Waiting::Request { call, from, bytes });
+        self.offer(target, Waiting::Request { call, from, sender, bytes });
     }
 
     /// Carries the response of a node back to the requester.
     pub(crate) fn answer(&mut self, by: usize, call: u64, bytes: Arc<[u8]>) {
+        match self.calls.open.get(&call).filter(|_| self.lying.liar == Some(by)) {
+            Some(open) => {
+                let (to, request) = (open.from, Arc::clone(&open.bytes));
+                self.lying.overheard.push(Overheard::Answer { call, to, request, response: bytes });
+            }
+            None => self.send_response(by, call, bytes),
+        }
+    }
+
+    pub(crate) fn send_response(&mut self, by: usize, call: u64, bytes: Arc<[u8]>) {
         self.hosts[by].traffic.stream_bytes_sent += bytes.len() as u64;
         let Some(open) = self.calls.open.get(&call) else { return };
         assert_eq!(open.served_by.map(|s| s.0), Some(by), "only the requested node responds");
         let to = open.from;
+        let both_sign = self.trust(by).and(self.trust(to)).is_some();
+        if both_sign && self.stream_sender(by, to, &bytes).is_none() {
+            return self.break_call(call, by);
+        }
         self.count_cross_region_bytes(by, to, bytes.len());
         let bytes = self.rewrite_sent(by, bytes, STREAM_BYTES_MAX);
         if let Some(delay) = self.net.stream_leg(by, to, bytes.len(), &mut self.net_rng) {
@@ -138,17 +159,6 @@ impl World {
             let result = Err(RequestError::Broken);
             self.queue.push(self.now + delay, Scheduled::Response { call, result });
         }
-    }
-
-    pub(crate) fn deliver_request(
-        &mut self,
-        host: usize,
-        call: u64,
-        from: SocketAddr,
-        bytes: &[u8],
-    ) {
-        let id = RequestId(call);
-        self.handle(host, Input::Request { from, sender: None, id, bytes });
     }
 
     /// The number of pending requests of this host.

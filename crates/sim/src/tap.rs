@@ -65,6 +65,6 @@ impl World {
 
     /// Sends a forged datagram through the network from `host`.
     pub fn forge(&mut self, host: usize, to: usize, bytes: Arc<[u8]>) {
-        self.transmit(host, self.hosts[to].addr, bytes);
+        self.transmit(host, self.hosts[to].addr, None, bytes);
     }
 }

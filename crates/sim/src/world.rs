@@ -24,9 +24,11 @@ use crate::check::{Checker, Grants, IncomingPacket, Joining, Ledger, Reachabilit
 use crate::clock::Clock;
 use crate::disk::{Disk, Outcome};
 use crate::host::{BytesSent, Host, Inbox, Traffic, Waiting};
+use crate::lying::Lying;
 use crate::network::{Conditions, Network, Transport};
 use crate::observe::{Observed, RecordedEvent};
 use crate::queue::{Queue, Scheduled};
+use crate::signing::Seal;
 use crate::stream::Calls;
 use crate::tap::{Packet, Tap};
 use crate::trace::{Text, Trace, describe_event};
@@ -113,6 +115,7 @@ pub struct World {
     pub(crate) dropping_relays: Vec<usize>,
     /// The first probe or request of a member that a node ignored.
     pub(crate) ignored: Option<String>,
+    pub(crate) lying: Lying,
     /// Whether a packet was damaged or forged.
     pub(crate) damaged: bool,
     /// Events since the last [`World::take_events`].
@@ -166,6 +169,7 @@ impl World {
             wire_versions: None,
             dropping_relays: Vec::new(),
             ignored: None,
+            lying: Lying::default(),
             damaged: false,
             recorded: Vec::new(),
             sender: None,
@@ -248,6 +252,7 @@ impl World {
             addr: address(host),
             config,
             tags: Vec::new(),
+            trust: None,
             id,
             boot,
             replaces: None,
@@ -286,7 +291,7 @@ impl World {
     pub(crate) fn boot(&mut self, host: usize, snapshot: Snapshot) {
         let seed = self.identity_rng.bytes32();
         let next_boot = self.identity_rng.u64();
-        let now = self.now;
+        let (now, facts) = (self.now, self.fact_store(host));
         let h = &mut self.hosts[host];
         assert!(h.node.is_none(), "a host runs one process at a time");
         let boot = std::mem::replace(&mut h.boot, next_boot);
@@ -299,17 +304,24 @@ impl World {
             replaces: h.replaces,
             fresh: std::mem::take(&mut h.fresh),
         };
-        let (config, facts) = (h.config.clone(), self.facts.clone());
-        let node = Node::new(config, identity, seed, snapshot, facts, h.clock.now(now))
-            .expect("a world starts valid identities only");
+        let (config, trust) = (h.config.clone(), h.trust.clone());
+        let node =
+            Node::with_trust(config, identity, seed, snapshot, facts, h.clock.now(now), trust)
+                .expect("a world starts valid identities only");
         h.renewal = Renewal::default();
         self.launch(host, node);
+    }
+
+    /// Facts remember whether their signature was checked, so nodes that sign do not share them.
+    fn fact_store(&self, host: usize) -> FactStore {
+        self.trust(host).map_or_else(|| self.facts.clone(), |_| FactStore::default())
     }
 
     /// Replaces the node by one with a new identity. Storing that identity takes no time here.
     fn renew(&mut self, host: usize) {
         let rng = &mut self.identity_rng;
         let (id, boot, seed) = (NodeId(rng.bytes16()), rng.u64(), rng.bytes32());
+        let (id, facts) = (self.identity_for(host, id), self.fact_store(host));
         let h = &mut self.hosts[host];
         let (old, now) = (h.node.as_ref().expect("a running node renews"), h.clock.now(self.now));
         let mut seeds = h.join.clone();
@@ -317,7 +329,7 @@ impl World {
         while h.disk.complete().is_some() {}
         let stored = h.config.durable.then(|| h.disk.pairs());
         let kept = stored.clone().unwrap_or_else(|| old.encoded_state(now));
-        let next = Successor { id, boot, seed, stored, facts: self.facts.clone() };
+        let next = Successor { id, boot, seed, stored, facts };
         let node = h.renewal.finish(old, next, now).expect("the old identity was valid");
         (h.id, h.replaces) = (id, Some(h.id));
         self.end(host, Some(&kept));
@@ -406,7 +418,9 @@ impl World {
         self.now = self.now.max(at);
         match what {
             Scheduled::Wake { host, life } => self.wake(host, life),
-            Scheduled::Datagram { from, to, bytes } => self.datagram_arrives(from, to, bytes),
+            Scheduled::Datagram { from, to, seal, bytes } => {
+                self.datagram_arrives(from, to, seal, bytes)
+            }
             Scheduled::Unreachable { host, life, to } => {
                 if self.hosts[host].life == life {
                     self.offer(host, Waiting::Unreachable { to });
@@ -474,16 +488,29 @@ impl World {
             | Waiting::Response { from, .. } => Some(*from),
             _ => None,
         };
+        self.overhear(host, &input);
         match input {
-            Waiting::Datagram { from, bytes } => {
+            Waiting::Datagram { from, seal, bytes } => {
                 let traffic = &mut self.hosts[host].traffic;
                 traffic.datagrams_received += 1;
                 traffic.bytes_received += bytes.len() as u64;
-                self.handle(host, Input::Datagram { from, sender: None, bytes: &bytes });
+                if let Some(sender) =
+                    seal.map_or(Some(None), |it| self.open_seal(host, *it, &bytes))
+                {
+                    self.handle(host, Input::Datagram { from, sender, bytes: &bytes });
+                }
             }
             Waiting::Unreachable { to } => self.handle(host, Input::Unreachable { to }),
-            Waiting::Request { call, from, bytes } => {
-                self.deliver_request(host, call, from, &bytes);
+            Waiting::Request { call, from, sender, bytes } => {
+                self.handle(
+                    host,
+                    Input::Request { from, sender, id: RequestId(call), bytes: &bytes },
+                );
+            }
+            Waiting::CertificateRefused { id } => {
+                self.drive(host, |node, now, out| {
+                    node.on_certificate_refused(now, RequestId(id), out)
+                });
             }
             Waiting::Response { id, result, .. } => {
                 let result = result.as_deref().map_err(|e| *e);
@@ -516,13 +543,19 @@ impl World {
         out.clear();
         let now = h.clock.now(self.now);
         let (packet, dropped) = (IncomingPacket::of(&input), node.stats().drop_limited);
+        // Under `require`, the name in a packet counts only if the transport has proven it.
+        let is_attributed = h.trust.as_ref().is_none_or(|trust| !trust.requires)
+            || !matches!(
+                input,
+                Input::Datagram { sender: None, .. } | Input::Request { sender: None, .. }
+            );
         let collected = node.stats().tombstones_collected;
         node.handle(now, input, &mut out);
         let has_collected = node.stats().tombstones_collected > collected;
         let throttled = node.stats().drop_limited > dropped;
         h.tuner.run(node, now.mono);
         self.trace.outputs(self.now, host, &h.name, &out);
-        if let Some(packet) = packet {
+        if let Some(packet) = packet.filter(|_| is_attributed) {
             self.check_silence(host, packet, throttled, &out);
         }
         self.dispatch_outputs(host, &mut out);
@@ -574,7 +607,7 @@ impl World {
         self.offer(host, Waiting::Tick);
     }
 
-    fn dispatch_outputs(&mut self, host: usize, out: &mut Outbox) {
+    pub(crate) fn dispatch_outputs(&mut self, host: usize, out: &mut Outbox) {
         let mut shared: Option<(Range<usize>, Arc<[u8]>)> = None;
         self.sends.clear();
         for item in out.items.drain(..) {
@@ -619,11 +652,21 @@ impl World {
         self.sends_to_self += u64::from(from == to);
         let bytes = self.rewrite_sent(host, bytes, datagram_bytes);
         self.keep_packet(host, false, &bytes);
-        self.transmit(host, to, bytes);
+        if self.trust(host).is_none() {
+            self.transmit(host, to, None, bytes);
+        } else if let Some((seal, bytes)) = self.seal(host, to, bytes) {
+            self.transmit(host, to, Some(seal), bytes);
+        }
     }
 
     /// Puts a datagram on the network, whether a node or a test created it.
-    pub(crate) fn transmit(&mut self, host: usize, to: SocketAddr, bytes: Arc<[u8]>) {
+    pub(crate) fn transmit(
+        &mut self,
+        host: usize,
+        to: SocketAddr,
+        seal: Option<Seal>,
+        bytes: Arc<[u8]>,
+    ) {
         let from = self.hosts[host].addr;
         let Some(target) = self.host_at(to) else { return };
         self.hosts[target].first_sent_to.get_or_insert(self.now);
@@ -637,8 +680,8 @@ impl World {
         self.damaged |= fate.corrupted;
         let bytes = if fate.corrupted { self.flip_a_bit(&bytes) } else { bytes };
         for delay in fate.copies.into_iter().flatten() {
-            let bytes = Arc::clone(&bytes);
-            self.queue.push(self.now + delay, Scheduled::Datagram { from, to, bytes });
+            let (seal, bytes) = (seal.map(Box::new), Arc::clone(&bytes));
+            self.queue.push(self.now + delay, Scheduled::Datagram { from, to, seal, bytes });
         }
     }
 
@@ -663,14 +706,20 @@ impl World {
         Arc::from(flipped)
     }
 
-    fn datagram_arrives(&mut self, from: SocketAddr, to: SocketAddr, bytes: Arc<[u8]>) {
+    fn datagram_arrives(
+        &mut self,
+        from: SocketAddr,
+        to: SocketAddr,
+        seal: Option<Box<Seal>>,
+        bytes: Arc<[u8]>,
+    ) {
         let Some(target) = self.host_at(to) else { return };
         if self.hosts[target].node.is_some() {
             if let Some(tap) = &mut self.tap {
                 tap.datagram(target, &bytes);
             }
             let bytes = self.rewrite_received(target, bytes);
-            self.offer(target, Waiting::Datagram { from, bytes });
+            self.offer(target, Waiting::Datagram { from, seal, bytes });
             return;
         }
         if !self.config.unreachable {
@@ -723,7 +772,7 @@ impl World {
                 self.recorded.push(RecordedEvent { at, host, from, event, false_alarm });
             }
         }
-        if self.config.checks {
+        if self.config.checks && self.is_ruled(host, event) {
             let h = &self.hosts[host];
             let view = h.node.as_ref().expect("an event comes from a running node").view();
             let mono = h.clock.mono(self.now);
@@ -764,13 +813,16 @@ impl World {
     /// Delivers a forged datagram as if it came from the address of another host.
     pub fn inject(&mut self, to: usize, from: usize, bytes: &[u8]) {
         let from = self.hosts[from].addr;
-        self.offer(to, Waiting::Datagram { from, bytes: Arc::from(bytes) });
+        self.offer(to, Waiting::Datagram { from, seal: None, bytes: Arc::from(bytes) });
     }
 
     /// Delivers a forged request. Its answer is dropped.
     pub fn inject_request(&mut self, to: usize, from: usize, bytes: &[u8]) {
         let from = self.hosts[from].addr;
-        self.offer(to, Waiting::Request { call: INJECTED_CALL, from, bytes: Arc::from(bytes) });
+        self.offer(
+            to,
+            Waiting::Request { call: INJECTED_CALL, from, sender: None, bytes: Arc::from(bytes) },
+        );
     }
 
     /// Whether packets were damaged or forged, or nodes have different versions.
@@ -843,7 +895,7 @@ impl World {
 
     pub(crate) fn new_identity(&mut self, host: usize) {
         let id = NodeId(self.identity_rng.bytes16());
-        self.hosts[host].id = id;
+        self.hosts[host].id = self.identity_for(host, id);
         self.hosts[host].replaces = None;
         self.hosts[host].fresh = true;
     }

@@ -39,6 +39,7 @@ mod scripts;
 mod sessions;
 mod sets;
 mod settings;
+mod signatures;
 mod soak;
 mod state;
 mod swarm;

@@ -139,7 +139,9 @@ impl Holders {
                 continue;
             }
             let cluster = world.cluster(written.host);
-            for host in world.members().filter(|&h| world.cluster(h) == cluster) {
+            // Readers of a keyspace that has become signed no longer see its entries.
+            let shows = |&host: &usize| !world.view(host).is_signed(&written.keyspace);
+            for host in world.members().filter(|&h| world.cluster(h) == cluster).filter(shows) {
                 let entry = world.view(host).entry(&written.keyspace, &written.key);
                 let clock = (written.timestamp, dot.origin);
                 let place = (written.keyspace.as_str(), written.key.as_slice());

@@ -47,13 +47,16 @@ impl World {
             _ => return,
         };
         let view = self.view(host);
-        if self.ignored.is_some() || self.has_damaged_packets() || view.left() {
+        // A liar cannot forge the sender of a packet, so the rule holds for the others.
+        let is_unsure = self.has_damaged_packets() && self.lying.liar.is_none();
+        if self.ignored.is_some() || is_unsure || view.left() || !self.is_trusted(host) {
             return;
         }
         let opened = packet::open(bytes, &HashKey::for_cluster(self.cluster(host)));
         let sender = opened.ok().map(|(sender, _)| sender).filter(|&id| id != self.id(host));
         if let Some(member) = sender.and_then(|id| view.member_by_id(id))
             && member.status == Status::Alive
+            && self.host_named(&member.name).is_none_or(|it| self.is_trusted(it))
         {
             let (at, by, name) = (seconds(self.now), self.name(host), &member.name);
             self.ignored = Some(format!("rule 18: {at} {by} ignored a {what} of {name}"));

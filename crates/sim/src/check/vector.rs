@@ -19,7 +19,10 @@ pub fn vectors_hold(world: &World) -> Result<(), String> {
         let vector: BTreeMap<NodeId, u64> = view.vector().into_iter().collect();
         for (dot, written) in &world.seen().written {
             let discarded = world.seen().discarded.contains(dot);
-            if discarded || vector.get(&dot.origin).is_none_or(|&upto| upto < dot.seq) {
+            // Readers of a keyspace that has become signed no longer see its entries.
+            let is_hidden = view.is_signed(&written.keyspace);
+            if discarded || is_hidden || vector.get(&dot.origin).is_none_or(|&upto| upto < dot.seq)
+            {
                 continue;
             }
             let place = (written.keyspace.as_str(), written.key.as_slice());

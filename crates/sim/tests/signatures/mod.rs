@@ -1,0 +1,84 @@
+//! Random scenarios of nodes that sign: honest ones, and ones in which a member with a valid
+//! certificate and no role lies. `SOAK=1` runs thousands.
+//!
+//! `SCENARIOS=a..b` runs these seeds instead, and a single one prints all that happens in it.
+//! `LIES=Replay,NotMe` gives the liar these lies in each of them.
+
+mod answers;
+mod checks;
+mod forgery;
+mod history;
+mod liar;
+mod scenario;
+mod scheme;
+mod steps;
+
+use std::ops::Range;
+use std::panic::catch_unwind;
+
+use tidings_sim::setup::soak;
+use tidings_sim::work::Work;
+
+use liar::Lie;
+use scenario::{Cast, Plan, Scenario};
+
+/// Runs the scenarios of one test, and fails with the command that repeats each failure.
+fn sweep(test: &str, cast: Cast, usual: u64) {
+    let chosen = std::env::var("SCENARIOS").ok().map(|text| -> Range<u64> {
+        let (first, end) = text.split_once("..").expect("SCENARIOS=a..b");
+        first.parse().expect("a seed")..end.parse().expect("a seed")
+    });
+    let seeds = Vec::from_iter(chosen.unwrap_or(0..if soak() { 3000 } else { usual }));
+    let failures = Work::quiet(0).map(test, &seeds, |&seed| {
+        let plan = Plan { is_printed: seeds.len() == 1, ..Plan::random(seed, cast) };
+        let outcome = catch_unwind(|| Scenario::run(&plan).map(drop));
+        let failure = outcome.unwrap_or_else(|_| Err("a panic, see above".to_owned())).err()?;
+        let replay = format!("SCENARIOS={seed}..{} cargo test -p tidings-sim {test}", seed + 1);
+        Some(format!("{failure} {:?}\n    replay: {replay} -- --nocapture", plan.lies))
+    });
+    let failures: Vec<String> = failures.into_iter().flatten().flatten().collect();
+    assert!(failures.is_empty(), "{} failed:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn honest_members_in_require_agree() {
+    sweep("honest_members_in_require", Cast::Requiring, 60);
+}
+
+#[test]
+fn honest_members_in_mixed_modes_agree() {
+    sweep("honest_members_in_mixed_modes", Cast::Mixed, 40);
+}
+
+#[test]
+fn a_liar_is_contained() {
+    sweep("a_liar_is_contained", Cast::WithLiar, 120);
+}
+
+#[test]
+fn each_forgery_is_reported_with_the_name_of_the_liar() {
+    for lie in Lie::REPORTED {
+        let plan = Plan { lies: vec![lie], steps: 15, ..Plan::random(1, Cast::WithLiar) };
+        let rejections = Scenario::run(&plan).unwrap_or_else(|it| panic!("{lie:?}: {it}"));
+        assert!(rejections > 0, "{lie:?} raised no alarm");
+    }
+}
+
+/// The planted faults that need no change of the core: one kind of signature is not checked.
+#[test]
+fn the_checks_find_a_scheme_that_accepts_wrong_signatures() {
+    for (purpose, lie, check) in [
+        ("member record", Lie::AlteredRecord, "authorship"),
+        ("certificate", Lie::OwnAuthority, "authorship"),
+        ("accusation", Lie::ForgedAccusers, "accusers"),
+        ("root", Lie::AlteredRoot, "authorship"),
+        ("revocation", Lie::Revocation, "membership"),
+    ] {
+        let finds = |seed| {
+            let (lies, unchecked) = (vec![lie], Some(purpose));
+            let plan = Plan { lies, unchecked, ..Plan::random(seed, Cast::WithLiar) };
+            Scenario::run(&plan).is_err_and(|failure| failure.contains(check))
+        };
+        assert!((0..10).any(finds), "no check of {check} finds an unchecked {purpose}");
+    }
+}
