@@ -148,3 +148,91 @@ const BRANCH: u8 = 1;
 /// A document below this size is one leaf, which can travel in a datagram with its root.
 const LEAF_BYTES_MIN: usize = 1024;
 const LEAF_BYTES_FULL: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    const NO_LIMITS: (usize, usize) = (usize::MAX, usize::MAX);
+
+    fn item(value: &[u8]) -> SignedItem {
+        SignedItem { written_ms: 1, value: Some(value.into()) }
+    }
+
+    fn numbered(keys: usize) -> Items {
+        (0..keys).map(|n| (format!("key-{n}").as_bytes().into(), item(&[7; 100]))).collect()
+    }
+
+    fn read_back(content: &Content, limits: (usize, usize)) -> Decoded<Content> {
+        Content::assemble(content.top.clone(), |hash| content.blobs.get(hash).cloned(), limits)
+    }
+
+    fn items() -> impl Strategy<Value = Items> {
+        let item = (0..1000u64, proptest::option::of(vec(any::<u8>(), 0..80))).prop_map(
+            |(written_ms, value)| SignedItem { written_ms, value: value.map(Into::into) },
+        );
+        btree_map(vec(0..4u8, 1..6).prop_map(Arc::from), item, 0..200)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(30),
+            failure_persistence: None,
+            cases: 64,
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn a_document_is_read_as_it_was_written(items in items()) {
+            let content = Content::new(items.clone());
+            let read = read_back(&content, NO_LIMITS).unwrap();
+            prop_assert_eq!((read.items, read.blobs), (items, content.blobs));
+        }
+
+        #[test]
+        fn exactly_the_keys_that_differ_have_changed(old in items(), new in items()) {
+            let keys = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
+            prop_assert_eq!(changed_keys(&old, &new), keys.cloned().collect::<BTreeSet<_>>());
+        }
+
+        #[test]
+        fn random_bytes_are_refused_or_in_order(kind in 0..3u8, bytes in vec(0..4u8, 0..70)) {
+            let top = Blob::new(&[&[kind], &bytes[..]].concat());
+            if let Ok(content) = Content::assemble(top, |_| None, NO_LIMITS) {
+                prop_assert!(kind == LEAF && content.items.keys().all(|key| !key.is_empty()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_key_changes_at_most_two_leaves_and_the_top() {
+        let (old, mut items) = (Content::new(numbered(5000)), numbered(5000));
+        items.insert(b"key-2500a"[..].into(), item(b"new"));
+        let new = Content::new(items);
+        assert!(old.blobs.len() > 100, "{} blobs", old.blobs.len());
+        let added = new.blobs.keys().filter(|hash| !old.blobs.contains_key(*hash)).count();
+        assert!((2..=3).contains(&added), "{added} new blobs");
+    }
+
+    #[test]
+    fn a_document_with_a_missing_or_repeated_leaf_or_beyond_a_limit_is_refused() {
+        let content = Content::new(numbered(200));
+        let refused = |result: Decoded<Content>| result.map(drop).unwrap_err();
+        assert!(read_back(&content, (200, content.bytes())).is_ok());
+        let too_long = DecodeError::TooLong("document");
+        assert_eq!(refused(read_back(&content, (199, usize::MAX))), too_long);
+        assert_eq!(refused(read_back(&content, (200, content.bytes() - 1))), too_long);
+
+        let first = content.top.children()[0];
+        let others = |hash: &BlobHash| content.blobs.get(hash).filter(|_| *hash != first).cloned();
+        let missing = Content::assemble(content.top.clone(), others, NO_LIMITS);
+        assert_eq!(refused(missing), DecodeError::Truncated("document"));
+        let twice = Blob::new(&[&[BRANCH], &first[..], &first[..]].concat());
+        let repeated = Content::assemble(twice, |hash| content.blobs.get(hash).cloned(), NO_LIMITS);
+        assert_eq!(refused(repeated), DecodeError::Invalid("order of keys"));
+    }
+}

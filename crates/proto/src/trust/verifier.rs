@@ -111,3 +111,82 @@ impl Verifier {
         if wall_ms >= certificate.grant.expires_ms { Err(Flaw::Expired) } else { Ok(authority) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::NodeId;
+    use crate::trust::certificate::{Grant, Role};
+    use crate::trust::pretend::{self, PretendKey};
+    use crate::trust::{Signer, bound_id, is_bound};
+
+    fn grant(name: &str, issued_ms: u64) -> Grant {
+        let (roles, services) = (vec![Role::Store], vec!["web".to_owned(), "api-*".to_owned()]);
+        Grant { name: name.to_owned(), issued_ms, expires_ms: 1000, roles, services }
+    }
+
+    fn issue(authority: &str, name: &str, issued_ms: u64) -> NodeCertificate {
+        NodeCertificate::issue(&PretendKey::of(authority), [1; 32], grant(name, issued_ms)).unwrap()
+    }
+
+    fn trusting(authorities: &[&str]) -> Verifier {
+        let mut verifier = Verifier::new("c", pretend::verify);
+        let keys: Vec<_> = authorities.iter().map(|it| PretendKey::of(it).public_key()).collect();
+        verifier.set_authorities(&keys);
+        verifier
+    }
+
+    #[test]
+    fn a_certificate_counts_until_it_expires_and_allows_what_it_lists() {
+        let (verifier, certificate) = (trusting(&["old", "new"]), issue("new", "a", 0));
+        assert_eq!(certificate.grant, grant("a", 0));
+        assert_eq!(verifier.check(&certificate, 999), Ok(()));
+        assert_eq!(verifier.check(&certificate, 1000), Err(Flaw::Expired));
+        assert_eq!(trusting(&["old"]).check(&certificate, 0), Err(Flaw::Foreign));
+        assert_eq!(Role::ALL.map(|role| certificate.has(role)), [false, true, false, false]);
+        let services = ["web", "web2", "api-", "api-1", "api", ""];
+        let allowed = services.map(|name| certificate.may_offer(name));
+        assert_eq!(allowed, [true, false, true, true, false, false]);
+    }
+
+    #[test]
+    fn no_certificate_or_revocation_with_a_flipped_bit_or_a_cut_counts() {
+        let (verifier, certificate) = (trusting(&["ca"]), issue("ca", "a", 0));
+        let revocation = Revocation::issue(&PretendKey::of("ca"), "a", 5).unwrap();
+        let counts = |bytes: &[u8]| {
+            NodeCertificate::decode(bytes).is_ok_and(|it| verifier.check(&it, 0).is_ok())
+                || Revocation::decode(bytes).is_ok_and(|it| verifier.check_revocation(&it).is_ok())
+        };
+        for whole in [certificate.bytes(), revocation.bytes()] {
+            assert!(counts(whole));
+            assert!((0..whole.len()).all(|len| !counts(&whole[..len])));
+            for bit in 0..whole.len() * 8 {
+                let mut flipped = whole.to_vec();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                assert!(!counts(&flipped), "bit {bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_revocation_covers_the_earlier_certificates_of_one_name_and_is_never_undone() {
+        let mut verifier = trusting(&["ca", "other"]);
+        let revoke = |until| Revocation::issue(&PretendKey::of("ca"), "a", until).unwrap();
+        verifier.revoke(revoke(10));
+        verifier.revoke(revoke(3));
+        verifier.set_authorities(&[]);
+        assert_eq!((verifier.revocations().count(), verifier.all_revocations().count()), (0, 1));
+        verifier.set_authorities(&["ca", "other"].map(|it| PretendKey::of(it).public_key()));
+        assert_eq!(verifier.check(&issue("ca", "a", 10), 20), Err(Flaw::Revoked));
+        for valid in [issue("ca", "a", 11), issue("ca", "b", 10), issue("other", "a", 10)] {
+            assert_eq!(verifier.check(&valid, 20), Ok(()));
+        }
+    }
+
+    #[test]
+    fn an_identity_is_bound_to_one_name() {
+        let id = bound_id("a", NodeId([7; 16]));
+        assert!(is_bound(id, "a") && !is_bound(id, "b") && !is_bound(NodeId([7; 16]), "a"));
+        assert_ne!(id.short(), bound_id("a", NodeId([8; 16])).short());
+    }
+}

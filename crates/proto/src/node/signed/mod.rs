@@ -18,8 +18,6 @@ mod pulling;
 mod shown;
 mod spreading;
 mod storing;
-#[cfg(test)]
-mod tests;
 mod writing;
 
 use std::collections::BTreeMap;

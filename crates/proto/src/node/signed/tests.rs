@@ -1,1 +1,0 @@
-//! Tests of signed state on one node.
