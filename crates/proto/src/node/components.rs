@@ -146,6 +146,7 @@ impl Node {
                 MemberNotice::Failed(facts) => self.replica().on_member_failed(&facts),
                 MemberNotice::Down(id) => self.aggregates.on_member_down(id),
                 MemberNotice::Removed(id) => self.replica.on_member_removed(id),
+                MemberNotice::Warns => {}
                 MemberNotice::NameLost(holder) => self.lifecycle().leave_after_conflict(holder),
             }
         }
@@ -156,7 +157,7 @@ impl Node {
         let gone = match *notice {
             MemberNotice::Added(slot) if table.in_use(slot) => table.id(slot),
             MemberNotice::Down(id) => id,
-            MemberNotice::MayWrite(_) => {
+            MemberNotice::MayWrite(_) | MemberNotice::Warns => {
                 // The member may be in `warn`, and lack what only signed state has.
                 let now = self.env.now.mono;
                 return self.signed.iter_mut().for_each(|signed| signed.mirror_soon(now));

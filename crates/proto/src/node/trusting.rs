@@ -117,13 +117,17 @@ impl Node {
         let (me, mut verifier) = (self.swim.me(), Verifier::clone(&guard.verifier));
         verifier.set_authorities(&trust.authorities);
         check_trust(&trust, &verifier, (me.id, &me.name), &self.env.config, self.env.now.wall_ms)?;
-        let revocations = trust.revocations.clone();
+        let (revocations, goes_back) =
+            (trust.revocations.clone(), guard.trust.requires && !trust.requires);
         self.swim().change_trust(trust)?;
         self.env.guard.iter_mut().for_each(|guard| guard.verifier = Arc::new(verifier.clone()));
         let Some(mut signed) = self.signed() else { return Ok(()) };
         revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
         let after = signed.signed_keyspaces();
         before.symmetric_difference(&after).for_each(|name| signed.on_keyspace_switched(name));
+        if goes_back {
+            signed.signed.go_back();
+        }
         signed.signed.review_soon();
         signed.signed.mirror_soon(signed.env.now.mono);
         Ok(())

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::base::hash::content_address;
 use crate::base::id::NodeId;
-use crate::base::time::Time;
 use crate::io::{Alarm, Event};
 use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::{HOUR, Held, Signed, SignedCx};
@@ -137,12 +136,13 @@ impl SignedCx<'_> {
         if !self.guard().verifier.lacks(&revocation) || !self.env.may_check() {
             return Ok(false);
         }
-        match self.guard().verifier.check_revocation(&revocation) {
+        let checked = self.guard().verifier.check_revocation(&revocation);
+        match checked {
             Ok(()) => self.revoke(revocation),
             Err(Flaw::Forged) => self.env.reject_forgery(REVOCATION),
             Err(_) => self.env.reject(REVOCATION, "its authority is not trusted here"),
         }
-        Ok(self.signed.review_at == Time::ZERO)
+        Ok(checked.is_ok())
     }
 
     /// Adds a revocation that was checked.

@@ -21,6 +21,11 @@ impl Signed {
     pub(crate) fn mirror_soon(&mut self, now: Time) {
         self.mirror_at = self.mirror_at.min(now + MIRROR_DELAY);
     }
+
+    /// The node no longer requires signatures.
+    pub(crate) fn go_back(&mut self) {
+        self.is_going_back = true;
+    }
 }
 
 impl SignedCx<'_> {
@@ -36,14 +41,16 @@ impl SignedCx<'_> {
         if requires && !table.live().iter().any(warns) {
             return;
         }
+        let mut is_done = true;
         for keyspace in SHADOWED {
-            let is_done = match requires {
+            is_done &= match requires || self.signed.is_going_back {
                 true => self.copy_to_unsigned(keyspace),
                 false => self.copy_to_signed(keyspace),
             };
-            if !is_done {
-                self.signed.mirror_at = now + RETRY_DELAY;
-            }
+        }
+        // What was written while the node went back has yet to be signed.
+        if !is_done || std::mem::take(&mut self.signed.is_going_back) {
+            self.signed.mirror_at = now + RETRY_DELAY;
         }
     }
 
@@ -99,6 +106,10 @@ impl SignedCx<'_> {
 
     /// Returns false if it has to look again.
     fn copy_to_unsigned(&mut self, keyspace: &str) -> bool {
+        // In `warn`, the program offers its services as unsigned entries again by itself.
+        if keyspace == SERVICES && !self.env.requires_signatures() {
+            return true;
+        }
         let own = self.signed.document(&self.own_subject(keyspace)).map(|it| &it.content.items);
         let differing = self.mirrored_keys(keyspace).into_iter().filter_map(|key| {
             let (item, unsigned) = (own.and_then(|it| it.get(&key)), self.unsigned(keyspace, &key));

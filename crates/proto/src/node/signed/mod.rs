@@ -51,6 +51,8 @@ pub(crate) struct Signed {
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
     mirror_at: Time,
+    /// The node has gone from `require` to `warn`, and the unsigned entries may lack its writes.
+    is_going_back: bool,
     /// When the end of this node's certificate may be reported again.
     warn_at: Time,
 }
@@ -84,6 +86,7 @@ impl Signed {
             unstored: Unstored::default(),
             review_at: now,
             mirror_at: now,
+            is_going_back: false,
             warn_at: now,
         }
     }

@@ -395,6 +395,10 @@ impl SwimCx<'_> {
         if is_live && (renewed || !was.live) {
             self.resolve_name_conflict(slot);
         }
+        let warns = self.swim.table.facts(slot).proof.as_ref().is_some_and(|it| !it.requires);
+        if is_live && renewed && warns {
+            self.swim.notices.push(MemberNotice::Warns);
+        }
         if returns {
             self.on_flap(slot);
         }

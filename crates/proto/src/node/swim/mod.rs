@@ -420,6 +420,8 @@ pub(crate) enum MemberNotice {
     Down(NodeId),
     /// The record of the member was removed from the table.
     Removed(NodeId),
+    /// A live member has begun to sign without requiring signatures.
+    Warns,
     /// Another live member has won the conflict over this node's name.
     NameLost(NodeId),
 }
