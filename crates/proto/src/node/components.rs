@@ -123,10 +123,11 @@ impl Node {
         if self.replica.has_notices() || self.swim.has_notices() {
             self.deliver_pending_notices();
         }
-        if let Some(signed) = &mut self.signed
-            && self.replica.take_shadowed_change()
-        {
-            signed.mirror_soon(self.env.now.mono);
+        if let Some(signed) = &mut self.signed {
+            signed.on_cluster(self.swim.is_synced());
+            if self.replica.take_shadowed_change() {
+                signed.mirror_soon(self.env.now.mono);
+            }
         }
     }
 
@@ -134,7 +135,6 @@ impl Node {
     fn deliver_pending_notices(&mut self) {
         for (peer, in_sync) in self.replica.take_notices() {
             self.lifecycle().on_state_received(peer, in_sync);
-            self.signed.iter_mut().for_each(|signed| signed.pull_soon());
         }
         for notice in self.swim.take_notices() {
             if self.signed.is_some() {

@@ -34,6 +34,7 @@ pub(super) struct Pulls {
     mismatch: Mismatch,
     /// Whether this node has once fetched all that enough peers had, or has had no peer to ask.
     is_synced: bool,
+    has_cluster: bool,
     /// Until then, those peers by the hash of their name: since when, and whether each was synced.
     sources: BTreeMap<u64, (Time, bool)>,
     /// When to pull from a random peer: until this node is synced, and if no ping brings a sum.
@@ -62,7 +63,16 @@ struct SignedPull {
 impl Pulls {
     pub(super) fn new(now: Time) -> Pulls {
         let (running, barren, rejected, mismatch, sources) = Default::default();
-        Pulls { running, barren, rejected, mismatch, is_synced: false, sources, unasked_at: now }
+        Pulls {
+            running,
+            barren,
+            rejected,
+            mismatch,
+            is_synced: false,
+            has_cluster: true,
+            sources,
+            unasked_at: now,
+        }
     }
 
     pub(super) fn next_deadline(&self) -> Time {
@@ -94,9 +104,10 @@ impl Signed {
         self.pulls.is_synced
     }
 
-    /// Has a node that is not synced ask at once, because it has learned of members or has their state.
-    pub(crate) fn pull_soon(&mut self) {
-        if !self.pulls.is_synced && self.pulls.running.is_empty() {
+    /// Follows whether the node has found its cluster. What it had found alone before is not all.
+    pub(crate) fn on_cluster(&mut self, is_found: bool) {
+        if std::mem::replace(&mut self.pulls.has_cluster, is_found) != is_found {
+            self.pulls.is_synced &= is_found;
             self.pulls.unasked_at = Time::ZERO;
         }
     }
