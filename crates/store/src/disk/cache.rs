@@ -1,8 +1,8 @@
 //! The records that were read or written lately.
 //!
-//! Keys are scattered, so a cache of blocks would spend 4 KiB on each. Here the records lie one after
-//! another in a ring of bytes, and new ones overwrite the oldest. So a record costs 8 bytes and a
-//! place in the index, and no allocation. One that is used shortly before its end is written anew.
+//! Keys are scattered, so a cache of blocks would spend 4 KiB on each. Here the records lie in a
+//! ring of bytes, and new ones overwrite the oldest. So a record costs 8 bytes and a place in the
+//! index, and no allocation. One that is used shortly before its end is written anew.
 
 use std::hash::{BuildHasher, RandomState};
 
