@@ -130,8 +130,8 @@ def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
 
 {CLIENTS} clients, each with one connection and one request at a time, choose among {plan.keys:,} \
 keys at random. The systems
-take turns, in {plan.rounds} rounds of {plan.round_seconds} s. That includes some compaction, but not \
-that of hours. After each round of writes,
+take turns, in {plan.rounds} rounds of {plan.round_seconds} s. That includes some compaction, \
+but not that of hours. After each round of writes,
 the written keys are read back. CPU time is per request, for all servers together. Each owner of a \
 key looks up the old record,
 merges it and keeps its files sorted, where Valkey appends to a log. So with few cores, the CPU \
