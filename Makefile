@@ -152,6 +152,10 @@ bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to
 bench-queries: target/python/installed $(if $(TIDINGS_BIN),,build) ## a query to 100 agents, beside Serf (needs root, serf, nft)
 	target/python/bin/python -B bench/queries/compare_serf.py --page docs/results/queries.md
 
+.PHONY: bench-signatures
+bench-signatures: $(if $(TIDINGS_BIN),,build) ## revocation, migration and the cost of signatures (needs root); ONLY="idle join" for parts, QUICK=1 only tries it
+	./bench/signatures/run $(if $(QUICK),--quick,--page docs/results/signatures.md) $(ONLY)
+
 bench-dashboard: $(if $(TIDINGS_BIN),,build) ## the dashboard with 1,000 members and 100,000 keys (needs root); QUICK=1 only tries it
 	./bench/dashboard/run $(if $(QUICK),--members 30 --seconds 10,--page docs/results/dashboard.md)
 
