@@ -9,10 +9,15 @@ use tidings_consensus::limits::MESSAGE_BYTES_MAX;
 
 use super::parties::{Rejections, Remote};
 use crate::net::lasting::{Handler, Protocol, Receiver, Sender};
+use crate::signatures::Role;
 
 /// Only voters open the first two lanes. Every member may open the third.
-pub(super) const PROTOCOL: Protocol =
-    Protocol { number: 1, budgets: &[64, 64, 16_384], message_bytes_max: MESSAGE_BYTES_MAX };
+pub(super) const PROTOCOL: Protocol = Protocol {
+    number: 1,
+    budgets: &[64, 64, 16_384],
+    roles: &[Role::Voter, Role::Voter],
+    message_bytes_max: MESSAGE_BYTES_MAX,
+};
 
 pub(super) fn lane_number(lane: Lane) -> u8 {
     match lane {

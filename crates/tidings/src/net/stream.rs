@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Losses;
 use super::certified::{self, Distrust};
 use super::lasting::Streams;
+use super::lasting::opening::Verdict;
 use crate::host::{Connection, Host};
 use crate::secure::StreamKeys;
 use crate::secure::credentials;
@@ -232,6 +233,11 @@ impl Opening {
         handshake::encrypt(&agreed.key, keys.head(), &agreed.challenge, to, response)
     }
 
+    fn peer(&self) -> Option<&Certified> {
+        let Opening::Encrypted { agreed, .. } = self else { return None };
+        agreed.peer.as_ref()
+    }
+
     fn agreed(self) -> Option<Agreed> {
         let Opening::Encrypted { agreed, .. } = self else { return None };
         Some(agreed)
@@ -331,9 +337,12 @@ pub(crate) async fn serve(
         progress.trusted.store(matches!(opening, Opening::Encrypted { .. }), Ordering::Relaxed);
         let message = opening.read(&mut stream, from).await?;
         progress.trusted.store(true, Ordering::Relaxed);
-        if let Some((verdict, admission)) = lasting.admit(&message.bytes) {
+        if let Some((verdict, admission)) = lasting.admit(&message.bytes, opening.peer()) {
+            if matches!(admission, Err(Verdict::LacksRole)) {
+                losses.rejected.fetch_add(1, Ordering::Relaxed);
+            }
             stream.write_all(&opening.wrap(&verdict, &keys)).await?;
-            let Some(admission) = admission else { return Ok(stream.shutdown().await?) };
+            let Ok(admission) = admission else { return Ok(stream.shutdown().await?) };
             return Ok(lasting.serve(
                 (stream, from),
                 opening.agreed(),

@@ -132,5 +132,9 @@ impl State {
 /// Queries of other members that a node holds at once. Further askers get [`Reason::Busy`].
 const HELD_MAX: usize = 256;
 /// A lasting stream does not count among the connections that the core needs for probes and syncs.
-const PROTOCOL: Protocol =
-    Protocol { number: 2, budgets: &[HELD_MAX], message_bytes_max: ANSWER_BYTES_MAX + 1024 };
+const PROTOCOL: Protocol = Protocol {
+    number: 2,
+    budgets: &[HELD_MAX],
+    roles: &[],
+    message_bytes_max: ANSWER_BYTES_MAX + 1024,
+};

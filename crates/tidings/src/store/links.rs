@@ -29,7 +29,7 @@ use crate::node::Shared;
 use crate::signatures::Role;
 
 pub(super) const PROTOCOL: Protocol =
-    Protocol { number: 3, budgets: &[4096], message_bytes_max: PACKET_BYTES_MAX };
+    Protocol { number: 3, budgets: &[4096], roles: &[], message_bytes_max: PACKET_BYTES_MAX };
 
 pub(super) struct Links {
     network: Arc<Network>,

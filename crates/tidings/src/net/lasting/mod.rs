@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::io::RequestError;
-use tidings_proto::trust::certificate::NodeCertificate;
+use tidings_proto::trust::certificate::{self, NodeCertificate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -75,6 +75,8 @@ struct OpenStream {
     /// `None` for plaintext.
     key: Option<KeyId>,
     peer: Option<Certified>,
+    /// What the peer needs in this lane.
+    role: Option<certificate::Role>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,6 +94,8 @@ pub(crate) struct Protocol {
     pub(crate) number: u8,
     /// How many streams a node accepts in each lane. Further ones are refused as busy.
     pub(crate) budgets: &'static [usize],
+    /// The role that both ends need in each of the first lanes, if the node requires signatures.
+    pub(crate) roles: &'static [certificate::Role],
     /// A longer message ends its stream.
     pub(crate) message_bytes_max: usize,
 }
@@ -109,6 +113,7 @@ struct Served {
 /// The right to serve one stream.
 pub(crate) struct Admission {
     protocol: Protocol,
+    lane: u8,
     place: OwnedSemaphorePermit,
     handler: Handler,
 }
@@ -155,22 +160,29 @@ impl Streams {
         let (connection, response, agreed) = asked.map_err(io::Error::from)?.map_err(io_error)?;
         Verdict::read(&response.bytes, &self.cluster)?;
         let codec = Codec::new(agreed.as_ref(), &request, Role::Client, protocol.message_bytes_max);
-        self.adopt((connection, to), agreed, codec, None)
+        self.adopt((connection, to), agreed, codec, (protocol.role(lane), None))
     }
 
     /// Decides about a request, and returns the response. `None` if it does not open a stream of
     /// this cluster.
-    pub(crate) fn admit(&self, request: &[u8]) -> Option<(Vec<u8>, Option<Admission>)> {
+    pub(crate) fn admit(
+        &self,
+        request: &[u8],
+        peer: Option<&Certified>,
+    ) -> Option<(Vec<u8>, Result<Admission, Verdict>)> {
         let opening = Opening::decode(request, &self.cluster)?;
         let state = locked(&self.state);
         let admitted = match state.protocols.get(&opening.protocol) {
             _ if opening.name != self.name => Err(Verdict::OtherNode),
             _ if state.phase != Phase::Running => Err(Verdict::Busy),
             None => Err(Verdict::Unsupported),
+            Some(served) if !has_role(&state.keys, peer, served.protocol.role(opening.lane)) => {
+                Err(Verdict::LacksRole)
+            }
             Some(served) => served.admit(opening.lane),
         };
         let verdict = *admitted.as_ref().err().unwrap_or(&Verdict::Accepted);
-        Some((verdict.encode(&self.cluster, state.keys.me), admitted.ok()))
+        Some((verdict.encode(&self.cluster, state.keys.me), admitted))
     }
 
     /// Gives a connection to its protocol, after the response to `request` was sent.
@@ -179,10 +191,11 @@ impl Streams {
         connection: (Connection, SocketAddr),
         agreed: Option<Agreed>,
         request: &[u8],
-        Admission { protocol, place, handler }: Admission,
+        Admission { protocol, lane, place, handler }: Admission,
     ) -> io::Result<()> {
         let codec = Codec::new(agreed.as_ref(), request, Role::Server, protocol.message_bytes_max);
-        let (sender, receiver) = self.adopt(connection, agreed, codec, Some(place))?;
+        let (sender, receiver) =
+            self.adopt(connection, agreed, codec, (protocol.role(lane), Some(place)))?;
         let served = handler(sender, receiver);
         let mut state = locked(&self.state);
         while state.serving.try_join_next().is_some() {}
@@ -251,13 +264,13 @@ impl Streams {
         (connection, addr): (Connection, SocketAddr),
         agreed: Option<Agreed>,
         codec: Codec,
-        place: Option<OwnedSemaphorePermit>,
+        (role, place): (Option<certificate::Role>, Option<OwnedSemaphorePermit>),
     ) -> io::Result<(Sender, Receiver)> {
         connection.make_lasting()?;
         let (socket, key) = (Socket::new(connection, place), agreed.as_ref().map(|it| it.key.id));
         let peer = agreed.and_then(|agreed| agreed.peer);
         let certificate = peer.as_ref().map(|peer| peer.certificate.clone());
-        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key, peer };
+        let open = OpenStream { socket: Arc::downgrade(&socket), addr, key, peer, role };
         let mut state = locked(&self.state);
         // The key may have been removed, or the certificate revoked, during the handshake.
         if state.phase == Phase::Closed || !open.is_allowed(&state.keys, self.host.wall_ms()) {
@@ -282,6 +295,7 @@ impl OpenStream {
         keys.allows(self.key)
             && keys.allowed.allows(self.addr)
             && gate.is_none_or(|gate| gate.screen(self.peer.as_ref(), wall_ms).is_ok())
+            && has_role(keys, self.peer.as_ref(), self.role)
     }
 
     fn expires_ms(&self) -> u64 {
@@ -289,12 +303,23 @@ impl OpenStream {
     }
 }
 
+impl Protocol {
+    fn role(&self, lane: u8) -> Option<certificate::Role> {
+        self.roles.get(usize::from(lane)).copied()
+    }
+}
+
 impl Served {
     fn admit(&self, lane: u8) -> Result<Admission, Verdict> {
         let budget = self.lanes.get(usize::from(lane)).ok_or(Verdict::Unsupported)?;
         let place = budget.clone().try_acquire_owned().map_err(|_| Verdict::Busy)?;
-        Ok(Admission { protocol: self.protocol, place, handler: self.handler.clone() })
+        Ok(Admission { protocol: self.protocol, lane, place, handler: self.handler.clone() })
     }
+}
+
+fn has_role(keys: &StreamKeys, peer: Option<&Certified>, role: Option<certificate::Role>) -> bool {
+    let needed = role.filter(|_| keys.gate.as_ref().is_some_and(|gate| gate.requires()));
+    needed.is_none_or(|role| peer.is_some_and(|peer| peer.certificate.has(role)))
 }
 
 fn close_all(streams: Vec<OpenStream>) {

@@ -30,6 +30,8 @@ pub(crate) enum Verdict {
     /// The lane is full, or the node is starting or stopping.
     Busy = 2,
     OtherNode = 3,
+    /// The lane needs a role that the certificate of the client lacks.
+    LacksRole = 4,
 }
 
 impl Opening {
@@ -84,6 +86,9 @@ impl Verdict {
             }
             _ if is(Verdict::Busy) => (ErrorKind::ResourceBusy, "it takes no further stream now"),
             _ if is(Verdict::OtherNode) => (ErrorKind::NotFound, OTHER_NODE),
+            _ if is(Verdict::LacksRole) => {
+                (ErrorKind::PermissionDenied, "the certificate of this node lacks the lane's role")
+            }
             _ => (ErrorKind::Other, "it refuses the stream"),
         };
         Err(io::Error::new(kind, text))

@@ -10,7 +10,8 @@ use super::*;
 use crate::testing::Network;
 use crate::{Builder, Node};
 
-const ECHO: Protocol = Protocol { number: 200, budgets: &[2, 2000], message_bytes_max: 200_000 };
+const ECHO: Protocol =
+    Protocol { number: 200, budgets: &[2, 2000], roles: &[], message_bytes_max: 200_000 };
 
 type Ends = (Sender, Receiver);
 
