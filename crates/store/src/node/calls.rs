@@ -117,7 +117,7 @@ impl Node {
             match Message::read(&mut messages)? {
                 Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
                 Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
-                Message::Ring(ring) if self.ring.as_ref() == Some(&ring) => {}
+                Message::Ring(ring) if ring.epoch <= self.epoch() => {}
                 Message::Ring(_) => self.reject(&sender, Overstep::Ring),
                 Message::Reply { id, .. } if !rights.replicates => {
                     self.reject(&sender, Overstep::Answer);
