@@ -2,5 +2,6 @@
 
 mod compromised;
 mod fixture;
+mod roles;
 mod state;
 mod transport;
