@@ -31,8 +31,8 @@ pub trait Cluster: Send + Sync + 'static {
     fn publish_ring(&self, ring: DecidedRing) -> Later<'_, Result<(), String>>;
     /// The ring that the leader spreads while its log has none, because that log was recovered.
     fn known_ring(&self) -> Option<DecidedRing>;
-    /// Whether a ring only takes the change that is under way to its next step. `present` is the ring
-    /// of a log with so many predecessors.
+    /// Whether a ring only takes the change that is under way to its next step. `present` is the
+    /// ring of a log with so many predecessors.
     fn is_next_step(
         &self,
         present: Option<&DecidedRing>,

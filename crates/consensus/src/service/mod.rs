@@ -2,7 +2,8 @@
 //!
 //! | role | modules |
 //! |---|---|
-//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving`, `rights` |
+//! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
+//! | both ends of a request | the `rights` of its sender |
 //! | a voter | its file (`seat`), its answers (`member`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, all by `survey` |
 

@@ -28,7 +28,8 @@ impl Node {
             | Question::Count => return None,
             Question::Write { key, record } if self.is_timely(key, record) => return None,
             Question::Write { .. } => Overstep::Timestamp,
-            // An honest node asks this after many lost writes. The next regular comparison finds them.
+            // An honest node asks this after many lost writes. The next regular comparison finds
+            // them.
             Question::Compare => return Some(Ok(Answer::Done)),
             Question::Scan { .. }
             | Question::Hand { .. }

@@ -1,4 +1,5 @@
-//! Turns the roles of certificates into the rights that consensus knows, and reports who oversteps them.
+//! Turns the roles of certificates into the rights that consensus knows, and reports who oversteps
+//! them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;

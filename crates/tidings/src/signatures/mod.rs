@@ -177,8 +177,8 @@ impl Node {
     ///
     /// Unless `force` is set, fails with [`SigningError::CutsOff`] if the node would refuse a live
     /// member for any other reason than a revocation, and with [`SigningError::LacksRole`] or
-    /// [`SigningError::MembersLackRoles`] if it would cease to take itself or another member as a voter
-    /// or as a store.
+    /// [`SigningError::MembersLackRoles`] if it would cease to take itself or another member as a
+    /// voter or as a store.
     pub async fn reload_signatures(
         &self,
         signing: &Signing,

@@ -9,7 +9,8 @@ use super::{Signing, SigningError};
 use crate::members::{STORE_TAG, VOTER_TAG};
 
 impl Signing {
-    /// Whether this node may use `trust` for the roles that it is set up for. Only `Require` refuses.
+    /// Whether this node may use `trust` for the roles that it is set up for. Only `Require`
+    /// refuses.
     pub(crate) fn check_roles(
         &self,
         trust: &Trust,
@@ -25,8 +26,8 @@ impl Signing {
         Ok(())
     }
 
-    /// Whether a running node can change to `trust` without a loss of voters or stores. What is refused
-    /// already does not count, or a member could prevent the reload that revokes it.
+    /// Whether a running node can change to `trust` without a loss of voters or stores. What is
+    /// refused already does not count, or a member could prevent the reload that revokes it.
     pub(crate) fn check_offers(&self, view: &View<'_>, trust: &Trust) -> Result<(), SigningError> {
         let (me, required) = (view.me(), view.trust().filter(|before| before.requires));
         let has_had = |role: &Role| required.is_none_or(|before| before.certificate.has(*role));

@@ -21,8 +21,8 @@ pub struct SignatureStatus {
     pub revoked: Vec<String>,
     /// The members that `Require` refuses, by name. In `Warn` they are still live.
     pub refused: Vec<Refused>,
-    /// The live members that offer to vote or to store although their certificates lack that role, this
-    /// node included, by name. `Require` ignores these offers.
+    /// The live members that offer to vote or to store although their certificates lack that role,
+    /// this node included, by name. `Require` ignores these offers.
     pub lacking_roles: Vec<(String, Role)>,
     /// The mode and the certificate of each live member that signs, this node included, by name.
     pub members: Vec<(Signatures, CertificateStatus)>,

@@ -75,7 +75,8 @@ pub enum Error {
         /// What it waits for.
         reason: String,
     },
-    /// Signatures are required, and the certificate of this node lacks a role that the request needs.
+    /// Signatures are required, and the certificate of this node lacks a role that the request
+    /// needs.
     #[error("{reason}")]
     Forbidden {
         /// Which role.

@@ -39,7 +39,8 @@ struct Known {
 }
 
 impl Inbox {
-    /// `None`: the message was malformed, absurd or in the name of another voter, or Raft has stopped.
+    /// `None`: the message was malformed, absurd or in the name of another voter, or Raft has
+    /// stopped.
     pub(crate) async fn answer(
         &self,
         raft: &Raft,

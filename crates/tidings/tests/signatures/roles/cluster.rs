@@ -1,4 +1,5 @@
-//! Nodes with roles on a test network. A liar is a node in `warn`, which checks nothing that it sends.
+//! Nodes with roles on a test network. A liar is a node in `warn`, which checks nothing that it
+//! sends.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,8 +28,8 @@ impl Cluster {
         Cluster { fixture: Fixture::new(seed), nodes: BTreeMap::new(), alarms: RefCell::default() }
     }
 
-    /// Three voters with stores, a log, a ring, and the node `x` without roles. The strong key `s/kept`
-    /// and the store's key `kept` have the value `1`.
+    /// Three voters with stores, a log, a ring, and the node `x` without roles. The strong key
+    /// `s/kept` and the store's key `kept` have the value `1`.
     pub(super) async fn founded(seed: u64, mode: Signatures) -> Cluster {
         let mut cluster = Cluster::empty(seed);
         for name in VOTERS {
