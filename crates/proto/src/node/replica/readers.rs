@@ -97,7 +97,8 @@ impl ReplicaCx<'_> {
         wall_ms: u64,
     ) -> Result<(), CommandError> {
         // The keyspace may only become known through a write that the session has seen.
-        if session.is_covered(self.replica.store.vector()) {
+        // The replica never knows a protected one.
+        if session.is_covered(self.replica.store.vector()) && !self.env.is_signed(keyspace) {
             self.replica.may_read(keyspace, self.swim.is_synced())?;
         }
         if session.is_expired(wall_ms) {
