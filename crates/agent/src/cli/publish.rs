@@ -64,8 +64,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
 fn read_file(keyspace: &str, file: &Path) -> Result<Version, String> {
     let mut source = Decoder::new(backup::open(file)?);
     let start = source.fill_buf().map_err(|error| error.to_string())?;
-    if !start.trim_ascii_start().starts_with(br#"{"format""#) {
-        return Version::of_export(keyspace, source);
+    match start.trim_ascii_start() {
+        [b'[', ..] => return Version::of_export(keyspace, source),
+        start if start.starts_with(br#"{"format""#) => {}
+        _ => return Err("expected a folder, or a file from `kv export` or `snapshot save`".into()),
     }
     let mut version = Version::new(keyspace);
     for record in Reader::new(source)? {

@@ -71,6 +71,14 @@ pub(super) async fn trace(
     if key.is_empty() {
         return Err(ApiError::bad("Missing key name"));
     }
+    let name = keyspace.clone();
+    if app.about.signs && app.node.query(move |view, _| view.is_signed(&name)).await? {
+        let advice = "signed keys have no trace; `tidings certificates` shows each agent's version";
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("keyspace {keyspace:?}: {advice}"),
+        ));
+    }
     let traced = app.node.trace(keyspace, key, timeout(&query)?).await;
     let Waited { answer: receipt, error } = outcome(traced, &mut app.writers())?;
     // A member that has come back with a new identity has not failed.
