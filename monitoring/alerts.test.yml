@@ -205,3 +205,31 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidingsAlarm", job="tidings", alarm="name_conflict", severity="warning"}', value: 1}
           - {labels: '{alertname="TidingsAlarmRepeats", job="tidings", alarm="foreign_cluster", severity="warning"}', value: 1}
+
+  # The tests begin at Unix time 0, and 1209600 s are 14 days.
+  - name: a certificate comes within 14 days of its end, one is renewed at once, and one has a year
+    interval: 1m
+    input_series:
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-1", instance="a"}', values: 1209900x20}
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-2", instance="a"}', values: 1209900x9 31536000x10}
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-3", instance="a"}', values: 31536000x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsCertificateExpiring", job="tidings-1", severity="warning"}', value: 1}
+
+  - name: a forgery now and one long ago, a revocation, and a node without a certificate that keeps trying
+    interval: 1m
+    input_series:
+      - {series: 'tidings_alarm_age_seconds{job="tidings-1", instance="a", alarm="rejected"}', values: 0+60x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings-2", instance="a", alarm="rejected"}', values: 3600+60x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings-2", instance="a", alarm="revoked"}', values: 0+60x20}
+      - {series: 'tidings_alarm_age_seconds{job="tidings-2", instance="a", alarm="uncertified"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsDataRejected", job="tidings-1", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsAlarm", job="tidings-2", alarm="revoked", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings-2", alarm="uncertified", severity="warning"}', value: 1}

@@ -148,6 +148,27 @@ groups:
             Query tidings_handler_failures_total and tidings_handler_dropped_total to find them.
             Their logs name the handler and the reason, and `tidings validate` checks its settings.
 
+      # If you issue certificates for less than two months, lower the 14 days.
+      - alert: TidingsCertificateExpiring
+        expr: count by (job) (tidings_certificate_expiry_seconds - time() < 14 * 86400)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.job }} whose certificate expires soon: {{ $value }}."
+          action: >-
+            `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, copy the
+            file, and run `tidings reload` there. A member with an expired certificate is refused.
+
+      # The counter of rejections also rises for expired certificates, so this reads the alarm.
+      - alert: TidingsDataRejected
+        expr: count by (job) (tidings_alarm_age_seconds{alarm=~"rejected"} < 15 * 60)
+        labels: {severity: critical}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that have rejected forged data: {{ $value }}."
+          action: >-
+            `tidings anomalies` on those hosts names the sender. If it is compromised, use
+            `tidings authority revoke NAME`.
+
       # One occurrence of these alarms needs attention, so the alert stays for a while.
       - alert: TidingsAlarm
         expr: |
@@ -158,6 +179,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"consensus_(storage|nearly_full|foreign_log)"}
             or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
             or tidings_alarm_age_seconds{alarm=~"store_(disk|damaged|outdated|foreign_ring)"}
+            or tidings_alarm_age_seconds{alarm=~"revoked"}
           ) < 15 * 60)
         labels: {severity: warning}
         annotations:
@@ -173,6 +195,7 @@ groups:
             tidings_alarm_age_seconds{alarm=~"(datagrams|streams)_blocked|unreachable_address"}
             or tidings_alarm_age_seconds{alarm=~"foreign_cluster|stranger|unknown_key|flapping"}
             or tidings_alarm_age_seconds{alarm=~"broken_packet|unproven_connection|flood"}
+            or tidings_alarm_age_seconds{alarm=~"uncertified|certificate_refused|network_refused"}
           ) < 5 * 60)
         for: 15m
         labels: {severity: warning}
