@@ -59,6 +59,7 @@ mod rollback;
 mod service_files;
 mod services;
 mod sessions;
+mod signatures;
 mod sim_epidemic;
 mod sim_paper;
 mod sim_reconcile;
