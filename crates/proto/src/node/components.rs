@@ -70,14 +70,18 @@ impl Node {
         match self.env.phase {
             Phase::Starting => self.replica.next_disk_retry(),
             Phase::Left => Time::NEVER,
-            Phase::Running | Phase::Leaving => (self.swim.next_deadline())
-                .min(self.lifecycle.next_deadline())
-                .min(self.replica.next_deadline())
-                .min(self.receipts.next_deadline())
-                .min(self.aggregates.next_deadline())
-                .min(self.signed.as_ref().map_or(Time::NEVER, |signed| signed.next_deadline()))
-                .min(self.housekeeping)
-                .min(self.gossip.next_deadline()),
+            Phase::Running | Phase::Leaving => {
+                (self.swim.next_deadline())
+                    .min(self.lifecycle.next_deadline())
+                    .min(self.replica.next_deadline())
+                    .min(self.receipts.next_deadline())
+                    .min(self.aggregates.next_deadline())
+                    .min(self.signed.as_ref().map_or(Time::NEVER, |signed| {
+                        signed.next_deadline().max(self.env.now.mono)
+                    }))
+                    .min(self.housekeeping)
+                    .min(self.gossip.next_deadline())
+            }
         }
     }
 
