@@ -195,7 +195,10 @@ impl SwimCx<'_> {
         {
             put_frame(&mut self.env.out.bytes, kind::SIGNED_SUM, |out| put_u64(out, guard.sum));
         }
-        self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
+        // Another node would report a conclusion about a member at another address as a lie.
+        if !self.env.requires_signatures() || self.swim.address_of(target) == Some(addr) {
+            self.swim.put_buddy_or_retired(target, &mut self.env.out.bytes);
+        }
         self.send_probe(spent, start, (target, addr));
     }
 

@@ -94,8 +94,8 @@ impl SwimCx<'_> {
         }
         let Some(proof) = facts.proof.as_ref().filter(|_| is_certified) else { return false };
         // A node lists the members of its disk as failed, at the incarnation 0.
-        if record.incarnation != proof.incarnation && (record.incarnation, record.standing) != UNMET
-        {
+        let is_unmet = record.incarnation == 0 && !record.standing.is_live();
+        if record.incarnation != proof.incarnation && !is_unmet {
             self.env.reject(RECORD, "its member has not signed this incarnation");
             return false;
         }
