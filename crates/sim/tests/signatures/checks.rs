@@ -84,6 +84,7 @@ impl Watch {
                 self.rejections += u64::from(is_liar);
                 require(is_liar, || format!("blame: {what} of honest {sender:?}: {reason}"))
             }
+            Event::Alarm(alarm @ Alarm::Paused { .. }) => Err(format!("work: {alarm}")),
             Event::Alarm(Alarm::IdentityTaken { id }) => {
                 let is_new = self.processes.insert(host, (world.life(host), *id));
                 let left = history.renewals.entry(host).or_default();
@@ -237,11 +238,11 @@ pub(super) fn all_agree(world: &World, history: &History) -> Checked {
             })?;
         }
     }
-    same_version(world, history, false)
+    if history.lacks_version { Ok(()) } else { same_version(world, history) }
 }
 
 /// All show the last acknowledged version that cannot be lost, or a later one.
-pub(super) fn same_version(world: &World, history: &History, is_final: bool) -> Checked {
+fn same_version(world: &World, history: &History) -> Checked {
     let is_safe = |it: &Version| !it.may_be_lost && is_acknowledged(world, it.command);
     let Some(last) = history.versions.iter().rposition(is_safe) else { return Ok(()) };
     honest(world).try_for_each(|host| {
@@ -250,7 +251,7 @@ pub(super) fn same_version(world: &World, history: &History, is_final: bool) -> 
         require(is_kept, || format!("loss: n{host} lacks version {last} of the keyspace"))?;
         let has_liar = world.host_named(LIAR).is_some();
         let sums = [0, host].map(|it| world.view(it).signed_fingerprint());
-        require(!is_final || has_liar || sums[0] == sums[1], || {
+        require(has_liar || sums[0] == sums[1], || {
             format!("agreement: n{host} and n0 hold different documents")
         })
     })
@@ -270,7 +271,7 @@ pub(super) fn revoked_are_out(world: &World) -> Checked {
 pub(super) fn work_is_bounded(world: &World, liar: &Liar) -> Checked {
     let seconds = world.now().since(Default::default()).as_secs() + 1;
     for (&host, &(requests, bytes)) in &liar.served {
-        let is_few = requests <= 100 + 10 * seconds && bytes <= (2 << 20) + 100_000 * seconds;
+        let is_few = requests <= 100 + 5 * seconds && bytes <= (2 << 20) + 100_000 * seconds;
         require(is_few, || {
             format!("work: n{host} has made {requests} requests for {bytes} bytes")
         })?;

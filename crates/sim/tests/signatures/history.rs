@@ -34,6 +34,8 @@ pub(super) struct History {
     /// Keys that may lose a write: its author was revoked, or lost its state before all others had it.
     pub unsure: BTreeSet<Place>,
     pub versions: Vec<Version>,
+    /// A publisher was revoked. Nodes do not pass on its version, so they differ until the next one.
+    pub lacks_version: bool,
     /// The identities that have left, and the names that were removed or revoked.
     pub left: BTreeSet<NodeId>,
     pub removed: BTreeSet<String>,

@@ -118,7 +118,6 @@ impl Scenario {
         // Only a new version ends the differences that a revoked publisher has left.
         self.publish_last()?;
         self.settle()?;
-        checks::same_version(&self.world, &self.history, true)?;
         if self.liar.is_some() { self.expel_liar() } else { self.check_honest_rules() }
     }
 
@@ -152,7 +151,8 @@ impl Scenario {
             agreed = checks::all_agree(&self.world, &self.history);
             // Members in `warn` also show the services of identities that have ended.
             let requires = |host| self.world.trust(host).is_some_and(|trust| trust.requires);
-            if agreed.is_ok() && self.liar.is_none() && self.world.up().all(requires) {
+            let may_differ = self.history.lacks_version || !self.world.up().all(requires);
+            if agreed.is_ok() && self.liar.is_none() && !may_differ {
                 agreed = self.world.check_quiet();
             }
             if agreed.is_ok() {

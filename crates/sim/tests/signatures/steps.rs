@@ -112,6 +112,7 @@ impl Scenario {
 
     pub(super) fn publish_last(&mut self) -> Result<(), String> {
         self.publish(PUBLISHERS[0]);
+        self.history.lacks_version = false;
         self.wait(Duration::from_millis(50))?;
         let last =
             self.history.versions.last().filter(|it| is_acknowledged(&self.world, it.command));
@@ -153,6 +154,7 @@ impl Scenario {
         self.world.reload_trust(at, trust).expect("a running node takes a revocation");
         self.world.set_trusted(host, false);
         self.history.excuse(host, |_, _| false);
+        self.history.lacks_version |= PUBLISHERS.contains(&host);
         self.history.revoked.insert(name);
     }
 
