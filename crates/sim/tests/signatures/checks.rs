@@ -73,7 +73,7 @@ impl Watch {
                 self.check_item(world, history, host, place, value.as_deref())
             }
             Event::Member { change, member } => {
-                check_member(&world.view(host), member)?;
+                check_member(&world.view(host), history, member)?;
                 check_departure(world, history, *change, member)
             }
             Event::Alarm(Alarm::Rejected { sender, from, what, reason }) => {
@@ -144,7 +144,9 @@ impl Watch {
             let has_left = view.left() || view.is_leaving();
             let may_leave = !has_left || history.left.contains(&world.id(host));
             require(may_leave, || "identity: it has given up its name".to_owned())
-                .and_then(|()| view.members().try_for_each(|member| check_member(&view, &member)))
+                .and_then(|()| {
+                    view.members().try_for_each(|member| check_member(&view, history, &member))
+                })
                 .and_then(|()| check_authors(&view, history))
                 .and_then(|()| self.check_version(world, history, host))
                 .map_err(|failure| format!("n{host}: {failure}"))
@@ -153,7 +155,7 @@ impl Watch {
 }
 
 /// A member has signed its record, and each accuser its accusation, once for each name.
-fn check_member(view: &View<'_>, member: &Member) -> Checked {
+fn check_member(view: &View<'_>, history: &History, member: &Member) -> Checked {
     let (Some(facts), true) = (view.facts(member.id), requires(view)) else { return Ok(()) };
     let (verifier, name) = (view.verifier().expect("it signs"), &member.name);
     let signed = &facts.bytes[..facts.bytes.len().saturating_sub(64)];
@@ -162,7 +164,8 @@ fn check_member(view: &View<'_>, member: &Member) -> Checked {
         && is_bound(member.id, name)
         && has_signed(name, verifier.message("member record", signed));
     require(is_own, || format!("authorship: {name} has not signed {member:?}"))?;
-    let Some(case) = view.evidence(member.id) else { return Ok(()) };
+    // In mixed modes, a case may date from the time in `warn`.
+    let Some(case) = view.evidence(member.id).filter(|_| !history.is_mixed) else { return Ok(()) };
     let mut names = BTreeSet::new();
     for accuser in view.accusers(member.id).into_iter().filter_map(|id| view.facts(id)) {
         let has_accused = [Cause::Silence, Cause::Refused, Cause::Replaced].iter().any(|&cause| {

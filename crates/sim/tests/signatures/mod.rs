@@ -42,12 +42,12 @@ fn sweep(test: &str, cast: Cast, usual: u64) {
 
 #[test]
 fn honest_members_in_require_agree() {
-    sweep("honest_members_in_require", Cast::Requiring, 60);
+    sweep("honest_members_in_require", Cast::Requiring, 100);
 }
 
 #[test]
 fn honest_members_in_mixed_modes_agree() {
-    sweep("honest_members_in_mixed_modes", Cast::Mixed, 40);
+    sweep("honest_members_in_mixed_modes", Cast::Mixed, 60);
 }
 
 #[test]
@@ -58,9 +58,12 @@ fn a_liar_is_contained() {
 #[test]
 fn each_forgery_is_reported_with_the_name_of_the_liar() {
     for lie in Lie::REPORTED {
-        let plan = Plan { lies: vec![lie], steps: 15, ..Plan::random(1, Cast::WithLiar) };
-        let rejections = Scenario::run(&plan).unwrap_or_else(|it| panic!("{lie:?}: {it}"));
-        assert!(rejections > 0, "{lie:?} raised no alarm");
+        // Some lies need a node that lacks what they are about.
+        let is_reported = |seed| {
+            let plan = Plan { lies: vec![lie], steps: 25, ..Plan::random(seed, Cast::WithLiar) };
+            Scenario::run(&plan).unwrap_or_else(|it| panic!("{lie:?}, {seed}: {it}")) > 0
+        };
+        assert!((0..20).any(is_reported), "{lie:?} raised no alarm");
     }
 }
 

@@ -124,7 +124,17 @@ impl Scenario {
         let requires = self.cast != Cast::Mixed || self.rng.chance(0.5);
         let trust = Trust { requires, ..self.reissued(host) };
         self.world.annotate(&format!("n{host} reloads, requires: {requires}"));
+        let (view, id) = (self.world.view(host), self.world.id(host));
+        let goes_back = !requires && view.is_signed(SERVICES);
+        let offered = |key: u8| {
+            let key = [&id.0[..], &[key]].concat();
+            (key.clone(), shown(&self.world, host, &(SERVICES.to_owned(), key)))
+        };
+        let writes = (b'a'..=b'c').map(offered).collect();
         let reloaded = self.world.reload_trust(host, trust);
+        if goes_back && reloaded.is_ok() {
+            self.world.command(host, Command::Offer { writes }); // as the library does
+        }
         assert!(reloaded.is_ok() || !self.serves(host) || !self.world.view(host).synced());
     }
 
