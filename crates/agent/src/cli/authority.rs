@@ -54,7 +54,8 @@ pub(crate) struct Issue {
     #[arg(value_parser = name)]
     name: String,
     /// A service that it may offer; `web-*` stands for many, and `*` for all. May be repeated.
-    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     service: Vec<String>,
     /// A role of the node; may be repeated.
     #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
@@ -133,7 +134,8 @@ fn revoke(name: &str, files: &Files) -> Result<(), Failure> {
     let (id, file) = (authority.id(), files.authorities.display());
     print_line(&format!(
         "{file}: all certificates that the authority {id} has issued for {name:?} are revoked\n\
-         next: copy {file} to any other member and run `tidings reload` there; gossip does the rest\n\
+         next: copy {file} to any other member and run `tidings reload` there; gossip does \
+         the rest\n\
          then: change the keyring with `tidings keygen`, because that host still has it"
     ))
 }

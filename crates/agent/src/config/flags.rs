@@ -72,10 +72,12 @@ pub(crate) struct Agent {
     #[arg(long, value_name = "FILE")]
     pub(crate) authorities: Option<String>,
     /// Show in this keyspace only what a publisher has signed; may be repeated.
-    #[arg(long, value_name = "KEYSPACE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "KEYSPACE")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) protect: Vec<String>,
     /// Gossip only with this network, such as 10.0.0.0/8; may be repeated [default: all].
-    #[arg(long, value_name = "CIDR", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "CIDR")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) gossip_allow: Vec<String>,
     /// File or directory that defines services and their checks.
     #[arg(long, value_name = "PATH")]
