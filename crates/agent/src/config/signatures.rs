@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use tidings::signatures::{Signatures, Signing};
 use tidings_proto::limits::{KEYSPACE_BYTES_MAX, PROTECTED_MAX};
 use tidings_proto::signed::Authorship;
-use tidings_proto::state::flag;
 
 use super::table::{Setting, secret_file, setting};
 use super::{Loaded, Origin, Settings};
@@ -107,11 +106,8 @@ fn read_protected(settings: &mut Settings, text: &str) -> Option<()> {
     let mut names: Vec<String> = names.map(str::to_owned).collect();
     names.sort_unstable();
     names.dedup();
-    // Feature flags are values that merge, and are never read from signed state.
     let is_possible = |name: &String| {
-        name.len() <= KEYSPACE_BYTES_MAX
-            && name != flag::KEYSPACE
-            && Authorship::of(name) == Some(Authorship::Publishers)
+        name.len() <= KEYSPACE_BYTES_MAX && Authorship::of(name) == Some(Authorship::Publishers)
     };
     let fits = names.len() <= PROTECTED_MAX && names.iter().all(is_possible);
     settings.signatures.protected = fits.then_some(names)?;

@@ -8,6 +8,7 @@ pub mod root;
 use std::sync::Arc;
 
 use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES, is_reserved};
+use crate::state::flag;
 use crate::trust::certificate::Role;
 use content::Content;
 use root::SignedRoot;
@@ -48,6 +49,8 @@ impl Authorship {
             SERVICES => Some(Authorship::Owners),
             EXTERNALS | REMOVALS => Some(Authorship::Shared(Role::Administrator)),
             LOGS | RINGS => Some(Authorship::Shared(Role::Voter)),
+            // Flags are values that merge, which any member may change.
+            flag::KEYSPACE => None,
             _ if keyspace.is_empty() || is_reserved(keyspace) => None,
             _ => Some(Authorship::Publishers),
         }

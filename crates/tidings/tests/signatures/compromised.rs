@@ -48,6 +48,7 @@ async fn a_compromised_member_changes_unprotected_keys_events_and_its_own_tags_a
     until("the key arrives", async || value_at(&mallory, "kv", "key").await.is_some()).await;
     mallory.keyspace("kv").delete("key").await.unwrap();
     mallory.set_tags(vec![("role".into(), "database".into())], Vec::new()).await.unwrap();
+    mallory.flags().set("checkout", tidings::flags::ValueType::Bool, true).await.unwrap();
     mallory.emit("deploy", "now").await.unwrap();
     let mut elsewhere = Service::new("batch", 80);
     elsewhere.address = "203.0.113.9".to_owned();
@@ -55,6 +56,7 @@ async fn a_compromised_member_changes_unprotected_keys_events_and_its_own_tags_a
 
     until("the delete arrives", async || value_at(&a, "kv", "key").await.is_none()).await;
     offered([&a], "batch", 1).await;
+    until("the flag arrives", async || a.flags().get("checkout").is_some()).await;
     assert_eq!(a.discover("batch").instances()[0].target().0, "203.0.113.9");
     assert_eq!(a.members().get("mallory").unwrap().tag("role"), Some("database"));
     let event = async {
