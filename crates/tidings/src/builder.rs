@@ -12,20 +12,23 @@ use std::sync::{Arc, Mutex};
 use tidings_proto::base::operation::Kind;
 use tidings_proto::base::policy::{Policy, Values, is_reserved};
 use tidings_proto::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX};
+use tidings_proto::trust::Trust;
 use tidings_proto::{Config, Identity, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::advertised::{Advertised, advertised};
 use crate::departure::{Departure, DepartureWatch};
 use crate::disk::{Disk, Recovered};
+use crate::driver::addresses::OwnAddress;
 use crate::driver::{Driver, DriverRequest, Parts};
 use crate::errors::{DataDirFault, StartError};
-use crate::host::Host;
+use crate::host::{Bound, Host};
 use crate::merge::{Hook, Hooks};
 use crate::net::Losses;
 use crate::net::allowed::AllowList;
 use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
+use crate::secure::curve::ExchangeKey;
 use crate::secure::keyring::Keyring;
 use crate::secure::{self, LastKey};
 use crate::seeds::{self, Seeds};
@@ -153,8 +156,8 @@ impl Builder {
     }
 
     /// Exchanges packets only with these networks, such as `10.0.0.0/8`, and single addresses.
-    /// Packets and connections from elsewhere are dropped unread. The list must contain the address of
-    /// this node. Default: all addresses.
+    /// Packets and connections from elsewhere are dropped unread. The list must contain the address
+    /// of this node. Default: all addresses.
     pub fn allow_networks(mut self, networks: impl IntoIterator<Item = impl ToString>) -> Builder {
         self.allowed.extend(networks.into_iter().map(|network| network.to_string()));
         self
@@ -231,17 +234,23 @@ impl Builder {
         ready.map(|()| node)
     }
 
-    /// Starts the node's task. Also returns what the data directory knows about the Raft log.
-    async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
-        let ((config, bind, advertise), allowed) =
-            (self.checked()?, AllowList::parse(&self.allowed)?);
-        let keyring = self.read_keyring(bind, &config.cluster)?;
-        let (host, leaving) = (self.host(bind)?, Departure::default());
+    /// Checks the settings and binds the sockets. A refusal leaves the data directory as it is.
+    async fn prepare(&self) -> Result<(Host, Prepared), StartError> {
+        let (config, bind, advertise) = self.checked()?;
+        let allowed = AllowList::parse(&self.allowed)?;
+        let (keyring, host) = (self.read_keyring(bind, &config.cluster)?, self.host(bind)?);
         let trust = self.read_trust(&host, &keyring, &config)?;
-        let (bound, fresh_id) = (host.bind(bind)?, self.draw_id(&host)?);
-        let (seeds, losses) = (self.find_seeds(&host).await, Arc::new(Losses::default()));
+        let (bound, seeds) = (host.bind(bind)?, self.find_seeds(&host).await);
         let address = advertised(&host, advertise, bound.addr, &seeds);
         allowed.check_own(address.get())?;
+        Ok((host, Prepared { config, keyring, allowed, trust, bound, seeds, address }))
+    }
+
+    /// Starts the node's task. Also returns what the data directory knows about the Raft log.
+    async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
+        let ((host, prepared), leaving) = (self.prepare().await?, Departure::default());
+        let Prepared { config, keyring, allowed, trust, bound, seeds, address } = prepared;
+        let (fresh_id, losses) = (self.draw_id(&host)?, Arc::new(Losses::default()));
         let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
         let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
@@ -465,6 +474,17 @@ impl Builder {
         }
         Ok((config, bind, advertise))
     }
+}
+
+/// What a node has before it opens its data directory.
+struct Prepared {
+    config: Config,
+    keyring: Keyring,
+    allowed: AllowList,
+    trust: Option<(Trust, ExchangeKey)>,
+    bound: Bound,
+    seeds: Seeds,
+    address: OwnAddress,
 }
 
 /// Says when the first reserved numbers are on disk.

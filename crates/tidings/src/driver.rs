@@ -222,13 +222,8 @@ impl Driver {
             parts.trust.as_ref().map(|(trust, _)| trust.clone()),
         )?;
         let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
-        let (cluster, me) = (core.view().settings().cluster.clone(), core.view().me());
-        let mut security =
-            Security::new(parts.keyring, &cluster, me.id, me.incarnation, parts.last_key);
-        let senders = parts.trust.and_then(|(_, exchange)| Senders::new(exchange, &core.view()));
-        security.streams.gate = senders.as_ref().map(|senders| senders.gate.clone());
-        security.streams.allowed = parts.allowed;
-        let lasting = Streams::new(host.clone(), &me.name, &cluster, security.streams.clone());
+        let keys = (parts.keyring, parts.last_key, parts.trust.map(|(_, exchange)| exchange));
+        let (security, senders, lasting) = secure(&host, &core.view(), keys, parts.allowed);
         let driver = Driver {
             #[cfg(feature = "consensus")]
             consensus: crate::consensus::Attachment::new(&host, &core.view(), &parts.seed),
@@ -248,7 +243,7 @@ impl Driver {
             listener: bound.listener,
             accept_after: None,
             connections: Connections::default(),
-            lasting: Lasting(Arc::new(lasting)),
+            lasting,
             incoming,
             incoming_tx,
             answers: BTreeMap::new(),
@@ -770,6 +765,22 @@ impl Driver {
         let synced = view.synced();
         self.synced.send_if_modified(|shown| std::mem::replace(shown, synced) != synced);
     }
+}
+
+/// The parts of the loop that hold keys.
+fn secure(
+    host: &Host,
+    view: &View<'_>,
+    (keyring, last_key, exchange): (Keyring, Option<LastKey>, Option<ExchangeKey>),
+    allowed: AllowList,
+) -> (Security, Option<Box<Senders>>, Lasting) {
+    let (cluster, me) = (&view.settings().cluster, view.me());
+    let mut security = Security::new(keyring, cluster, me.id, me.incarnation, last_key);
+    let senders = exchange.and_then(|exchange| Senders::new(exchange, view));
+    security.streams.gate = senders.as_ref().map(|senders| senders.gate.clone());
+    security.streams.allowed = allowed;
+    let lasting = Streams::new(host.clone(), &me.name, cluster, security.streams.clone());
+    (security, senders, Lasting(Arc::new(lasting)))
 }
 
 const DATAGRAMS_PER_TURN: usize = 64;

@@ -1,6 +1,6 @@
-//! The committed corpus of `fuzz/` for keyrings, encrypted packets, handshakes, lasting streams and
-//! queries, and mutations of it, through the same functions that cargo-fuzz calls. `WRITE_CORPUS=1`
-//! regenerates it; `SOAK=1` mutates fifty times as much.
+//! The committed corpus of `fuzz/` for keyrings, encrypted packets, handshakes, credentials, lasting
+//! streams and queries, and mutations of it, through the same functions that cargo-fuzz calls.
+//! `WRITE_CORPUS=1` regenerates it; `SOAK=1` mutates fifty times as much.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,9 @@ fn no_input_breaks_an_invariant() {
         assert!(inputs.len() >= 10, "{}: {} files", target.name, inputs.len());
         inputs.extend((target.samples)());
         inputs.iter().for_each(|input| (target.run)(input));
-        for round in 0..MUTATIONS * soak {
+        // Most mutations of credentials cost the check of a signature.
+        let mutations = if target.name == "credentials" { MUTATIONS / 20 } else { MUTATIONS };
+        for round in 0..mutations * soak {
             let mut rng = Rng::from_u64(round);
             let mut input = inputs[rng.index(inputs.len())].clone();
             (0..1 + rng.below(3)).for_each(|_| mutate(&mut input, &mut rng));

@@ -63,7 +63,8 @@ impl Driver {
         }
     }
 
-    /// The proven sender of a request or a response for the core. An error means that it is dropped.
+    /// The proven sender of a request or a response for the core. An error means that it is
+    /// dropped.
     pub(super) fn prove(&mut self, message: &Received) -> Result<Option<NodeId>, Flaw> {
         let sender = self.proven_sender(message)?;
         let Some(fresh) = message.fresh else { return Ok(sender) };
@@ -74,8 +75,8 @@ impl Driver {
         Ok(sender)
     }
 
-    /// Whether the sender of a message has a certificate that counts. The mode or the revocations may
-    /// have changed since its connection began.
+    /// Whether the sender of a message has a certificate that counts. The mode or the revocations
+    /// may have changed since its connection began.
     pub(super) fn screen(&self, message: &Received) -> Result<bool, Flaw> {
         let Some(Senders { gate, .. }) = self.senders.as_deref() else { return Ok(false) };
         match gate.screen(message.peer.as_ref(), self.host.wall_ms()) {

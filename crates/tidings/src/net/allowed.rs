@@ -24,7 +24,8 @@ impl AllowList {
         networks.iter().any(|network| network.contains(&ip))
     }
 
-    /// All members usually have the same list, so they would refuse a node that its own list excludes.
+    /// All members usually have the same list, so they would refuse a node that its own list
+    /// excludes.
     pub(crate) fn check_own(&self, addr: SocketAddr) -> Result<(), AllowListError> {
         if self.allows(addr) { Ok(()) } else { Err(AllowListError::OwnAddress { addr }) }
     }

@@ -5,7 +5,7 @@
 //!                             ←  challenge       says that the server signs
 //! credentials                 →                  with the key of the group
 //!                             ←  credentials     or a refusal
-//! request, or a refusal       →                  the request and the response have a key of their own
+//! request, or a refusal       →                  with the key of this connection
 //!                             ←  response
 //! ```
 
@@ -81,8 +81,8 @@ pub(super) async fn introduce(
     Ok(())
 }
 
-/// The server's part, after the head of the client's first message. Returns the head of its request,
-/// and replaces the key of `agreed` if the client signs too.
+/// The server's part, after the head of the client's first message. Returns the head of its
+/// request, and replaces the key of `agreed` if the client signs too.
 pub(super) async fn receive(
     link: &mut Link<'_>,
     gate: &Gate,

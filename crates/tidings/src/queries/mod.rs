@@ -35,7 +35,7 @@ mod message;
 mod query;
 mod responses;
 #[cfg(all(test, feature = "testing"))]
-mod tests;
+pub(crate) mod tests;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 pub(crate) mod trials;
 

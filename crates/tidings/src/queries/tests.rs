@@ -95,3 +95,14 @@ async fn a_query_that_is_repeated_on_its_stream_runs_once() {
     assert!(receiver.receive().await.is_err(), "the stream ends");
     assert!(tokio::time::timeout(Duration::from_secs(5), inbox.next()).await.is_err());
 }
+
+/// The first reply to a ping that states this asker.
+#[cfg(feature = "encryption")]
+pub(crate) async fn ping_as(asker: &str, from: &Node, to: &Node) -> Vec<u8> {
+    let opened = from.shared().streams.connect((to.name(), to.addr()), PROTOCOL, 0).await;
+    let (mut sender, mut receiver) = opened.unwrap();
+    let (name, from) = (PING.to_owned(), asker.to_owned());
+    let query = Asked { name, from, time_left: Duration::from_secs(9), payload: Vec::new() };
+    sender.send(&[query.encode()]).await.unwrap();
+    receiver.receive().await.unwrap()
+}

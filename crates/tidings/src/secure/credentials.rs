@@ -4,8 +4,8 @@
 //! credentials   X25519 key, 32 bytes   the node's signature over it, 64 bytes   certificate
 //! refusal       "!"                    the flaw, 1 byte
 //! ```
-//! Credentials are no secret, and any holder of the keyring can repeat them. Only a message with the
-//! key that is derived from them proves who has sent it.
+//! Credentials are no secret, and any holder of the keyring can repeat them. Only a message with
+//! the key that is derived from them proves who has sent it.
 
 use std::sync::Arc;
 

@@ -1,5 +1,9 @@
 //! Decides about the credentials of peers. The loop and all connections of a node that signs share
-//! one gate. It remembers the credentials that it has checked, and limits the checks for each address.
+//! one gate. It remembers the credentials that it has checked, and limits the checks for each
+//! address.
+
+#[cfg(all(test, feature = "encryption", feature = "_trials"))]
+mod tests;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -179,13 +183,14 @@ impl State {
     }
 }
 
-/// An address gets 500 checks a second, or four of forged credentials, after a burst of two seconds'
-/// worth. A check takes about 0.2 ms.
+/// An address gets 500 checks a second, or four of forged credentials, after a burst of two
+/// seconds' worth. A check takes about 0.2 ms.
 const CHECK_COST: Duration = Duration::from_millis(2);
 const FORGERY_COST: Duration = Duration::from_millis(250);
 const CREDIT: Duration = Duration::from_secs(2);
 /// Addresses with a debt. Further ones share one account.
 const PAYERS_MAX: usize = 256;
-/// Credentials of about 600 bytes each. Beyond this, those that were unused for longest are forgotten.
+/// Credentials of about 600 bytes each. Beyond this, those that were unused for longest are
+/// forgotten.
 const REMEMBERED_MAX: usize = 4096;
 const NOTICES_WAITING_MAX: usize = 64;

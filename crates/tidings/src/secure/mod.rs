@@ -31,6 +31,8 @@ pub(crate) mod packet;
 pub(crate) mod pairwise;
 pub(crate) mod peers;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
+mod specimens;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
 #[doc(hidden)]
 pub(crate) mod trials;
 

@@ -1,8 +1,12 @@
-//! Encrypts and decrypts the datagrams of a node that signs. Between two such nodes, the key is known
-//! only to the two processes, so a datagram that opens proves its sender.
+//! Encrypts and decrypts the datagrams of a node that signs. Between two such nodes, the key is
+//! known only to the two processes, so a datagram that opens proves its sender.
 //!
-//! The key of the whole group remains for nodes that do not sign, and for those that do not know each
-//! other yet. All copies of a datagram have the same number, so a receiver recognises the second one.
+//! The key of the whole group remains for nodes that do not sign, and for those that do not know
+//! each other yet. All copies of a datagram have the same number, so a receiver recognises the
+//! second one.
+
+#[cfg(all(test, feature = "encryption", feature = "_trials"))]
+mod tests;
 
 use std::net::SocketAddr;
 
@@ -112,7 +116,8 @@ impl Pairwise {
         if pair.is_some_and(|pair| self.heard.has(pair.window, head.number)) {
             return Err(Dropped::Unsigned); // its pairwise copy has arrived
         }
-        // Under `require` a replay gets at most an ack, which its sender could have asked for anyway.
+        // Under `require` a replay gets at most an ack, which its sender could have asked for
+        // anyway.
         if !self.peers.requires {
             group.accept(head)?;
         }

@@ -1,5 +1,6 @@
-//! An index of the members by identity and by address, with the secret that this process shares with
-//! each. It has one entry for each listed member, so the limit of the core's table bounds it too.
+//! An index of the members by identity and by address, with the secret that this process shares
+//! with each. It has one entry for each listed member, so the limit of the core's table bounds it
+//! too.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -40,7 +41,8 @@ struct Peer {
 
 /// What this process shares with another one.
 pub(super) struct Pair {
-    /// It depends on both keys and both names, so a member gains nothing by copying the key of another.
+    /// It depends on both keys and both names, so a member gains nothing by copying the key of
+    /// another.
     pub(super) secret: Zeroizing<[u8; 32]>,
     /// Distinguishes the two directions.
     pub(super) is_first: bool,
@@ -89,13 +91,23 @@ impl Peers {
         }
         for (slot, member) in view.members_since(self.member_index) {
             let facts = member.filter(|it| it.id != me).and_then(|it| view.facts(it.id));
-            self.assign(slot as usize, facts.as_ref().map(|facts| facts.id));
-            let Some(facts) = facts else { continue };
-            let is_live = view.is_live(facts.id);
-            changes.roles.extend(self.update(slot as usize, facts, is_live, wall_ms));
+            let is_live = facts.as_ref().is_some_and(|facts| view.is_live(facts.id));
+            changes.roles.extend(self.set(slot as usize, facts.map(|it| (it, is_live)), wall_ms));
         }
         self.member_index = view.member_index();
         changes
+    }
+
+    /// Fills a slot with a member and whether it is live. Returns its certificate if that is valid,
+    /// and has other roles than the last one.
+    pub(super) fn set(
+        &mut self,
+        slot: usize,
+        member: Option<(Arc<Facts>, bool)>,
+        wall_ms: u64,
+    ) -> Option<Arc<NodeCertificate>> {
+        self.assign(slot, member.as_ref().map(|(facts, _)| facts.id));
+        member.and_then(|(facts, is_live)| self.update(slot, facts, is_live, wall_ms))
     }
 
     /// What this process shares with a member whose datagrams count now.
@@ -154,7 +166,6 @@ impl Peers {
         }
     }
 
-    /// Returns the certificate of the member if it is valid, and has other roles than the last one.
     fn update(
         &mut self,
         slot: usize,
@@ -222,8 +233,8 @@ impl Pair {
     }
 }
 
-/// Packet numbers are kept for each identity and key. So a forged record, which `warn` accepts, cannot
-/// use up the numbers of the real process.
+/// Packet numbers are kept for each identity and key. So a forged record, which `warn` accepts,
+/// cannot use up the numbers of the real process.
 pub(super) fn window_of(id: NodeId, exchange: &PublicKey) -> NodeId {
     let hash = blake3::keyed_hash(exchange, &id.0);
     NodeId(*hash.as_bytes().first_chunk().expect("32 bytes hold 16"))
@@ -233,6 +244,6 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-/// Names that get a copy of one datagram. Later claims to the address get none while the earlier ones
-/// are live.
+/// Names that get a copy of one datagram. Later claims to the address get none while the earlier
+/// ones are live.
 const CLAIMANTS_MAX: usize = 4;

@@ -13,7 +13,7 @@ use super::handshake::{
     self, Agreed, CHALLENGE_BYTES, Challenge, Message, PROOF_BYTES, Proven, StreamHead,
 };
 use super::keyring::{KEYS_MAX, Keyring, KeyringFault};
-use super::packet;
+use super::{packet, specimens};
 use crate::net::lasting::trials as lasting;
 use crate::queries::trials as queries;
 
@@ -25,10 +25,11 @@ pub struct Target {
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 6] = [
     Target { name: "keyring", run: keyring, samples: keyrings },
     Target { name: "encrypted_packet", run: encrypted_packet, samples: encrypted_packets },
     Target { name: "handshake", run: handshake, samples: handshakes },
+    Target { name: "credentials", run: specimens::credentials, samples: specimens::samples },
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
     Target { name: "query_message", run: queries::message, samples: queries::samples },
 ];

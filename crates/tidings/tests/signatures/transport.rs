@@ -78,6 +78,24 @@ async fn nodes_that_require_signatures_share_keys_services_and_answers() {
     }
 }
 
+/// Until two members have each other's record, they cannot read each other's datagrams.
+#[tokio::test(start_paused = true)]
+async fn many_nodes_join_at_once_without_a_suspicion_or_an_alarm() {
+    let fixture = Fixture::new(16);
+    let mut nodes = vec![joined(fixture.node("seed", Require)).await];
+    for n in 1..if std::env::var_os("SOAK").is_some() { 100 } else { 12 } {
+        let builder = fixture.node(&format!("n{n}"), Require).join(["seed:7946"]);
+        nodes.push(builder.start().await.unwrap());
+    }
+    let (alarms, began): (Vec<_>, _) = (nodes.iter().map(Alarms::of).collect(), Instant::now());
+    meet(&nodes).await;
+    assert!(began.elapsed() < 3 * SECOND, "{:?}", began.elapsed());
+    sleep(10 * SECOND).await;
+    for (node, alarms) in nodes.iter().zip(alarms) {
+        assert_eq!((node.stats().await.unwrap().suspicions, alarms.all()), (0, vec![]));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_member_fails_and_restarts_with_and_without_its_disk() {
     let fixture = Fixture::new(2);

@@ -11,6 +11,8 @@
 //! A stream belongs to a *protocol*, and to one of its *lanes*. Each lane has its own budget of
 //! accepted streams, so one kind of traffic cannot lock out another.
 
+#[cfg(all(test, feature = "encryption", feature = "testing"))]
+mod certified_tests;
 pub(crate) mod framing;
 mod halves;
 pub(crate) mod opening;

@@ -20,7 +20,8 @@ impl StreamPeer {
         !self.is_required() || self.certificate.as_ref().is_some_and(|it| it.has(role))
     }
 
-    /// Whether the peer may speak under this name. Any peer may, unless this node requires signatures.
+    /// Whether the peer may speak under this name. Any peer may, unless this node requires
+    /// signatures.
     pub(crate) fn is(&self, name: &str) -> bool {
         !self.is_required() || self.name() == Some(name)
     }

@@ -10,12 +10,12 @@ use super::*;
 use crate::testing::Network;
 use crate::{Builder, Node};
 
-const ECHO: Protocol =
+pub(super) const ECHO: Protocol =
     Protocol { number: 200, budgets: &[2, 2000], roles: &[], message_bytes_max: 200_000 };
 
 type Ends = (Sender, Receiver);
 
-async fn start(builder: Builder) -> Node {
+pub(super) async fn start(builder: Builder) -> Node {
     let node = builder.start().await.unwrap();
     let echo: Handler = Arc::new(|mut sender, mut receiver| {
         Box::pin(async move {
@@ -34,11 +34,11 @@ async fn pair(network: &Network) -> (Node, Node) {
     (start(network.node("a")).await, start(network.node("b")).await)
 }
 
-async fn open(from: &Node, to: &Node, lane: u8) -> io::Result<Ends> {
+pub(super) async fn open(from: &Node, to: &Node, lane: u8) -> io::Result<Ends> {
     from.shared().streams.connect((to.name(), to.addr()), ECHO, lane).await
 }
 
-async fn echoes((sender, receiver): &mut Ends) -> bool {
+pub(super) async fn echoes((sender, receiver): &mut Ends) -> bool {
     let messages = [b"one".to_vec(), Vec::new(), vec![7; ECHO.message_bytes_max]];
     let echoed = async {
         sender.send(&messages).await?;
@@ -50,7 +50,7 @@ async fn echoes((sender, receiver): &mut Ends) -> bool {
     echoed.await.is_ok()
 }
 
-fn refusal(opened: io::Result<Ends>) -> (ErrorKind, String) {
+pub(super) fn refusal(opened: io::Result<Ends>) -> (ErrorKind, String) {
     let error = opened.err().expect("the stream is refused");
     (error.kind(), error.to_string())
 }
@@ -155,7 +155,7 @@ async fn a_peer_that_claims_too_much_or_stalls_in_a_message_loses_its_stream() {
     let request = opening.encode(&streams.cluster, a.id());
     for (claim, lasts) in [(ECHO.message_bytes_max + 1, 0), (10, halves::STALL_LIMIT.as_secs())] {
         let (mut connection, ..) =
-            stream::ask(&streams.host, b.addr(), &request, &keys).await.unwrap();
+            stream::ask(&streams.host, (None, b.addr()), &request, &keys).await.unwrap();
         connection.write_u32_le(claim as u32).await.unwrap();
         let began = Instant::now();
         assert_eq!(connection.read(&mut [0]).await.unwrap(), 0);
