@@ -230,6 +230,13 @@ impl SeedSearch {
         due
     }
 
+    /// Moves the members that were asked for the state in vain behind the others.
+    fn pass_over_silent(&mut self) {
+        self.candidates.sort_by_key(|candidate| {
+            matches!(candidate.last_result, SeedState::Member { asked: true, in_sync: None, .. })
+        });
+    }
+
     /// The next member to request the state from. Each member is asked once per round.
     fn next_member(&mut self) -> Option<(NodeId, SocketAddr)> {
         self.candidates.iter_mut().find_map(|candidate| match &mut candidate.last_result {
@@ -356,6 +363,10 @@ impl LifecycleCx<'_> {
             // the cluster.
             self.swim.contact_seed_soon();
             return;
+        }
+        // Otherwise one member that withholds the state would be the only one that is ever asked.
+        if self.env.guard.is_some() && !is_asking {
+            search.pass_over_silent();
         }
         let table = self.swim.table();
         let is_live = |id| table.find(id).is_some_and(|slot| table.is_live(slot));
