@@ -147,7 +147,7 @@ pub fn accusations() -> Samples {
     let mut all = [0, 1, 3, 8].map(|n| (1 << n, accusers(n))).to_vec();
     for unsigned in [0, 2, 7] {
         let mut signed = accusers(unsigned);
-        signed.add_signed(id(1), Cause::Refused, Some([7; 64]));
+        signed.add_signed(id(1), Cause::Refused, Some([7; 66]));
         all.push((5, signed));
     }
     all.iter().map(|(at, accusers)| body(|out| put_accusation(out, id(1), *at, accusers))).collect()

@@ -67,6 +67,9 @@ pub(crate) struct Details {
     pub(crate) services_total: usize,
     pub(crate) suspicions: Vec<PastSuspicion>,
     pub(crate) changes: Vec<Change>,
+    /// Why `signatures = require` refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) uncertified: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

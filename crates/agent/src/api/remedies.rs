@@ -121,9 +121,7 @@ fn store_remedy(alarm: &str) -> &'static str {
 
 fn of_signatures(alarm: &str) -> &'static str {
     match alarm {
-        "uncertified" => {
-            "issue a certificate for that node and reload it, or stop it if it is no member"
-        }
+        "uncertified" => "do what the alarm says if that node is to be a member; otherwise stop it",
         "certificate_refused" => {
             "issue a certificate from an authority that the cluster trusts, and compare the \
              files of authorities and the clocks"

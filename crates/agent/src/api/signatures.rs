@@ -23,6 +23,10 @@ pub(crate) struct Signatures {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<Signer>>,
     pub(crate) protected: Vec<Protected>,
+    /// The keyspaces that have a signed version, but that this agent does not protect.
+    pub(crate) unprotected: Vec<String>,
+    /// In `warn`, whether `require` would hide external services.
+    pub(crate) unsigned_externals: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -112,6 +116,8 @@ impl Signatures {
             unlisted_services: Vec::new(),
             members: Some(members.collect()),
             protected: protected.collect(),
+            unprotected: status.unprotected.clone(),
+            unsigned_externals: status.has_unsigned_externals,
         }
     }
 }

@@ -136,8 +136,14 @@ fn revoke(name: &str, files: &Files) -> Result<(), Failure> {
         "{file}: all certificates that the authority {id} has issued for {name:?} are revoked\n\
          next: copy {file} to any other member and run `tidings reload` there; gossip does \
          the rest\n\
-         then: change the keyring with `tidings keygen`, because that host still has it"
-    ))
+         then: see in `tidings members` that {name:?} has left, and change the keyring with \
+         `tidings keygen`, because that host still has it"
+    ))?;
+    authority.others().map_err(refused)?.iter().try_for_each(|other| {
+        print_line(&format!(
+            "note: a certificate from the authority {other} is still valid: revoke with its --key too"
+        ))
+    })
 }
 
 fn print_terms(certificate: &Certificate) -> Result<(), Failure> {

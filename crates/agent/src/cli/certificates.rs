@@ -29,8 +29,7 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
         print_line(&format!("\n{}", table(&header, rows.map(keyspace_row).collect())))?;
     }
     print_line("")?;
-    let trust =
-        [("authorities", listed(&report.authorities)), ("revoked", listed(&report.revoked))];
+    let trust = [("authorities", listed(&report.authorities)), ("revoked", revoked(&report))];
     let mut lines = trust.into_iter().chain(faults(&report, usize::MAX));
     lines.try_for_each(|(label, text)| print_line(&format!("{label:<14}{}", plain(&text))))
 }
@@ -45,8 +44,10 @@ pub(super) fn status_lines(report: &Signatures) -> Vec<(&'static str, String)> {
 }
 
 pub(super) fn expiry(certificate: &Certificate) -> String {
-    let left = match certificate.expires_ms.checked_sub(os::unix_ms()).map(|ms| ms / 60_000) {
+    let left_ms = certificate.expires_ms.checked_sub(os::unix_ms());
+    let left = match left_ms.map(|ms| ms / 60_000) {
         None => "EXPIRED".to_owned(),
+        Some(..2) => counted(left_ms.unwrap_or(0) / 1000, "second"),
         Some(minutes @ ..120) => counted(minutes, "minute"),
         Some(minutes @ ..2880) => counted((minutes + 30) / 60, "hour"),
         Some(minutes) => counted((minutes + 720) / 1440, "day"),
@@ -56,6 +57,19 @@ pub(super) fn expiry(certificate: &Certificate) -> String {
 
 pub(super) fn listed(items: &[String]) -> String {
     if items.is_empty() { "-".to_owned() } else { items.join(",") }
+}
+
+/// A revocation covers neither a later certificate nor that of another authority.
+fn revoked(report: &Signatures) -> String {
+    let is_member = |name: &String| {
+        report.members.iter().flatten().any(|member| member.certificate.name == *name)
+            && report.refused.iter().all(|member| member.name != *name)
+    };
+    let noted = report.revoked.iter().map(|name| match is_member(name) {
+        true => format!("{name} (a member with another certificate)"),
+        false => name.clone(),
+    });
+    listed(&noted.collect::<Vec<_>>())
 }
 
 /// What needs attention. Members with the same cause share a line, which names at most `most`.
@@ -84,6 +98,14 @@ fn faults(report: &Signatures, most: usize) -> Vec<(&'static str, String)> {
         let remedy = "the certificate does not list it: issue one with --service";
         lines.push(("would hide", format!("{}: {remedy}", named(unlisted))));
     }
+    if report.unsigned_externals {
+        let remedy = "no administrator has signed them: run a node with that role in warn";
+        lines.push(("would hide", format!("external services: {remedy}")));
+    }
+    for keyspace in &report.unprotected {
+        let remedy = "it is published, but this agent shows unsigned keys there: add --protect";
+        lines.push(("unprotected", format!("keyspace {keyspace}: {remedy}")));
+    }
     for Protected { keyspace, .. } in report.protected.iter().filter(|it| it.withdrawn) {
         let remedy = "its publisher is no longer trusted: run `tidings publish` again";
         lines.push(("withdrawn", format!("keyspace {keyspace}: {remedy}")));
@@ -107,6 +129,15 @@ fn keyspace_row(it: &Protected) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::api::signatures::Refused;
+
+    #[test]
+    fn a_revoked_name_that_is_still_a_member_stands_out() {
+        let certificate = Certificate { name: "b".to_owned(), ..Certificate::default() };
+        let members = Some(vec![Signer { mode: "require".to_owned(), certificate }]);
+        let report =
+            Signatures { revoked: vec!["a".into(), "b".into()], members, ..Signatures::default() };
+        assert_eq!(revoked(&report), "a,b (a member with another certificate)");
+    }
 
     #[test]
     fn members_with_one_cause_share_a_line_of_limited_length() {

@@ -116,7 +116,7 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
 
 /// Round trips, services, and a time line of suspicions and changes.
 fn describe_details(details: &Details) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(details.uncertified.clone());
     let latest =
         &details.round_trips[details.round_trips.len().saturating_sub(ROUND_TRIPS_SHOWN)..];
     if !latest.is_empty() {

@@ -7,7 +7,7 @@ use crate::base::id::NodeId;
 use crate::limits::ACCUSERS_MAX;
 use crate::membership::record::read_signatures;
 use crate::membership::record::{Accusers, Cause, Precedence, Standing};
-use crate::trust::Signature;
+use crate::trust::TaggedSignature;
 use crate::wire::codec::{Decoded, Reader, put_addr, put_id, put_u16, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
@@ -187,7 +187,7 @@ pub struct Accusation {
     pub incarnation: u64,
     pub accusers: Vec<(u64, Cause)>,
     /// One for each accuser, or empty if none has signed.
-    pub signatures: Vec<Option<Signature>>,
+    pub signatures: Vec<Option<TaggedSignature>>,
 }
 
 impl Accusation {

@@ -369,7 +369,9 @@ impl CommandError {
             }
             CommandError::NotProtected { keyspace } => {
                 write!(f, "keyspace {keyspace:?} is not protected at this node: ")?;
-                f.write_str("turn signatures on, and list it in protected_keyspaces")
+                f.write_str(
+                    "check its name in `tidings certificates`, or add it to protected_keyspaces",
+                )
             }
             CommandError::SignedFactsLength { bytes } => write!(
                 f,

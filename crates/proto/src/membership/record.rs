@@ -6,7 +6,7 @@
 use crate::base::hash::{HashKey, domain};
 use crate::base::id::NodeId;
 use crate::limits::{ACCUSERS_MAX, FACTS_BYTES_MAX};
-use crate::trust::Signature;
+use crate::trust::TaggedSignature;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_id, put_u64, put_varint};
 use crate::wire::frame::{kind, put_frame};
 
@@ -214,7 +214,7 @@ fn sum_of_incarnation(incarnation: u64) -> u64 {
 
 /// Distinct accusers with their causes, in order of arrival, at most [`ACCUSERS_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Accusers(Vec<(NodeId, Cause, Option<Box<Signature>>)>);
+pub struct Accusers(Vec<(NodeId, Cause, Option<Box<TaggedSignature>>)>);
 
 impl Accusers {
     /// Adds an accuser, or raises its cause if the new one is stronger. Returns whether anything
@@ -224,7 +224,12 @@ impl Accusers {
     }
 
     /// The same with the accuser's signature of this cause.
-    pub fn add_signed(&mut self, accuser: NodeId, cause: Cause, by: Option<Signature>) -> bool {
+    pub fn add_signed(
+        &mut self,
+        accuser: NodeId,
+        cause: Cause,
+        by: Option<TaggedSignature>,
+    ) -> bool {
         let added = (accuser, cause, by.map(Box::new));
         if let Some(known) = self.0.iter_mut().find(|known| known.0 == accuser) {
             let stronger = cause > known.1;
@@ -244,7 +249,7 @@ impl Accusers {
         self.0.iter().map(|&(accuser, cause, _)| (accuser, cause))
     }
 
-    pub fn signed(&self) -> impl Iterator<Item = (NodeId, Cause, Option<&Signature>)> {
+    pub fn signed(&self) -> impl Iterator<Item = (NodeId, Cause, Option<&TaggedSignature>)> {
         self.0.iter().map(|(accuser, cause, signature)| (*accuser, *cause, signature.as_deref()))
     }
 
@@ -298,7 +303,7 @@ impl Accusers {
 }
 
 /// The signature of each accuser, or none at all if no valid list follows them.
-pub fn read_signatures(r: &mut Reader<'_>, accusers: usize) -> Vec<Option<Signature>> {
+pub fn read_signatures(r: &mut Reader<'_>, accusers: usize) -> Vec<Option<TaggedSignature>> {
     let bits = r.u8("signed accusers").unwrap_or(0);
     let read = |at| (bits >> at & 1 == 1).then(|| r.array("signature")).transpose();
     let signatures: Decoded<Vec<_>> = (0..accusers).filter(|_| bits != 0).map(read).collect();

@@ -47,6 +47,12 @@ impl<'a> View<'a> {
         Some((signed.shown_root(keyspace)?, signed.is_withdrawn(&Subject::of(keyspace, ""))))
     }
 
+    /// The keyspaces that have a signed version, but that this node does not protect.
+    pub fn unprotected(&self) -> Vec<String> {
+        let published = self.node.signed.iter().flat_map(|signed| signed.published());
+        published.filter(|name| !self.is_signed(name)).map(ToString::to_string).collect()
+    }
+
     /// The fingerprint of all documents and revocations.
     pub fn signed_fingerprint(&self) -> u64 {
         self.node.env.guard.as_ref().map_or(0, |guard| guard.sum)

@@ -17,6 +17,9 @@ use revocation::Revocation;
 
 pub type PublicKey = [u8; 32];
 pub type Signature = [u8; 64];
+/// A signature that travels without its certificate, after the first two bytes of its key. These show
+/// whether it was made before or after a renewal, which would otherwise look like a forgery.
+pub type TaggedSignature = [u8; 66];
 
 /// Whether the holder of a key has signed a message.
 pub type Verify = fn(&PublicKey, &[u8], &Signature) -> bool;
@@ -142,6 +145,15 @@ pub fn message(purpose: &str, parts: &[&[u8]]) -> Vec<u8> {
     put_bytes(&mut message, purpose.as_bytes());
     parts.iter().for_each(|part| put_bytes(&mut message, part));
     message
+}
+
+pub fn tagged(key: &PublicKey, signature: &Signature) -> TaggedSignature {
+    std::array::from_fn(|at| if at < 2 { key[at] } else { signature[at - 2] })
+}
+
+/// The signature, unless it was made with another key.
+pub fn untagged<'a>(key: &PublicKey, tagged: &'a TaggedSignature) -> Option<&'a Signature> {
+    tagged.strip_prefix(&key[..2])?.try_into().ok()
 }
 
 /// An identity that only this name can have: its first half is a hash of the name and of the second

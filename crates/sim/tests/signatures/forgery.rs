@@ -18,6 +18,7 @@ use tidings_proto::state::entry::{Entry, Superseded};
 use tidings_proto::state::garbage::{COMMIT_ROUND, CollectRequest};
 use tidings_proto::trust::certificate::{Grant, NodeCertificate, Role};
 use tidings_proto::trust::revocation::Revocation;
+use tidings_proto::trust::tagged;
 use tidings_proto::trust::{Trust, bound_id};
 use tidings_proto::wire::codec::{Reader, put_bytes};
 use tidings_proto::wire::frame::{kind, put_frame};
@@ -184,15 +185,18 @@ impl Liar {
         let charge = [&facts.id.0[..], &at.to_le_bytes(), &[cause as u8]].concat();
         let message = world.view(self.host).verifier()?.message("accusation", &charge);
         let (signature, mut accusers) = (self.trust.signer.sign(&message), Accusers::default());
-        accusers.add_signed(world.id(self.host), cause, Some(signature));
+        let own = tagged(&self.trust.certificate.key, &signature);
+        accusers.add_signed(world.id(self.host), cause, Some(own));
         for _ in 0..2 {
             if lie == Lie::ForgedAccusers {
-                let signature = self.pick(&[None, Some(signature)]);
-                accusers.add_signed(world.id(self.rng.index(self.host)), cause, signature);
+                let accuser = self.rng.index(self.host);
+                let proof = self.known(world, accuser).and_then(|(facts, _)| facts.proof.clone());
+                let forged = proof.map(|proof| tagged(&proof.certificate.key, &signature));
+                accusers.add_signed(world.id(accuser), cause, self.pick(&[None, forged]));
             } else {
                 self.put_new_facts(world, Lie::OwnIdentities, of, out)?;
                 for &id in &self.identities {
-                    accusers.add_signed(id, cause, Some(signature));
+                    accusers.add_signed(id, cause, Some(own));
                 }
             }
         }

@@ -6,7 +6,7 @@ use tidings_proto::trust::{Flaw, Trust};
 use tokio::sync::oneshot;
 
 use super::{Driver, REPLIES_MAX, Waiting};
-use crate::signatures::{Refused, Signing, SigningError};
+use crate::signatures::{Refused, Signing, SigningError, has_unsigned_externals};
 
 /// Requests of handles about signatures.
 pub(crate) enum SigningRequest {
@@ -56,6 +56,9 @@ impl Driver {
         let members = self.cut_off_by(&trust);
         if !members.is_empty() && !force {
             return Err(SigningError::CutsOff { members });
+        }
+        if !force && trust.requires && has_unsigned_externals(&self.core.view()) {
+            return Err(SigningError::HidesExternals);
         }
         if !force {
             signing.check_offers(&self.core.view(), &trust)?;

@@ -39,9 +39,11 @@ impl From<AllowListError> for StartError {
     fn from(error: AllowListError) -> StartError {
         let (what, value, expected) = match error {
             AllowListError::Entry { value } => ("allowed network", value, EXPECTED),
-            AllowListError::OwnAddress { addr } => {
-                ("advertised address", addr.to_string(), "one within the allowed networks")
-            }
+            AllowListError::OwnAddress { addr } => (
+                "advertised address",
+                addr.to_string(),
+                "one within the allowed networks (gossip_allow)",
+            ),
             AllowListError::Stopped(_) => unreachable!("a node that has not started cannot stop"),
         };
         StartError::Address { what, value, expected }

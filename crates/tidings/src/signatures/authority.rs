@@ -130,6 +130,13 @@ impl Authority {
         AuthorityId::of(&self.key.public_key()).to_string()
     }
 
+    /// The ids of the other authorities in the file. A revocation does not cover their certificates.
+    pub fn others(&self) -> Result<Vec<String>, FileError> {
+        let listed = files::read_authorities(&self.authorities)?.keys;
+        let others = listed.iter().filter(|key| **key != self.key.public_key());
+        Ok(others.map(|key| AuthorityId::of(key).to_string()).collect())
+    }
+
     /// Writes a new key and its certificate to a file. It replaces only an earlier certificate of the
     /// same name, which stays valid until it expires or is revoked.
     pub fn issue(&self, terms: &Terms, file: &Path) -> Result<CertificateStatus, FileError> {

@@ -41,6 +41,7 @@ use tokio::sync::oneshot;
 
 pub use self::authority::{Authority, Terms};
 pub use self::files::{FileError, FileFault, read_certificate};
+pub(crate) use self::status::has_unsigned_externals;
 pub use self::status::{CertificateStatus, Published, Refused, SignatureStatus};
 use crate::driver::DriverRequest;
 use crate::driver::signing::SigningRequest;
@@ -122,6 +123,12 @@ pub enum SigningError {
         /// Their names, each with the role that it lacks.
         members: Vec<(String, Role)>,
     },
+    /// With `Require`, the node would hide external services.
+    #[error(
+        "this would hide external services that no administrator has signed: run a node with that \
+         role in warn first, or force the reload"
+    )]
+    HidesExternals,
     /// The node has stopped.
     #[error("{0}")]
     Stopped(#[from] Stopped),

@@ -3,9 +3,11 @@
 use std::time::{Duration, SystemTime};
 
 use tidings_proto::View;
-use tidings_proto::io::Status;
+use tidings_proto::node::EntryView;
 use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
 use tidings_proto::trust::{Flaw, Signatures};
+
+use crate::services::EXTERNAL_KEYSPACE;
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +30,11 @@ pub struct SignatureStatus {
     pub members: Vec<(Signatures, CertificateStatus)>,
     /// The protected keyspaces, each with the version that it shows.
     pub protected: Vec<(String, Option<Published>)>,
+    /// The keyspaces that a publisher has signed, but that this node does not protect.
+    pub unprotected: Vec<String>,
+    /// In `Warn`, whether there are external services that no administrator has signed. `Require` hides
+    /// them.
+    pub has_unsigned_externals: bool,
 }
 
 /// What a certificate states.
@@ -83,8 +90,8 @@ impl SignatureStatus {
         for member in view.members() {
             let Some(facts) = view.facts(member.id) else { continue };
             let is_live = view.is_live(member.id);
-            // `Require` lists the members that it has expelled as left.
-            let counts = is_live || trust.requires && member.status == Status::Left;
+            // `Require` lists the members that it has refused as failed or left.
+            let counts = is_live || trust.requires;
             let flaw = view.flaw_of(&facts, wall_ms).filter(|_| counts);
             refused.extend(flaw.map(|flaw| Refused { name: member.name, flaw }));
             let proof = facts.proof.as_ref().filter(|_| is_live);
@@ -110,6 +117,8 @@ impl SignatureStatus {
             lacking_roles: super::offers::lacking_roles(view),
             members,
             protected: trust.protected.iter().map(published).collect(),
+            unprotected: view.unprotected(),
+            has_unsigned_externals: has_unsigned_externals(view),
         }
     }
 }
@@ -132,6 +141,11 @@ impl CertificateStatus {
             services: grant.services.clone(),
         }
     }
+}
+
+pub(crate) fn has_unsigned_externals(view: &View<'_>) -> bool {
+    let is_unsigned = |it: EntryView| view.signed_entry(EXTERNAL_KEYSPACE, &it.key).is_none();
+    !view.is_signed(EXTERNAL_KEYSPACE) && view.entries(EXTERNAL_KEYSPACE, b"").any(is_unsigned)
 }
 
 /// The first few, in one line.

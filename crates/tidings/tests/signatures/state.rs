@@ -271,3 +271,41 @@ async fn keys_and_services_stay_on_the_way_to_require_and_back() {
         assert_eq!(node.keyspace("kv").get("key").await.unwrap().unwrap(), b"value");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_reports_unsigned_external_services_and_a_keyspace_that_it_does_not_protect() {
+    let fixture = Fixture::new(9);
+    fixture.issue("a", |terms| terms.role(Role::Publisher));
+    let (a, b) = (joined(protecting(&fixture, "a")).await, joined(fixture.node("b", Warn)).await);
+    a.keyspace("config").publish(version(1)).await.unwrap();
+    b.services().external().register(external("db")).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let status = b.signatures().await.unwrap();
+    assert_eq!((status.unprotected, status.has_unsigned_externals), (vec!["config".into()], true));
+    let refused = b.reload_signatures(&fixture.signing("b", Require), false).await;
+    assert!(matches!(refused, Err(SigningError::HidesExternals)), "{refused:?}");
+
+    fixture.issue("b", |terms| terms.role(Role::Administrator));
+    fixture.reload(&b, Warn).await;
+    offered([&a], "db", 1).await;
+    fixture.reload(&b, Require).await;
+    offered([&b], "db", 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn accusations_that_were_signed_before_a_renewal_are_not_taken_for_forgeries() {
+    let fixture = Fixture::new(10);
+    let [a, b, c, d] = fixture.cluster(["a", "b", "c", "d"], Require).await;
+    let alarms = [&a, &b, &c, &d].map(Alarms::of);
+    fixture.network.partition(["a", "b"]);
+    sleep(Duration::from_secs(30)).await;
+    for node in [&a, &b] {
+        fixture.issue(node.name(), |terms| terms);
+        fixture.reload(node, Require).await;
+    }
+    let e = joined(fixture.node("e", Require)).await;
+    let joiner = Alarms::of(&e);
+    fixture.network.heal();
+    meet([&a, &b, &c, &d, &e]).await;
+    assert_eq!(alarms.iter().chain([&joiner]).flat_map(|it| it.named("rejected")).next(), None);
+}

@@ -73,6 +73,11 @@ pub(super) async fn why(
     details.round_trips = app.samples.round_trips(id, &probed);
     let changes = app.journal.changes_of(&why.member.name).into_iter();
     details.changes = changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();
+    if app.about.signs {
+        let flaw =
+            app.node.query(move |view, _| view.flaw_of(&*view.facts(id)?, view.now().wall_ms));
+        details.uncertified = flaw.await?.map(|flaw| flaw.to_string());
+    }
     let mut instances = app.catalog.on_node(id);
     instances.sort_by_key(|instance| Reverse(instance.health()));
     details.services_total = instances.len();

@@ -47,6 +47,11 @@ pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
     if view.is_leaving() {
         return Some("this node is leaving the cluster".to_owned());
     }
+    // Its peers refuse it, so what it knows is out of date.
+    let own = view.trust().filter(|trust| trust.requires).map(|trust| &trust.certificate.grant);
+    if own.is_some_and(|grant| grant.expires_ms <= view.now().wall_ms) {
+        return Some("the certificate of this node has expired: renew it, and reload".to_owned());
+    }
     match view.why_not_synced() {
         Some(CommandError::NotSynced) => {
             let seeds: Vec<String> = view.seeds().iter().map(ToString::to_string).collect();

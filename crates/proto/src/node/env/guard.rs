@@ -111,7 +111,20 @@ impl Env {
         self.alarm(Alarm::Rejected { what, reason: reason.to_string(), sender, from });
     }
 
-    /// The same after a wrong signature. No honest member sends one, so it costs the sender much.
+    /// Reports something about a member that an unknown authority has signed. That is no forgery: during
+    /// a change of the authority, the sender may have read the new file earlier than this node.
+    pub(crate) fn report_foreign(&mut self, name: &str) {
+        let Some(from) = self.guard.as_ref().map(|guard| guard.sender.1) else { return };
+        let (name, reason) = (Some(name.to_owned()), Flaw::Foreign.to_string());
+        self.alarm(Alarm::Uncertified {
+            name,
+            from,
+            reason,
+            is_refused: self.requires_signatures(),
+        });
+    }
+
+    /// Like `reject`, after a wrong signature. No honest member sends one, so it costs the sender much.
     pub(crate) fn reject_forgery(&mut self, what: &'static str) {
         if let Some(guard) = &mut self.guard {
             guard.charge(FORGERY_COST, self.now.mono);

@@ -52,7 +52,7 @@ impl SignedCx<'_> {
         if let Err(flaw) = root.screen(&self.guard().verifier, now) {
             // Peers learn of a revocation or of the time a little earlier or later.
             if flaw == Flaw::Foreign {
-                self.env.reject(ROOT, flaw);
+                self.env.report_foreign(root.certificate.name());
             }
             return false;
         }
@@ -140,7 +140,7 @@ impl SignedCx<'_> {
         match checked {
             Ok(()) => self.revoke(revocation),
             Err(Flaw::Forged) => self.env.reject_forgery(REVOCATION),
-            Err(_) => self.env.reject(REVOCATION, "its authority is not trusted here"),
+            Err(_) => self.env.report_foreign(&revocation.name),
         }
         Ok(checked.is_ok())
     }

@@ -70,6 +70,11 @@ impl Signed {
         self.shown.keyspaces.keys()
     }
 
+    /// The keyspaces of which a version was published.
+    pub(crate) fn published(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.shown.roots.keys()
+    }
+
     pub(crate) fn shown_root(&self, keyspace: &str) -> Option<&Arc<SignedRoot>> {
         self.shown.roots.get(keyspace)
     }

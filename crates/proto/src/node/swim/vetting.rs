@@ -13,7 +13,7 @@ use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::{Env, Source};
 use crate::node::swim::{Swim, SwimCx};
-use crate::trust::{Flaw, Signature, is_bound};
+use crate::trust::{Flaw, TaggedSignature, is_bound, tagged, untagged};
 
 /// The facts with a proof for this incarnation and standing, if the node signs.
 pub(crate) fn signed_facts(
@@ -142,7 +142,6 @@ impl SwimCx<'_> {
 
     fn report_uncertified(&mut self, facts: &Facts, flaw: Flaw) {
         let is_refused = self.env.requires_signatures();
-        self.env.stats.signatures_rejected += u64::from(is_refused);
         let (name, from) = (Some(facts.name.to_string()), facts.addr);
         self.env.alarm(Alarm::Uncertified { name, from, reason: flaw.to_string(), is_refused });
     }
@@ -156,7 +155,7 @@ impl SwimCx<'_> {
     ) -> Accusers {
         let signature = self.env.guard.as_ref().map(|guard| {
             let message = guard.verifier.message(PURPOSE, &charge(subject, incarnation, cause));
-            guard.trust.signer.sign(&message)
+            tagged(&guard.trust.certificate.key, &guard.trust.signer.sign(&message))
         });
         let mut accusers = Accusers::default();
         accusers.add_signed(self.env.id, cause, signature);
@@ -193,7 +192,7 @@ impl SwimCx<'_> {
         &mut self,
         accuser: NodeId,
         charge: &[u8],
-        signature: Option<&Signature>,
+        signature: Option<&TaggedSignature>,
     ) -> bool {
         let slot = self.swim.table.find(accuser).filter(|&it| self.swim.is_certified(it, self.env));
         let Some(proof) = slot.and_then(|slot| self.swim.table.facts(slot).proof.clone()) else {
@@ -203,6 +202,7 @@ impl SwimCx<'_> {
             self.env.reject(ACCUSATION, "its accuser has not signed it");
             return false;
         };
+        let Some(signature) = untagged(&proof.certificate.key, signature) else { return false };
         if !self.env.may_check() {
             return false;
         }
