@@ -123,7 +123,8 @@ pub fn root(data: &[u8]) {
     let again = SignedRoot::sign(&TRUSTS[0], &verifier, read.keyspace(), read.version, &read.hash);
     let again = again.expect("an accepted root");
     assert_eq!((again.authorship, again.version), (read.authorship, read.version));
-    assert!(!read.replaces(&read) && !(read.replaces(&again) && again.replaces(&read)));
+    assert!(!read.replaces(&read));
+    assert!(!(read.replaces(&again) && again.replaces(&read)));
     assert_genuine(data, read.check(&verifier, NOW_MS).is_ok(), &GENUINE);
 }
 

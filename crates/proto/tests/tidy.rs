@@ -316,6 +316,9 @@ fn functions_fit_a_screen() {
             if open.is_none() && is_function(trimmed) && !trimmed.ends_with([';', '}']) {
                 open = Some((n, trimmed, format!("{indent}}}")));
             }
+            // A declaration in a trait has no body, even if its arguments take several lines.
+            let ends_declaration = trimmed.starts_with(')') && trimmed.ends_with(';');
+            open.take_if(|(.., end)| ends_declaration && end.len() == indent.len() + 1);
             if let Some((start, name, end)) = &open
                 && line == end
             {
@@ -341,8 +344,8 @@ fn is_function(line: &str) -> bool {
 
 /// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
 /// of a new feature is visible. The longest matching prefix counts.
-const BUDGET: [(&str, usize); 16] = [
-    ("", 2235), // `wire`, `peers` and the files beside the folders
+const BUDGET: [(&str, usize); 19] = [
+    ("", 2290), // `wire`, `peers` and the files beside the folders
     ("aggregation/", 550),
     ("anti_entropy/", 1800),
     ("base/", 1180),
@@ -350,14 +353,17 @@ const BUDGET: [(&str, usize); 16] = [
     ("detection/", 1300),
     ("dissemination/", 1400),
     ("flow/", 700),
-    ("io/", 870),
-    ("membership/", 1050),
-    ("node/", 2940),
+    ("io/", 980),
+    ("membership/", 1120),
+    ("node/", 3570),
     ("node/gossip/", 1320),
     ("node/lifecycle/", 1020),
-    ("node/replica/", 5180),
-    ("node/swim/", 3535),
-    ("state/", 3460),
+    ("node/replica/", 5190),
+    ("node/signed/", 1540),
+    ("node/swim/", 3900),
+    ("signed/", 280),
+    ("state/", 3470),
+    ("trust/", 520),
 ];
 
 #[test]

@@ -419,7 +419,7 @@ impl World {
         match what {
             Scheduled::Wake { host, life } => self.wake(host, life),
             Scheduled::Datagram { from, to, seal, bytes } => {
-                self.datagram_arrives(from, to, seal, bytes)
+                self.datagram_arrives(from, to, seal, bytes);
             }
             Scheduled::Unreachable { host, life, to } => {
                 if self.hosts[host].life == life {
@@ -509,7 +509,7 @@ impl World {
             }
             Waiting::CertificateRefused { id } => {
                 self.drive(host, |node, now, out| {
-                    node.on_certificate_refused(now, RequestId(id), out)
+                    node.on_certificate_refused(now, RequestId(id), out);
                 });
             }
             Waiting::Response { id, result, .. } => {

@@ -582,7 +582,7 @@ impl Driver {
         match &mut self.senders {
             None => send(self.security.protect(bytes, range)),
             Some(it) => {
-                it.datagrams.protect(&self.security, (&bytes[range], to), now.wall_ms, send)
+                it.datagrams.protect(&self.security, (&bytes[range], to), now.wall_ms, send);
             }
         }
     }

@@ -105,7 +105,7 @@ impl Node {
         match frames.next() {
             Some((kind::PING, body)) => self.swim().answer_stranger(&Ping::decode(body)?, from),
             Some((kind::ACK, body)) => {
-                self.swim().on_unproven_ack(&Ack::decode(body)?, sender, from)
+                self.swim().on_unproven_ack(&Ack::decode(body)?, sender, from);
             }
             Some((kind::NOT_ME, body)) => self.swim().on_not_me(decode_answer(body)?, sender, from),
             _ => self.env.stats.drop_unsigned += 1,

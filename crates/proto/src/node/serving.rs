@@ -74,6 +74,17 @@ impl Node {
             self.env.stats.budget_unanswered += 1;
             return self.gossip().send_response(BytesFor::Digest, id, start);
         }
+        self.respond(id, (sender, from, payer), body, start);
+    }
+
+    /// Answers a request that was admitted. Its response begins at `start` of the outbox.
+    fn respond(
+        &mut self,
+        id: RequestId,
+        (sender, from, payer): (NodeId, SocketAddr, RateLimitKey),
+        body: &[u8],
+        start: usize,
+    ) {
         let mut examined = 0;
         // Build the response in a buffer of its own, because serving a request can append other
         // packets to the outbox.

@@ -37,7 +37,7 @@ pub struct Subject {
 
 /// A version that is complete and matches its root.
 #[derive(Clone, Debug)]
-pub struct Document {
+pub struct SignedDocument {
     pub root: Arc<SignedRoot>,
     pub content: Arc<Content>,
 }

@@ -51,7 +51,7 @@ mod tests {
         let start = begin(&mut bytes, &key, world.id(1));
         bytes.extend([1, 200]);
         seal(&mut bytes, start, &key);
-        world.transmit(1, world.addr(0), bytes.into());
+        world.transmit(1, world.addr(0), None, bytes.into());
         world.run_for(Duration::from_millis(100));
         let found = packets_are_accepted(&world).unwrap_err();
         assert!(found.starts_with("rule 17: n0 refused packets"), "{found}");

@@ -37,7 +37,7 @@ impl Liar {
         let mut out = Vec::new();
         match lie {
             Lie::OwnAuthority if self.rng.chance(0.5) => {
-                self.put_root(world, lie, victim, &mut out)?
+                self.put_root(world, lie, victim, &mut out)?;
             }
             Lie::AlteredRecord
             | Lie::OtherName
@@ -58,7 +58,7 @@ impl Liar {
                 }
             }
             Lie::ForgedAccusers | Lie::OwnAccusers => {
-                self.put_charge(world, lie, victim, &mut out)?
+                self.put_charge(world, lie, victim, &mut out)?;
             }
             Lie::AlteredRoot | Lie::WrongContent => self.put_heard_root(lie, &mut out)?,
             Lie::NoRole | Lie::OthersServices | Lie::OwnDocument => {
@@ -68,7 +68,7 @@ impl Liar {
                 let own =
                     Revocation::issue(&*self.trust.signer, world.name(victim), self.now(world));
                 put_frame(&mut out, kind::REVOCATION, |out| {
-                    out.extend(self.as_authority(own.expect("a name").bytes()))
+                    out.extend(self.as_authority(own.expect("a name").bytes()));
                 });
             }
             Lie::Entries => self.put_entry(world, victim, &mut out),

@@ -108,9 +108,9 @@ async fn a_member_fails_and_restarts_with_and_without_its_disk() {
         meet([&a, &b, &c]).await;
         let before = c.id();
         if keeps_disk {
-            fixture.network.crash("c")
+            fixture.network.crash("c");
         } else {
-            fixture.network.erase_disk("c")
+            fixture.network.erase_disk("c");
         }
         for node in [&a, &b].into_iter().filter(|_| is_noticed) {
             until("c has failed", async || status(node, "c") == Some(Status::Failed)).await;

@@ -8,7 +8,7 @@ use crate::node::signed::SignedCx;
 use crate::node::signed::holding::print_of;
 use crate::signed::content::{Blob, BlobHash};
 use crate::signed::root::{ROOT_BYTES_MAX, SignedRoot};
-use crate::signed::{Document, Subject};
+use crate::signed::{SignedDocument, Subject};
 use crate::trust::revocation::Revocation;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u64, put_varint};
 use crate::wire::frame::{Frames, kind, put_frame};
@@ -22,7 +22,11 @@ pub(crate) fn is_for_signed(question: u8) -> bool {
 }
 
 /// Appends a root, and the top of its tree if the frame stays within `room`.
-pub(super) fn put_root(out: &mut Vec<u8>, Document { root, content }: &Document, room: usize) {
+pub(super) fn put_root(
+    out: &mut Vec<u8>,
+    SignedDocument { root, content }: &SignedDocument,
+    room: usize,
+) {
     put_frame(out, kind::SIGNED_ROOT, |out| {
         put_bytes(out, root.bytes());
         if root.bytes().len() + content.top.bytes.len() + 8 <= room {

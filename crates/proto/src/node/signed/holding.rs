@@ -10,7 +10,7 @@ use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
 use crate::node::signed::{HOUR, Held, Signed, SignedCx};
 use crate::signed::content::Content;
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, Document, Subject};
+use crate::signed::{Authorship, SignedDocument, Subject};
 use crate::trust::revocation::Revocation;
 use crate::trust::{Flaw, is_bound};
 use crate::wire::codec::Decoded;
@@ -24,7 +24,7 @@ impl Signed {
     }
 
     /// The documents that this node passes on.
-    pub(super) fn offered(&self) -> impl Iterator<Item = &Document> {
+    pub(super) fn offered(&self) -> impl Iterator<Item = &SignedDocument> {
         self.documents.values().filter(|held| !held.is_withdrawn).map(|held| &held.document)
     }
 
@@ -81,7 +81,7 @@ impl SignedCx<'_> {
     }
 
     /// Makes a complete version the one that this node holds.
-    pub(super) fn install(&mut self, new: Document) {
+    pub(super) fn install(&mut self, new: SignedDocument) {
         let (subject, now) = (new.root.subject.clone(), self.env.now.mono);
         let old = self.take_document(&subject);
         let is_new = |hash| !old.as_ref().is_some_and(|old| old.content.blobs.contains_key(hash));
@@ -95,7 +95,7 @@ impl SignedCx<'_> {
         self.show_when_stored(new.root, old.map(|old| old.content), Some(new.content));
     }
 
-    fn take_document(&mut self, subject: &Subject) -> Option<Document> {
+    fn take_document(&mut self, subject: &Subject) -> Option<SignedDocument> {
         let held = self.signed.documents.remove(subject)?;
         if !held.is_withdrawn {
             self.add_to_sum((held.document.root.print as u64).wrapping_neg());

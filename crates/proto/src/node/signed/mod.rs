@@ -30,7 +30,7 @@ use crate::node::env::guard::Guard;
 use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
-use crate::signed::{Document, Subject};
+use crate::signed::{SignedDocument, Subject};
 pub(crate) use answering::is_for_signed;
 use pulling::Pulls;
 use shown::Shown;
@@ -58,7 +58,7 @@ pub(crate) struct Signed {
 }
 
 struct Held {
-    document: Document,
+    document: SignedDocument,
     /// The certificate of a protected keyspace's publisher no longer counts. The version is still
     /// shown, but not passed on.
     is_withdrawn: bool,
@@ -104,7 +104,7 @@ impl Signed {
         self.review_at = Time::ZERO;
     }
 
-    pub(crate) fn document(&self, subject: &Subject) -> Option<&Document> {
+    pub(crate) fn document(&self, subject: &Subject) -> Option<&SignedDocument> {
         self.documents.get(subject).map(|held| &held.document)
     }
 
@@ -112,7 +112,7 @@ impl Signed {
         self.documents.get(subject).is_some_and(|held| held.is_withdrawn)
     }
 
-    fn documents_of(&self, keyspace: &str) -> impl Iterator<Item = &Document> {
+    fn documents_of(&self, keyspace: &str) -> impl Iterator<Item = &SignedDocument> {
         let from = self.documents.range(Subject::of(keyspace, "")..);
         let documents = from.map(|(_, held)| &held.document);
         documents.take_while(move |document| **document.root.keyspace() == *keyspace)

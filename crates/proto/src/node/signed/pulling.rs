@@ -18,7 +18,7 @@ use crate::node::signed::answering::{
 };
 use crate::node::signed::holding::{ROOT, has_own_keys};
 use crate::node::signed::{Signed, SignedCx};
-use crate::signed::Document;
+use crate::signed::SignedDocument;
 use crate::signed::content::{Blob, BlobHash, Content};
 use crate::signed::root::SignedRoot;
 use crate::wire::codec::{DecodeError, Decoded, Reader};
@@ -370,7 +370,7 @@ impl SignedCx<'_> {
         if push {
             self.signed.fresh.add(root.subject.clone());
         }
-        self.install(Document { root, content: Arc::new(content) });
+        self.install(SignedDocument { root, content: Arc::new(content) });
         true
     }
 

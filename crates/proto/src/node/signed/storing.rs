@@ -10,7 +10,7 @@ use crate::io::{CommandError, CommandId, Reply};
 use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::{Blob, BlobHash, Content};
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, Document, Subject};
+use crate::signed::{Authorship, SignedDocument, Subject};
 use crate::state::disk::{DiskChange, signed_change};
 use crate::trust::revocation::Revocation;
 use crate::trust::verifier::Verifier;
@@ -68,14 +68,14 @@ impl SignedCx<'_> {
             let top = Blob { hash: root.hash, bytes: blobs.get(&root.hash)?.clone() };
             let leaf = |hash: &BlobHash| blobs.get(hash).cloned();
             let content = Content::assemble(top, leaf, root.authorship.limits()).ok()?;
-            Some(Document { root: Arc::new(root), content: Arc::new(content) })
+            Some(SignedDocument { root: Arc::new(root), content: Arc::new(content) })
         };
         for (_, bytes) in of_class(ROOT) {
             let Some(document) = read(bytes) else {
                 self.env.journal.unreadable += 1;
                 continue;
             };
-            let Document { root, content } = document.clone();
+            let SignedDocument { root, content } = document.clone();
             let held = Held { document, is_withdrawn: false, fetch_at: Time::ZERO };
             self.signed.documents.insert(root.subject.clone(), held);
             self.show(root, None, Some(&content));
@@ -86,8 +86,8 @@ impl SignedCx<'_> {
     pub(super) fn store_document(
         &mut self,
         of: &Subject,
-        old: Option<&Document>,
-        new: Option<&Document>,
+        old: Option<&SignedDocument>,
+        new: Option<&SignedDocument>,
     ) {
         if self.env.config.durable {
             let unstored = &mut self.signed.unstored;
@@ -164,7 +164,11 @@ impl SignedCx<'_> {
 }
 
 /// What turns the stored version of a document into another one.
-fn changes(of: &Subject, old: Option<&Document>, new: Option<&Document>) -> Vec<DiskChange> {
+fn changes(
+    of: &Subject,
+    old: Option<&SignedDocument>,
+    new: Option<&SignedDocument>,
+) -> Vec<DiskChange> {
     let place = |class: u8, hash: &[u8]| {
         let mut at = vec![class];
         put_bytes(&mut at, of.keyspace.as_bytes());

@@ -15,7 +15,7 @@ use crate::node::signed::shown::{dot_of, removal};
 use crate::node::signed::{HOUR, SignedCx};
 use crate::signed::content::{Content, Items, SignedItem};
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, Document};
+use crate::signed::{Authorship, SignedDocument};
 use crate::trust::certificate::Role;
 
 /// Keys with their new values; `None` deletes.
@@ -199,7 +199,7 @@ impl SignedCx<'_> {
             return Err(CommandError::Full { what, max });
         }
         self.signed.fresh.add(root.subject.clone());
-        self.install(Document { root: Arc::new(root), content });
+        self.install(SignedDocument { root: Arc::new(root), content });
         Ok(version)
     }
 
@@ -233,12 +233,13 @@ impl SignedCx<'_> {
     /// Then they outlast that certificate and its authority.
     pub(super) fn renew_own_documents(&mut self) {
         let own = Arc::clone(&self.guard().trust.certificate);
-        let is_outdated = |document: &&Document| {
+        let is_outdated = |document: &&SignedDocument| {
             let signer = &document.root.certificate;
             signer.name() == own.name() && signer.grant.issued_ms < own.grant.issued_ms
         };
-        let outdated: Vec<Document> = self.signed.offered().filter(is_outdated).cloned().collect();
-        for Document { root, content } in outdated {
+        let outdated: Vec<SignedDocument> =
+            self.signed.offered().filter(is_outdated).cloned().collect();
+        for SignedDocument { root, content } in outdated {
             let renewed = self
                 .may_sign(root.keyspace())
                 .and_then(|()| self.sign_version(root.keyspace(), root.version + 1, content));
