@@ -29,6 +29,7 @@ FORMS = """
     MSET k v k n, EXPIRE k s, PEXPIRE k m, TTL k, TTL k, PTTL k, PERSIST k, TYPE k, INCR k, DECR k,
     INCRBY k n, DECRBY k n, SADD k v, SADD k v v v, SREM k v v v v, SMEMBERS k, SISMEMBER k v,
     SCARD k, HSET k v v, HSET k v v v n, HGET k v, HMGET k v v v, HDEL k v v v v, HGETALL k, PING,
+    HMSET k v v v n, HEXISTS k v, HLEN k, EXPIREAT k t, PEXPIREAT k u,
     ECHO v, SELECT 0, CLIENT SETNAME c, CLIENT GETNAME, EXEC, DISCARD, NOSUCH k
 """
 # A longer or shorter form of these is another command, with a listed difference.
@@ -104,6 +105,8 @@ class Commands:
             return choice(options)
         kinds = {"k": self.keys, "v": VALUES, "n": NUMBERS, "s": SECONDS, "m": MILLISECONDS}
         kinds["c"] = NAMES
+        kinds["t"] = [b"4102444800"] * 6 + [b"1", *BAD_TIMES]
+        kinds["u"] = [b"4102444800000"] * 6 + [b"1", b"0", b"-1", b"soon"]
         return [choice(kinds.get(letter, [letter.encode()]))]
 
 

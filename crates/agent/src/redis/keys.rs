@@ -50,27 +50,40 @@ pub(super) fn getex(arguments: &[Bytes]) -> Outcome<Lifetime> {
 }
 
 pub(super) fn expire(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
-    if let Some(given) = arguments.get(1) {
-        return Err(match keyword(given, &["nx", "xx", "gt", "lt"]) {
-            Some(condition) => unsupported(&format!("{command} {condition}"), CONDITIONS),
-            None => format!("ERR Unsupported option {}", shown(given)),
-        });
-    }
-    let ms = integer(&arguments[0])?.checked_mul(unit_ms).filter(|&ms| has_deadline(ms));
-    let lifetime = match ms.ok_or_else(|| invalid_time(command))? {
+    let lifetime = match expiry_ms(command, unit_ms, arguments)? {
+        ms if !has_deadline(ms) => return Err(invalid_time(command)),
         ms @ 1.. => Lifetime::For { ms: ms.unsigned_abs() },
         _ => Lifetime::Until { wall_ms: 0 },
     };
     Ok((Operation::Expire(lifetime), Shape::Number))
 }
 
+pub(super) fn expire_at(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
+    let wall_ms = expiry_ms(command, unit_ms, arguments)?.max(0).unsigned_abs();
+    Ok((Operation::Expire(Lifetime::Until { wall_ms }), Shape::Number))
+}
+
+fn expiry_ms(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Outcome<i64> {
+    if let Some(given) = arguments.get(1) {
+        return Err(match keyword(given, &["nx", "xx", "gt", "lt"]) {
+            Some(condition) => unsupported(&format!("{command} {condition}"), CONDITIONS),
+            None => format!("ERR Unsupported option {}", shown(given)),
+        });
+    }
+    integer(&arguments[0])?.checked_mul(unit_ms).ok_or_else(|| invalid_time(command))
+}
+
 pub(super) fn decrby(arguments: &[Bytes]) -> Call {
     edit(Edit::Add(integer(&arguments[0])?.checked_neg().ok_or("ERR decrement would overflow")?))
 }
 
-pub(super) fn hset(arguments: &[Bytes]) -> Call {
-    let (pairs, []) = arguments.as_chunks() else { return Err(arity("hset")) };
-    edit(Edit::SetFields(pairs.iter().map(|[name, value]| (name.clone(), value.clone())).collect()))
+pub(super) fn hmset(arguments: &[Bytes]) -> Call {
+    Ok((Operation::Edit(assignment("hmset", arguments)?), Shape::Ok))
+}
+
+pub(super) fn assignment(command: &str, arguments: &[Bytes]) -> Outcome<Edit> {
+    let (pairs, []) = arguments.as_chunks() else { return Err(arity(command)) };
+    Ok(Edit::SetFields(pairs.iter().map(|[name, value]| (name.clone(), value.clone())).collect()))
 }
 
 /// The option about the lifetime, with its time. `flag` is the one that has none. An option may

@@ -26,9 +26,10 @@ mod window;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tidings::Node;
+use tidings::errors::CommandError;
 use tidings::store::Store;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -42,6 +43,7 @@ use crate::os;
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
 const CONNECTIONS_MAX: usize = 10_000;
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// What all connections share.
 struct Server {
@@ -61,7 +63,7 @@ pub(crate) async fn start(
     tokens: watch::Receiver<Option<Tokens>>,
 ) -> Result<(), Box<dyn Error>> {
     let addr = listener.local_addr()?;
-    node.set_reserved_tag(cluster::TAG, addr.to_string()).await?;
+    announce(&node, addr).await?;
     let store = node.store();
     let runtime = store.runtime();
     let listener = {
@@ -74,6 +76,29 @@ pub(crate) async fn start(
     let limit = (os::raise_file_limit() / 8).clamp(1, CONNECTIONS_MAX);
     runtime.spawn(accept(listener, Arc::new(server), limit));
     tracing::info!(redis = %addr, "answering the Redis protocol");
+    Ok(())
+}
+
+/// Puts the address into a tag. A node takes no commands while it stores a new identity, which can
+/// last as long as its disk fails. So the start does not wait for that.
+async fn announce(node: &Node, addr: SocketAddr) -> Result<(), tidings::Error> {
+    let is_renewing = |result: &Result<(), tidings::Error>| {
+        matches!(result, Err(tidings::Error::Refused(CommandError::NotSynced)))
+    };
+    let mut result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
+    if !is_renewing(&result) {
+        return result;
+    }
+    let node = node.clone();
+    tokio::spawn(async move {
+        while is_renewing(&result) {
+            tokio::time::sleep(RENEWAL_PAUSE).await;
+            result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
+        }
+        if let Err(error) = result {
+            tracing::warn!("redis: other agents cannot send clients to this port: {error}");
+        }
+    });
     Ok(())
 }
 

@@ -51,7 +51,7 @@ const REFUSED: [(&str, &str); 15] = [
         "only whole numbers in keys of their own merge as counters; use INCRBY",
     ),
     (
-        "hmset hexists hkeys hvals hlen hstrlen hscan hrandfield hexpire hpexpire httl hpttl \
+        "hkeys hvals hstrlen hscan hrandfield hexpire hpexpire httl hpttl \
          hpersist hgetex hsetex hgetdel",
         "hashes have only the basic commands; use HSET, HGET, HMGET, HDEL and HGETALL",
     ),
@@ -60,10 +60,7 @@ const REFUSED: [(&str, &str); 15] = [
          sdiffstore",
         "sets have only the basic commands; use SMEMBERS, and compute the rest in the client",
     ),
-    (
-        "expireat pexpireat expiretime pexpiretime",
-        "deadlines have only the basic commands; use EXPIRE and TTL, or SET with EXAT",
-    ),
+    ("expiretime pexpiretime", "deadlines have only the basic commands; use TTL or PTTL"),
     (
         "keys randomkey flushdb flushall",
         "the keys are spread over many nodes; use SCAN, and DEL to remove what it finds",

@@ -28,6 +28,8 @@ pub(super) enum Shape {
     Field(Bytes),
     Fields(Vec<Bytes>),
     AllFields,
+    HasField(Bytes),
+    FieldCount,
 }
 
 impl Shape {
@@ -62,6 +64,8 @@ impl Shape {
                 replies.array(values.len());
                 values.into_iter().for_each(|value| replies.optional(value));
             }
+            Shape::HasField(name) => replies.integer(field(fields(value)?, name).is_some().into()),
+            Shape::FieldCount => replies.integer(fields(value)?.len() as i64),
             Shape::AllFields => {
                 let fields = fields(value)?;
                 replies.map(fields.len());

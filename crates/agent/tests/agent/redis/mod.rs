@@ -101,6 +101,14 @@ fn pipelines_keep_the_order_of_each_key(client: &mut Client) {
         ("GETEX s EX 100", "-WRONGTYPE"),
         ("TTL s", ":-1"),
         ("DEL x y x", ":2"),
+        ("HMSET h a 1 b 2", "+OK"),
+        ("HEXISTS h a", ":1"),
+        ("HEXISTS h c", ":0"),
+        ("HLEN s", "-WRONGTYPE"),
+        ("EXPIREAT h 4102444800", ":1"),
+        ("HLEN h", ":2"),
+        ("PEXPIREAT h 4102444800", ":1"),
+        ("HLEN h", ":0"),
     ]);
 }
 
