@@ -19,7 +19,7 @@ impl Shared {
         let names = checked_names(names)?;
         // A log that has its prefixes is refused without asking members that may be away.
         if let Some(known) = self.knowledge.directory().filter(|known| is_in_use(known)) {
-            return Err(exists(&known.founding));
+            return Err(exists(&known, &names));
         }
         let hellos = self.greet_all(Absent::Block).await?;
         let of_voters = hellos.iter().filter(|(name, _)| names.contains(name));
@@ -34,11 +34,12 @@ impl Shared {
             // An earlier call was interrupted before it had opened a prefix.
             Some(founding) if is_of(founding, &names) && !prefixes.is_empty() => {
                 self.hear(&first_directory(founding));
-                if is_in_use(&self.latest_directory().await?) {
-                    return Err(exists(founding));
+                let latest = self.latest_directory().await?;
+                if is_in_use(&latest) {
+                    return Err(exists(&latest, &names));
                 }
             }
-            Some(founding) => return Err(exists(founding)),
+            Some(founding) => return Err(exists(&first_directory(founding), &names)),
         }
         self.add_prefixes(&prefixes, import).await.map(drop).map_err(Error::midway)
     }
@@ -132,9 +133,15 @@ fn first_directory(founding: &Founding) -> Directory {
     Directory { founding: founding.clone(), position: 0, voters, prefixes: Vec::new() }
 }
 
-fn exists(founding: &Founding) -> Error {
+/// A founding that was reported as unfinished may have ended by itself.
+fn exists(Directory { founding, prefixes, .. }: &Directory, names: &[String]) -> Error {
+    let done = match is_of(founding, names) && prefixes.iter().all(|prefix| prefix.open) {
+        true => "it was founded with these voters, so nothing is left for `init` to do; ",
+        false => "",
+    };
     let reason = format!(
-        "the cluster has the log {} already, and nothing was changed: see `tidings consensus status`",
+        "the cluster has the log {} already, and nothing was changed: {done}see `tidings \
+         consensus status`",
         founding.log
     );
     Error::Conflict { reason }

@@ -27,6 +27,7 @@ fn prefixes_and_voters_change_by_command() {
     // After an interruption, the repeated command may find its work done.
     shell.settled("consensus init a");
     shell.refuses("consensus init a b c", 1, "already");
+    shell.refuses("consensus init a", 1, "nothing is left for `init` to do");
     let spare = |voters: Value| voters[1]["role"] == "spare" && voting(&voters) == ["a"];
     eventually("b is a spare", || spare(shell.json("consensus voters")).then_some(()));
     assert_eq!(shell.json("status")["consensus"]["role"], "spare");
