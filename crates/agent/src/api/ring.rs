@@ -87,7 +87,11 @@ pub(crate) struct PlannedMember {
     pub(crate) weight: u64,
     /// `stays`, `joins`, `leaves` or `is replaced`.
     pub(crate) fate: String,
+    /// Its node runs, and offers its store.
     pub(crate) alive: bool,
+    /// Its node runs, but offers no store.
+    #[serde(default)]
+    pub(crate) storeless: bool,
     pub(crate) partitions_before: usize,
     pub(crate) partitions_after: usize,
 }

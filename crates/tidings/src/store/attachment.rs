@@ -31,6 +31,8 @@ pub(crate) struct Attached {
     /// Copies, so that no reader waits for the store's thread and its disk.
     pub(super) shown: Mutex<Option<(Stats, Report)>>,
     ring: Mutex<Option<Arc<Ring>>>,
+    /// The name of this node if it keeps no keys, until it has warned that a ring expects them.
+    storeless: Mutex<Option<String>>,
 }
 
 impl Attachment {
@@ -45,6 +47,7 @@ impl Attachment {
             ended: Mutex::default(),
             shown: Mutex::default(),
             ring: Mutex::default(),
+            storeless: Mutex::default(),
         };
         core.entries(RINGS, b"").filter_map(|it| it.value).for_each(|ring| attached.hear(&ring));
         Attachment(Arc::new(attached))
@@ -93,7 +96,27 @@ impl Attached {
             *known = Some(ring.clone());
         }
         drop(known);
+        self.warn_if_member();
         self.pass_on(Arrival::Ring(ring));
+    }
+
+    /// Notes that this node, which has this name, keeps no keys.
+    pub(super) fn keep_no_keys(&self, name: &str) {
+        *locked(&self.storeless) = Some(name.to_owned());
+        self.warn_if_member();
+    }
+
+    fn warn_if_member(&self) {
+        let Some(ring) = self.ring() else { return };
+        let is_member =
+            |name: &mut String| ring.layout.members().iter().any(|it| *it.name == **name);
+        if let Some(name) = locked(&self.storeless).take_if(is_member) {
+            tracing::warn!(
+                "the ring of epoch {} has this node as a member, but it runs without a store: \
+                 start it with --store, or run `tidings ring commit --remove {name}`",
+                ring.epoch
+            );
+        }
     }
 
     /// Takes the ring that the store follows. It replaces one of another cluster.

@@ -99,12 +99,16 @@ impl From<io::Error> for Error {
 #[doc(hidden)]
 impl From<tidings_consensus::Error> for RingError {
     fn from(error: tidings_consensus::Error) -> RingError {
-        match error {
-            tidings_consensus::Error::NoLog => RingError::NoLog,
-            tidings_consensus::Error::Forbidden { reason } => RingError::Forbidden(reason),
-            other => {
-                RingError::Unavailable(format!("the Raft log cannot decide the ring: {other}"))
+        use tidings_consensus::Error::{Forbidden, NoLog, NoQuorum, OutcomeUnknown};
+        let remedy = match error {
+            NoLog => return RingError::NoLog,
+            Forbidden { reason } => return RingError::Forbidden(reason),
+            NoQuorum { .. } | OutcomeUnknown { .. } => {
+                "; `tidings consensus status` shows why. If most voters are gone for good, or have \
+                 lost their logs, run `tidings consensus recover` first"
             }
-        }
+            _ => "",
+        };
+        RingError::Unavailable(format!("the Raft log cannot decide the ring: {error}{remedy}"))
     }
 }

@@ -27,7 +27,10 @@ impl Options {
         let (attached, mut config) = (node.shared().store.clone(), Config::default());
         self.tunings.iter().for_each(|tune| tune(&mut config));
         attached.config.get_or_init(|| config);
-        let Some(dir) = dir.filter(|_| self.keeps_keys) else { return Ok(None) };
+        let Some(dir) = dir.filter(|_| self.keeps_keys) else {
+            attached.keep_no_keys(node.name());
+            return Ok(None);
+        };
         let (report, opened) = oneshot::channel();
         launch(node, Some((dir.to_owned(), self.weight)), report);
         let stopped = |_| Err(io::Error::other("the store has stopped at its start"));

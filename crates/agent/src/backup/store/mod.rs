@@ -35,6 +35,8 @@ pub(crate) struct Reader<R> {
     hash: [u8; 32],
     /// Where the next block begins.
     offset: u64,
+    /// The bytes that have been read, also of a block that is incomplete.
+    read: u64,
 }
 
 impl<W: Write> Writer<W> {
@@ -78,7 +80,8 @@ impl<R: Read> Reader<R> {
         let mut line = Vec::new();
         source.by_ref().take(FIRST_LINE.len() as u64).read_to_end(&mut line)?;
         if line == FIRST_LINE {
-            return Ok(Reader { source, hash: [0; 32], offset: FIRST_LINE.len() as u64 });
+            let offset = FIRST_LINE.len() as u64;
+            return Ok(Reader { source, hash: [0; 32], offset, read: offset });
         }
         let text = match line.strip_prefix(NAME) {
             Some(b"1\r") => "its line ends were converted: copy the backup as a binary file",
@@ -96,13 +99,12 @@ impl<R: Read> Reader<R> {
         if length > BLOCK_BYTES_MAX {
             return Err(damaged());
         }
-        let mut block = Vec::new();
-        self.source.by_ref().take(length as u64).read_to_end(&mut block)?;
+        let block = self.bytes(length)?;
         self.hash = chained(&self.hash, &block);
         if self.array()? != self.hash {
             return Err(damaged());
         }
-        self.offset += (4 + length + self.hash.len()) as u64;
+        self.offset = self.read;
         if length > 0 {
             return items(&block).map(Some).map_err(|_| damaged());
         }
@@ -123,13 +125,20 @@ impl<R: Read> Reader<R> {
     }
 
     fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut bytes = [0; N];
-        match self.source.read_exact(&mut bytes) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                Err(invalid(format!("the backup is cut off after byte {}", self.offset)))
-            }
-            result => result.map(|()| bytes),
+        let mut array = [0; N];
+        array.copy_from_slice(&self.bytes(N)?);
+        Ok(array)
+    }
+
+    fn bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.read += self.source.by_ref().take(count as u64).read_to_end(&mut bytes)? as u64;
+        if bytes.len() < count {
+            // A damaged length looks the same as a cut.
+            let text = "the backup is cut off or damaged: more must follow its";
+            return Err(invalid(format!("{text} {} bytes", self.read)));
         }
+        Ok(bytes)
     }
 }
 

@@ -61,6 +61,9 @@ fn random_items_survive_and_every_cut_or_changed_byte_is_refused() {
                 "seed {seed}, byte {at}"
             );
         }
+        for at in FIRST_LINE.len()..file.len() {
+            assert!(read(&file[..at]).unwrap_err().ends_with(&format!(" its {at} bytes")));
+        }
         assert!(read(&[&file[..], b"\n"].concat()).unwrap_err().contains("more follows"));
     }
 }

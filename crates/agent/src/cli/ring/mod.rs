@@ -83,7 +83,7 @@ pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
             why.map_or(printed, |why| Err(Failure::Failed(plain(&why))))
         }
         Ring::Owners { key, output } => {
-            let path = format!("{ROUTE}/owners/{}", segment_of_bytes(key.as_bytes()));
+            let path = format!("{ROUTE}/owners/?key={}", segment_of_bytes(key.as_bytes()));
             show(&block_on(agent.get(&path))?, &output, screen::owners)
         }
     }

@@ -30,7 +30,12 @@ pub(in crate::cli) fn status(status: &Status) -> String {
 
 pub(super) fn plan(plan: &Plan) -> String {
     let row = |it: &PlannedMember| {
-        let fate = format!("{}{}", plain(&it.fate), if it.alive { "" } else { " (down)" });
+        let state = match (it.alive, it.storeless) {
+            (true, _) => "",
+            (false, true) => " (runs without a store)",
+            (false, false) => " (down)",
+        };
+        let fate = format!("{}{state}", plain(&it.fate));
         let partitions = format!("{} -> {}", it.partitions_before, it.partitions_after);
         vec![plain(&it.name), zone(&it.zone), it.weight.to_string(), partitions, fate]
     };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::ROUTE;
 use crate::api::ring::{Member, Plan, Status};
+use crate::api::status;
 use crate::cli::client::Client;
 use crate::cli::flags::Json;
 use crate::cli::progress::Progress;
@@ -52,12 +53,24 @@ pub(super) async fn until_settled(
     }
     // A replaced member keeps its name, and a later commit may have kept a member that was leaving.
     leaving.retain(|name| status.members.iter().all(|member| member.name != *name));
-    leaving.iter().try_for_each(|name| {
-        say(&format!(
-            "{name} is no member now, and may be stopped. If it runs with --store, the next \
-             commit adds it again."
-        ))
-    })
+    if leaving.is_empty() || output.json {
+        return Ok(());
+    }
+    let own: status::Status = read_json(&agent.get("/v1/tidings/status").await?)?;
+    let voters = own.consensus.map(|log| log.voters).unwrap_or_default();
+    leaving.iter().try_for_each(|name| say(&farewell(name, voters.contains(name))))
+}
+
+fn farewell(name: &str, is_voter: bool) -> String {
+    let next = match is_voter {
+        true => {
+            "but still a voter: run `tidings consensus voters set` without it before you stop it"
+        }
+        false => "and may be stopped",
+    };
+    format!(
+        "{name} is no member now, {next}. If it runs with --store, the next commit adds it again."
+    )
 }
 
 /// Whether the first layout serves requests.

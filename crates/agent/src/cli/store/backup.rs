@@ -1,12 +1,13 @@
 //! `tidings store backup` and `restore`. Both hold one part of the file in memory at a time.
 
 use std::fs::File;
-use std::io::{self, BufWriter, IsTerminal, Read, Seek, Write};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read, Seek, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
+use tidings_store::io::Error;
 use tidings_store::slot::Position;
 
 use super::{number, refusal};
@@ -16,7 +17,7 @@ use crate::backup::store::{Item, Reader, Writer};
 use crate::cli::client::{Answer, Client};
 use crate::cli::private_file::PrivateFile;
 use crate::cli::progress::Progress;
-use crate::cli::{block_on, confirm, counted, output_failure, plain, print_line, read_json};
+use crate::cli::{block_on, counted, output_failure, plain, print_line, read_json};
 use crate::failure::{Failure, print_error};
 
 const ROUTE: &str = "/v1/tidings/store-backup";
@@ -24,34 +25,53 @@ const ROUTE: &str = "/v1/tidings/store-backup";
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
 
+/// Why the work has ended early.
+struct Stop {
+    failure: Failure,
+    /// Whether the same command may succeed later, with no other remedy.
+    may_pass: bool,
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop { failure, may_pass: false }
+    }
+}
+
 pub(super) fn save(agent: &Client, path: &Path) -> Result<(), Failure> {
     if path == "-" {
         if io::stdout().is_terminal() {
             return Err(Failure::Misuse("a backup is binary: expected a file or a pipe".into()));
         }
-        return download(agent, io::stdout().lock(), output_failure).map(drop);
+        let keys = download(agent, io::stdout().lock(), output_failure)?;
+        print_error(&format!("saved {}", counted(keys, "key")));
+        return Ok(());
     }
     let failed = |error: io::Error| Failure::Failed(format!("{path:?}: {error}"));
     let file = PrivateFile::create(path).map_err(failed)?;
     let keys = download(agent, file.as_file(), failed)?;
     file.persist().map_err(failed)?;
-    confirm(&format!("saved {} to {}", counted(keys, "key"), path.display()))
+    print_line(&format!("saved {} to {}", counted(keys, "key"), path.display()))
 }
 
 pub(super) fn restore(agent: &Client, path: &Path, dry_run: bool) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::Failed(format!("{path:?}: {error}"));
+    let failed = |error: io::Error| match error.kind() {
+        ErrorKind::InvalidData => Failure::Misuse(format!("{path:?}: {error}")),
+        _ => Failure::Failed(format!("{path:?}: {error}")),
+    };
     let checked = open(path).and_then(|file| Ok((check(&file)?, file)));
     let (keys, file) = checked.map_err(|error| failed(error).after("nothing was restored"))?;
     if dry_run {
         return print_line(&format!("the backup is complete, and has {}", counted(keys, "key")));
     }
     let mut all = Outcome::default();
-    let refused = upload(agent, &file, keys, &mut all, failed).map_err(|failure| {
-        failure.after(&format!("stopped after {} of {keys} keys; repeat the restore", all.restored))
+    let refused = upload(agent, &file, keys, &mut all, failed).map_err(|stop| {
+        let advice = if stop.may_pass { "; repeat the restore" } else { "" };
+        stop.failure.after(&format!("stopped after {} of {keys} keys{advice}", all.restored))
     })?;
     let text = format!("restored {}; {} had expired", counted(all.restored, "key"), all.expired);
     match refused {
-        0 => confirm(&text),
+        0 => print_line(&text),
         _ => Err(Failure::Failed(format!("{text}; the store refused {refused}"))),
     }
 }
@@ -66,7 +86,8 @@ fn download(
     let (mut progress, mut next, mut keys) = (Progress::new(), Some(0), 0);
     while let Some(from) = next {
         progress.bar(from as f64 / Position::END.0 as f64, format_args!("saved {keys} keys"));
-        let part = send(agent, &Method::GET, &format!("{ROUTE}?from={from}"), &Bytes::new())?;
+        let part = send(agent, &Method::GET, &format!("{ROUTE}?from={from}"), &Bytes::new());
+        let part = part.map_err(|stop| stop.failure)?;
         let mut reader = Reader::new(&part.body[..]).map_err(|error| agent.failed(&error))?;
         while let Some(items) = reader.block().map_err(|error| agent.failed(&error))? {
             items.iter().try_for_each(|item| writer.push(item)).map_err(&failed)?;
@@ -130,7 +151,7 @@ fn upload(
     keys: usize,
     all: &mut Outcome,
     failed: impl Fn(io::Error) -> Failure,
-) -> Result<usize, Failure> {
+) -> Result<usize, Stop> {
     let mut reader = from_start(file).map_err(&failed)?;
     let (mut progress, mut sent, mut refused) = (Progress::new(), 0, 0);
     while let Some(items) = reader.block().map_err(&failed)? {
@@ -154,18 +175,21 @@ fn part(items: &[Item]) -> io::Result<Bytes> {
     writer.finish().map(Bytes::from)
 }
 
-fn send(agent: &Client, method: &Method, path: &str, body: &Bytes) -> Result<Answer, Failure> {
+fn send(agent: &Client, method: &Method, path: &str, body: &Bytes) -> Result<Answer, Stop> {
     let (agent, mut pauses) = (agent.with_extra_timeout(Some(PART_WAIT)), PAUSES.into_iter());
     loop {
-        let answer = block_on(agent.answer(method.clone(), path, body.clone()))?;
+        let answer = block_on(agent.answer(method.clone(), path, body.clone()));
+        let answer = answer
+            .map_err(|failure| Stop { may_pass: matches!(failure, Failure::Failed(_)), failure })?;
         if answer.status.is_success() {
             return Ok(answer);
         }
-        let may_pass =
-            answer.status.is_server_error() || answer.status == StatusCode::TOO_MANY_REQUESTS;
+        let failure = refusal(&answer);
+        let may_pass = answer.status == StatusCode::TOO_MANY_REQUESTS
+            || answer.status.is_server_error() && failure.to_string() != Error::NoRing.to_string();
         match pauses.next().filter(|_| may_pass) {
             Some(pause) => std::thread::sleep(pause),
-            None => return Err(refusal(&answer)),
+            None => return Err(Stop { failure, may_pass }),
         }
     }
 }

@@ -115,8 +115,9 @@ impl Quorums {
         let quorum = if self.sloppy { "sloppy" } else { "strict" };
         let numbers = [("r", self.read_quorum), ("w", self.write_quorum)].into_iter();
         let numbers = numbers.filter_map(|(name, owners)| Some(format!("&{name}={}", owners?)));
+        // Unlike the path, the parameter can hold the empty key.
         let key = segment_of_bytes(key.as_bytes());
-        format!("/v1/tidings/store/{key}?quorum={quorum}{}", numbers.collect::<String>())
+        format!("/v1/tidings/store/?key={key}&quorum={quorum}{}", numbers.collect::<String>())
     }
 }
 

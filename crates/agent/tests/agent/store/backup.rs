@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::json;
 
 use super::Cluster;
-use crate::support::{one_line_failure, tidings};
+use crate::support::{Agent, eventually, one_line_failure, tidings};
 
 const FORMAT_1: &[u8] = include_bytes!("../../../../../fuzz/corpus/store_backup/format-1");
 
@@ -28,7 +28,8 @@ fn a_backup_restores_kinds_and_deadlines_and_a_damaged_one_restores_nothing() {
         let answer = cluster.key("GET", "session", b"");
         answer.header("x-tidings-ttl-ms").unwrap().parse::<u64>().unwrap()
     };
-    cluster.succeed(&["store", "backup", &file]);
+    assert!(cluster.succeed(&["store", "backup", &file]).starts_with("saved 7 keys to "));
+    assert_eq!(cluster.run(&["store", "backup", "-"]).stderr, b"tidings: saved 7 keys\n");
     let left_before = left_ms();
     assert!(cluster.succeed(&["store", "restore", &file, "--dry-run"]).contains("has 7 keys"));
     let snapshot = cluster.run(&["snapshot", "save", &cluster.path("snapshot")]);
@@ -43,13 +44,13 @@ fn a_backup_restores_kinds_and_deadlines_and_a_damaged_one_restores_nothing() {
     changed[saved.len() - 100] ^= 1;
     for (bytes, why) in [(&changed[..], "damaged"), (&saved[..saved.len() - 36], "cut off")] {
         fs::write(&damaged, bytes).unwrap();
-        let line = one_line_failure(&cluster.run(&["store", "restore", &damaged]), 1);
+        let line = one_line_failure(&cluster.run(&["store", "restore", &damaged]), 2);
         assert!(line.contains("nothing was restored") && line.contains(why), "{line}");
         assert_eq!(cluster.agent().put("/v1/tidings/store-backup", bytes).status, 400);
     }
     keys.iter().for_each(|key| assert_eq!(cluster.key("GET", key, b"").status, 404));
 
-    cluster.succeed(&["store", "restore", &file]);
+    assert!(cluster.succeed(&["store", "restore", &file]).starts_with("restored 7 keys"));
     assert!((0..3).map(large).all(|(key, value)| cluster.key("GET", &key, b"").body == value));
     assert!(left_ms() < left_before);
     assert_eq!(cluster.patch("visits", r#"{"do":"add","with":1}"#), "6");
@@ -59,12 +60,26 @@ fn a_backup_restores_kinds_and_deadlines_and_a_damaged_one_restores_nothing() {
     restore_from_a_pipe(&cluster, FORMAT_1);
     assert_eq!(cluster.key("GET", "session/7", b"").body, b"ada\xff");
     assert_eq!(cluster.key("GET", "?key=", b"").text(), "-12");
+    assert_eq!(cluster.succeed(&["store", "get", ""]), "-12");
+    assert!(cluster.succeed(&["ring", "owners", ""]).starts_with("slot 0 "));
     // The hash of that file has expired, so this one stays.
     assert_eq!(cluster.key("GET", "user", b"").json(), json!({"name": "Eve"}));
 
     only.kill();
     let part = cluster.agent().get("/v1/tidings/store-backup");
     assert!(part.status == 503 && part.text().contains("x does not answer"), "{part:?}");
+    a_member_without_its_store_is_named(&cluster);
+}
+
+fn a_member_without_its_store_is_named(cluster: &Cluster) {
+    let (data, seed) = (cluster.path("x"), &cluster.agent().gossip);
+    let x = Agent::start("x", &["--data-dir", &data, "--join", seed]);
+    eventually("x warns", || x.log().contains("but it runs without a store").then_some(()));
+    let remedy = "x runs without a store: start it with --store";
+    for command in ["status", "plan"] {
+        let text = || String::from_utf8(cluster.run(&["ring", command]).stdout).unwrap();
+        eventually(command, || text().contains(remedy).then_some(()));
+    }
 }
 
 fn restore_from_a_pipe(cluster: &Cluster, file: &[u8]) {

@@ -99,6 +99,9 @@ fn without_a_ring_requests_say_what_is_missing_and_start_nothing() {
     for args in [&["ring", "status"][..], &["ring", "owners", "k"], &["store", "get", "k"]] {
         assert!(fails(args, 1).contains("tidings ring commit"), "{args:?}");
     }
+    let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/store_backup/format-1");
+    let line = fails(&["store", "restore", backup], 1);
+    assert!(line.contains("tidings ring commit") && !line.contains("repeat"), "{line}");
     assert!(fails(&["ring", "commit"], 2).contains("--store"));
     assert_eq!(agent.get("/v1/tidings/overview").json()["ring"], false);
     assert!(agent.get("/v1/tidings/status").json().get("store").is_none());

@@ -1,5 +1,6 @@
 //! `/v1/tidings/ring`: who owns the keys of the store, and changes of that.
 
+mod nodes;
 mod status;
 
 use std::sync::Arc;
@@ -9,10 +10,11 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::{get, put};
 use axum::{Extension, Router};
-use tidings::store::{Change, Error, Plan, RingError};
+use tidings::store::{Change, Error, Fate, Plan, RingError, Warning};
 use tidings_store::ring::{Layout, Ring, Step};
 use tidings_store::slot::{Partition, slot_of};
 
+use self::nodes::Nodes;
 use crate::api::ring as api;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
@@ -33,13 +35,14 @@ pub(super) fn routes() -> Router<Arc<App>> {
 
 async fn plan(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let plan = app.node.ring().plan(change(&query)?).await.map_err(refusal)?;
-    json(&shape(&plan, None), query.pretty())
+    json(&shape(&plan, None, &Nodes::of(&app).await?), query.pretty())
 }
 
 /// Plans and commits in one step, so the answer is the plan that takes effect.
 async fn commit(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     let ring = app.node.ring();
     let plan = ring.plan(change(&query)?).await.map_err(refusal)?;
+    let nodes = Nodes::of(&app).await?;
     // The commit goes on if the client disconnects.
     let task = tokio::spawn(async move {
         let result = ring.commit(&plan).await;
@@ -47,7 +50,7 @@ async fn commit(State(app): State<Arc<App>>, query: Query) -> Result<Response, A
             Ok(epoch) => tracing::info!("ring commit: the ring has the epoch {epoch}"),
             Err(error) => tracing::warn!("ring commit: {error}"),
         }
-        result.map(|epoch| shape(&plan, Some(epoch)))
+        result.map(|epoch| shape(&plan, Some(epoch), &nodes))
     });
     json(&task.await.map_err(ApiError::internal)?.map_err(refusal)?, query.pretty())
 }
@@ -98,13 +101,23 @@ fn refusal(error: RingError) -> ApiError {
     ApiError::new(status, error.to_string())
 }
 
-fn shape(plan: &Plan, committed: Option<u64>) -> api::Plan {
+fn shape(plan: &Plan, committed: Option<u64>, nodes: &Nodes) -> api::Plan {
+    let is_storeless = |name: &String| nodes.storeless.contains(name);
+    let staying = plan.members.iter().filter(|it| it.fate == Fate::Stays && is_storeless(&it.name));
+    let storeless = staying.map(|member| {
+        format!("{} runs without a store: start it with --store, or remove it", member.name)
+    });
+    let warnings = plan.warnings.iter().map(|warning| match warning {
+        Warning::Down { name } if is_storeless(name) => format!("the change waits for {name}"),
+        other => other.to_string(),
+    });
     let members = plan.members.iter().map(|member| api::PlannedMember {
         name: member.name.clone(),
         zone: member.zone.clone(),
         weight: member.weight,
         fate: member.fate.to_string(),
         alive: member.is_alive,
+        storeless: is_storeless(&member.name),
         partitions_before: member.partitions_before,
         partitions_after: member.partitions_after,
     });
@@ -115,6 +128,6 @@ fn shape(plan: &Plan, committed: Option<u64>) -> api::Plan {
         copies: plan.copies,
         moves: plan.moves,
         members: members.collect(),
-        warnings: plan.warnings.iter().map(ToString::to_string).collect(),
+        warnings: storeless.chain(warnings).collect(),
     }
 }

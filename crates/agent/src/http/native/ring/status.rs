@@ -13,6 +13,7 @@ use tidings_store::slot::{PARTITIONS, Partition};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::nodes::{Nodes, Silence};
 use crate::api::ring as api;
 use crate::api::status::Store as Summary;
 use crate::http::native::{consensus, store};
@@ -61,7 +62,7 @@ pub(in crate::http::native) fn summary(app: &App) -> Option<Summary> {
 async fn ask(app: &App) -> Result<api::Status, ApiError> {
     let reply = app.node.store().send(Command::Survey).await.map_err(store::refusal)?;
     let Reply::Survey(survey) = reply else { unreachable!("a survey has its own reply") };
-    let mut status = shape(&survey, app.node.ring().offers().await?);
+    let mut status = shape(&survey, &Nodes::of(app).await?);
     if status.step.is_some() && consensus::summary(app).is_some_and(|log| !log.has_quorum()) {
         let text = "the change waits for a quorum of the Raft log: see `tidings consensus status`";
         status.warnings.push(text.to_owned());
@@ -69,9 +70,10 @@ async fn ask(app: &App) -> Result<api::Status, ApiError> {
     Ok(status)
 }
 
-fn shape(survey: &Survey, mut offers: Vec<Member>) -> api::Status {
-    let ring = &*survey.ring;
-    let mut members = Vec::from_iter(survey.members.iter().map(|(it, of)| member(ring, it, of)));
+fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
+    let (ring, mut offers) = (&*survey.ring, nodes.offers.clone());
+    let mut members =
+        Vec::from_iter(survey.members.iter().map(|(it, of)| member(ring, it, of, nodes)));
     members.sort_by(|a, b| a.name.cmp(&b.name));
     offers.retain(|offer| ring.members().all(|member| member.id != offer.id));
     offers.sort_by(|a, b| a.name.cmp(&b.name));
@@ -85,10 +87,9 @@ fn shape(survey: &Survey, mut offers: Vec<Member>) -> api::Status {
     let lacks_quorum = |&partition: &Partition| {
         ring.write_layouts().any(|it| answering(it, partition, &silent) < it.majority())
     };
-    let delays = survey
-        .members
-        .iter()
-        .filter_map(|(member, report)| Some(delay(ring, member, *report.as_ref().err()?, &silent)));
+    let delays = survey.members.iter().filter_map(|(member, report)| {
+        Some(delay(ring, member, &nodes.silence(member, *report.as_ref().err()?), &silent))
+    });
     api::Status {
         epoch: ring.epoch,
         copies: ring.read_layout().copies(),
@@ -103,7 +104,12 @@ fn shape(survey: &Survey, mut offers: Vec<Member>) -> api::Status {
     }
 }
 
-fn member(ring: &Ring, member: &Member, report: &Result<Report, Refusal>) -> api::Member {
+fn member(
+    ring: &Ring,
+    member: &Member,
+    report: &Result<Report, Refusal>,
+    nodes: &Nodes,
+) -> api::Member {
     let owned = || Partition::all().filter(|&partition| ring.layout.owns(member.id, partition));
     let (partitions, is_copying) = (owned().count(), ring.step() == Some(Step::Copying));
     api::Member {
@@ -115,7 +121,7 @@ fn member(ring: &Ring, member: &Member, report: &Result<Report, Refusal>) -> api
         share: partitions as f64 / PARTITIONS as f64,
         leaving: !ring.layout.has(member.id),
         moving: owned().filter(|&partition| is_copying && ring.moves(partition)).count(),
-        silent: report.as_ref().err().map(ToString::to_string),
+        silent: report.as_ref().err().map(|&why| nodes.silence(member, why).to_string()),
         report: report.as_ref().ok().map(|report| api::Report {
             epoch: report.epoch,
             ready: report.is_loaded && report.is_warm,
@@ -145,15 +151,22 @@ fn answering(layout: &Layout, partition: Partition, silent: &BTreeSet<StoreId>) 
 }
 
 /// Says what waits for a silent member.
-fn delay(ring: &Ring, member: &Member, why: Refusal, silent: &BTreeSet<StoreId>) -> String {
-    let effect = match (is_awaited(ring, member.id, silent), ring.layout.has(member.id)) {
-        (true, false) => {
+fn delay(ring: &Ring, member: &Member, why: &Silence, silent: &BTreeSet<StoreId>) -> String {
+    let has_successor = ring.layout.members().iter().any(|it| it.name == member.name);
+    let effect = match (is_awaited(ring, member.id, silent), ring.layout.has(member.id), why) {
+        (true, false, Silence::Storeless) => {
+            "the change waits for its data, so start it with --store"
+        }
+        (true, false, _) => {
             "the change waits for its data, unless a commit with --force gives that up"
         }
-        (false, false) => "the change removes it",
-        _ if why == Refusal::Stranger => "`tidings ring commit` replaces it",
-        (true, true) => "the change waits, and tombstones stay, until it returns or is removed",
-        (false, true) => "tombstones stay until it returns or is removed",
+        (false, false, _) if has_successor => "the change replaces it",
+        (false, false, _) => "the change removes it",
+        (_, true, Silence::Storeless) => "start it with --store, or remove it",
+        (_, true, Silence::Renamed(_)) => "`tidings ring commit` takes the new name",
+        (_, true, Silence::Refused(Refusal::Stranger)) => "`tidings ring commit` replaces it",
+        (true, true, _) => "the change waits, and tombstones stay, until it returns or is removed",
+        (false, true, _) => "tombstones stay until it returns or is removed",
     };
     format!("{} {why}: {effect}", member.name)
 }
@@ -205,12 +218,16 @@ mod tests {
     }
 
     fn status(ring: Ring, silent: &str, to_copy: usize) -> api::Status {
+        status_among(&Nodes { offers: members("az"), storeless: [].into() }, ring, silent, to_copy)
+    }
+
+    fn status_among(nodes: &Nodes, ring: Ring, silent: &str, to_copy: usize) -> api::Status {
         let answer = |member: &Member| match silent.contains(&*member.name) {
             true => Err(Refusal::Silent),
             false => Ok(Report { epoch: ring.epoch, to_copy, ..Report::default() }),
         };
         let answers = ring.members().map(|member| (member.clone(), answer(member))).collect();
-        shape(&Survey { ring: Arc::new(ring), members: answers }, members("az"))
+        shape(&Survey { ring: Arc::new(ring), members: answers }, nodes)
     }
 
     #[test]
@@ -233,6 +250,27 @@ mod tests {
         assert!(warning("d").starts_with("d does not answer: the change waits,"));
         assert_eq!(warning("c"), "c does not answer: the change removes it");
         assert!(warning("ac").starts_with("c does not answer: the change waits for its data"));
+    }
+
+    #[test]
+    fn a_member_that_runs_without_its_store_or_under_another_name_is_explained() {
+        let renamed = Member { name: "new".into(), ..members("c").remove(0) };
+        let nodes = Nodes { offers: vec![renamed], storeless: ["b".to_owned()].into() };
+        let warnings = [
+            "b runs without a store: start it with --store, or remove it",
+            "c runs under the name new: `tidings ring commit` takes the new name",
+        ];
+        assert_eq!(status_among(&nodes, first("abc"), "bc", 0).warnings, warnings);
+    }
+
+    #[test]
+    fn a_member_with_a_successor_of_its_name_is_replaced() {
+        let (ring, mut next) = (first("abc"), members("abc"));
+        next[2].id = StoreId(1);
+        let ring = ring.changed_to(plan(Some(&ring.layout), next, 3).unwrap(), Vec::new()).unwrap();
+        let why = Silence::Refused(Refusal::Stranger);
+        let text = delay(&ring, &members("c")[0], &why, &BTreeSet::new());
+        assert!(text.ends_with("wiped: the change replaces it"), "{text}");
     }
 
     #[test]
