@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import network
 
-LOGS = Path(__file__).resolve().parents[1] / "results/signatures"
+LOGS = Path(__file__).resolve().parents[2] / "target/signatures"
 LIMIT_SECONDS = 300
 Result = TypeVar("Result")
 
