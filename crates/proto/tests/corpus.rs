@@ -127,7 +127,7 @@ fn the_corpus_of_a_node_reaches_most_code() {
     }
     // Counters that only a flood moves are tested in `hostile.rs` and in the simulator's
     // `overload.rs`, those of the broadcast tree in its `tree.rs`, lies of a member in its `liars.rs`,
-    // and the work on departed writers in its `writers.rs`.
+    // the work on departed writers in its `writers.rs`, and signed state in its `signatures/`.
     let elsewhere = [
         "shed_",
         "overloaded",
@@ -139,10 +139,20 @@ fn the_corpus_of_a_node_reaches_most_code() {
         "entries_adopted",
         "values_folded",
         "gc_passes_forced",
+        "signatures_",
+        "signed_",
+        "documents_",
     ];
     // The library counts these. Such packets never reach the core.
-    let outside =
-        ["drop_plain", "drop_unknown_key", "drop_broken", "drop_replayed", "connections_unproven"];
+    let outside = [
+        "drop_plain",
+        "drop_unknown_key",
+        "drop_broken",
+        "drop_replayed",
+        "drop_unsigned",
+        "drop_network",
+        "connections_unproven",
+    ];
     moved.retain(|name, _| !outside.contains(name));
     moved.retain(|name, _| !elsewhere.iter().any(|start| name.starts_with(start)));
     let still: Vec<_> =

@@ -1,7 +1,5 @@
 //! Tests what a viewer reads about keys on gossip: folders, searches, conflicts, traces and stages.
 
-use std::thread;
-
 use serde_json::{Value, json};
 
 use crate::support::{Agent, eventually, run};
@@ -149,15 +147,17 @@ fn a_trace_names_silent_and_failed_members() {
 
 #[test]
 fn conflicts_name_their_writers_and_can_be_searched() {
-    let agents = cluster(&["a", "b"], &[]);
+    let agents = ["a", "b"].map(|name| Agent::start(name, &[]));
     let list = |agent: &Agent, query: &str| agent.get(&format!("/v1/tidings/conflicts?{query}"));
-    let mut round = 0;
+    // Neither has seen the other's writes, because they meet only afterwards.
+    for agent in &agents {
+        agent.wait_until_ready();
+        for key in ["kv/kv/k1.", "kv/kv/k2.", "kv/kv/k3."] {
+            write(agent, key, b"v");
+        }
+    }
+    assert_eq!(agents[1].put(&format!("/v1/agent/join/{}", agents[0].gossip), b"").status, 200);
     let agent = eventually("an agent has two conflicts", || {
-        round += 1;
-        let path = format!("kv/kv/k{round}.");
-        thread::scope(|scope| {
-            agents.iter().for_each(|agent| drop(scope.spawn(|| write(agent, &path, b"v"))));
-        });
         agents.iter().find(|agent| list(agent, "").json().get(1).is_some())
     });
     let (all, newest) = eventually("the list stays the same", || {

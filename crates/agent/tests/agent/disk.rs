@@ -285,9 +285,12 @@ fn an_agent_killed_on_a_full_disk_comes_back_as_a_member_and_writes_when_there_i
             members.as_array().unwrap().iter().any(back).then_some(())
         });
         disk.fill(); // a start gives unused space back
-        let refused = agent.put("/v1/kv/full", &[b'x'; 500_000]);
-        assert_eq!(refused.status, 503);
-        assert!(refused.text().contains("the data directory does not accept writes"));
+        // The peer has the record before the agent has the peer's data.
+        eventually("the disk is named as the cause", || {
+            let refused = agent.put("/v1/kv/full", &[b'x'; 500_000]);
+            assert_eq!(refused.status, 503);
+            refused.text().contains("the data directory does not accept writes").then_some(())
+        });
     }
 
     disk.free();
