@@ -159,7 +159,6 @@ groups:
             `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, copy the
             file, and run `tidings reload` there. A member with an expired certificate is refused.
 
-      # The counter of rejections also rises for expired certificates, so this reads the alarm.
       - alert: TidingsDataRejected
         expr: count by (job) (tidings_alarm_age_seconds{alarm=~"rejected"} < 15 * 60)
         labels: {severity: critical}

@@ -7,6 +7,7 @@ pub mod revocation;
 pub mod verifier;
 
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -24,8 +25,8 @@ pub type TaggedSignature = [u8; 66];
 /// Whether the holder of a key has signed a message.
 pub type Verify = fn(&PublicKey, &[u8], &Signature) -> bool;
 
-/// The holder of a private key.
-pub trait Signer: fmt::Debug + Send + Sync {
+/// The holder of a private key. A node holds one, so it has the auto traits that a node promises.
+pub trait Signer: fmt::Debug + Send + Sync + RefUnwindSafe {
     fn public_key(&self) -> PublicKey;
     fn sign(&self, message: &[u8]) -> Signature;
 }

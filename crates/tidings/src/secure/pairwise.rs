@@ -62,7 +62,7 @@ impl Pairwise {
         let number = group.streams.next_number();
         for &receiver in &self.receivers {
             let Some(pair) = self.peers.pair(receiver, wall_ms) else { continue };
-            let cipher = cipher(key, pair, pair.is_first);
+            let Some(cipher) = cipher(key, pair, pair.is_first) else { continue };
             packet::encrypt_with(&cipher, (PAIRWISE, key.id, number), plain, &mut self.packet);
             send(&self.packet);
         }
@@ -89,7 +89,7 @@ impl Pairwise {
         }
         let (head, key) = packet::read_head(&group.streams.ring, datagram)?;
         let pair = self.peers.pair(head.sender, wall_ms).ok_or(Dropped::Unsigned)?;
-        let cipher = cipher(key, pair, !pair.is_first);
+        let Some(cipher) = cipher(key, pair, !pair.is_first) else { return Err(Dropped::Broken) };
         // One that does not open was made for another process at this address, or by a new one.
         let opened = packet::decrypt_with(&cipher, head, &group.cluster, datagram);
         let (packet, now) = (opened.ok_or(Dropped::Unsigned)?, Instant::now());
@@ -126,11 +126,12 @@ impl Pairwise {
 }
 
 /// The cipher for one direction. It depends on the key of the keyring, so a rotation changes it.
-fn cipher(key: &Key, pair: &Pair, from_first: bool) -> Cipher {
+/// Only a build without encryption has none.
+fn cipher(key: &Key, pair: &Pair, from_first: bool) -> Option<Cipher> {
     let mut input = Zeroizing::new([u8::from(from_first); 33]);
     input[..32].copy_from_slice(&*pair.secret);
     let key = Zeroizing::new(*blake3::keyed_hash(&key.pairs, &*input).as_bytes());
-    Cipher::new(&key).expect("a build that has a key has a cipher")
+    Cipher::new(&key)
 }
 
 /// The header of a packet and its probe frame, which is all that a revoked host may read.

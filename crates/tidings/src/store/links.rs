@@ -229,7 +229,7 @@ impl Network {
     ) {
         let carrying = async {
             let (mut sender, mut receiver) = opening.await?;
-            let proven = sender.peer();
+            let proven = receiver.peer();
             let writing = async {
                 let mut packets = Vec::new();
                 while queue.recv_many(&mut packets, PACKETS_PER_WRITE).await > 0 {

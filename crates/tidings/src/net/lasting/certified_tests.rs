@@ -65,7 +65,7 @@ async fn the_peer_is_restricted_to_its_certificate_once_signatures_are_required(
     let cluster = Cluster::new();
     let (a, b) = (cluster.node("a", Warn).await, cluster.node("b", Warn).await);
     let mut ends = open(&a, &b, 0).await.unwrap();
-    let peer = ends.0.peer();
+    let peer = ends.1.peer();
     assert!(peer.name() == Some("b") && peer.has(Store) && peer.is("c"));
     a.reload_signatures(&cluster.issue("a", Voter, Require), false).await.unwrap();
     assert!(peer.has(Voter) && peer.is("b") && !peer.has(Store) && !peer.is("c"));

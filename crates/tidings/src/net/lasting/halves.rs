@@ -16,7 +16,6 @@ use super::socket::Socket;
 
 pub(crate) struct Sender {
     socket: Arc<Socket>,
-    peer: StreamPeer,
     encoder: Encoder,
     /// A call has begun to write and has not finished, so a message may be cut off.
     writing: bool,
@@ -33,15 +32,11 @@ pub(super) fn split(
     peer: StreamPeer,
     Codec { encoder, decoder }: Codec,
 ) -> (Sender, Receiver) {
-    let sender = Sender { socket: socket.clone(), peer: peer.clone(), encoder, writing: false };
+    let sender = Sender { socket: socket.clone(), encoder, writing: false };
     (sender, Receiver { socket, peer, decoder })
 }
 
 impl Sender {
-    pub(crate) fn peer(&self) -> StreamPeer {
-        self.peer.clone()
-    }
-
     /// Sends all messages with one write, if the system takes that much. After a cancelled call,
     /// the next one fails.
     pub(crate) async fn send(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {

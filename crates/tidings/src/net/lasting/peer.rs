@@ -16,6 +16,7 @@ pub(crate) struct StreamPeer {
 
 impl StreamPeer {
     /// Whether the peer may act in this role. Any peer may, unless this node requires signatures.
+    #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
     pub(crate) fn has(&self, role: Role) -> bool {
         !self.is_required() || self.certificate.as_ref().is_some_and(|it| it.has(role))
     }
