@@ -230,7 +230,7 @@ impl SeedSearch {
         due
     }
 
-    /// Moves the members that were asked for the state in vain behind the others.
+    /// Moves the members that were asked for the state, and did not give it, behind the others.
     fn pass_over_silent(&mut self) {
         self.candidates.sort_by_key(|candidate| {
             matches!(candidate.last_result, SeedState::Member { asked: true, in_sync: None, .. })
