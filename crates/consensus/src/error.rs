@@ -1,7 +1,7 @@
 //! Why a request to the log has failed.
 
-use crate::codec::variants;
 use crate::model::SessionId;
+use tidings_proto::wire::record::variants;
 
 /// Only after [`Error::OutcomeUnknown`] or [`Error::Stopped`] may a write have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,6 @@
 //!
 //! | module | contains |
 //! |---|---|
-//! | [`codec`] | the encoding of everything that is stored or sent |
 //! | [`model`] | keys, sessions, operations and the commands of the log |
 //! | [`state`] | the state machine, without I/O |
 //! | [`machine`] | the state as the tasks of a voter share it, and who waits for changes |
@@ -15,7 +14,6 @@
 //! Each module uses only those above it.
 
 pub mod cluster;
-pub mod codec;
 pub mod error;
 pub mod limits;
 pub mod machine;

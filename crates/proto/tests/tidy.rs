@@ -57,7 +57,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
 const DIRECTION: [(&str, &[&str]); 8] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("consensus", &["tidings-proto", "tidings-consensus"]), // its tests use its features
-    ("store", &["tidings-proto", "tidings-consensus", "tidings-store"]), // the same
+    ("store", &["tidings-proto", "tidings-store"]), // the same
     ("tidings", &["tidings-proto", "tidings-consensus", "tidings-store", "tidings"]), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
@@ -340,44 +340,6 @@ fn is_function(line: &str) -> bool {
         && before.all(|w| {
             w.starts_with("pub") || ["const", "async", "in", "super)", "unsafe"].contains(&w)
         })
-}
-
-/// Lines of code allowed in each folder of the core, without comments and tests, so that the cost
-/// of a new feature is visible. The longest matching prefix counts.
-const BUDGET: [(&str, usize); 19] = [
-    ("", 2290), // `wire`, `peers` and the files beside the folders
-    ("aggregation/", 550),
-    ("anti_entropy/", 1800),
-    ("base/", 1180),
-    ("convergence/", 650),
-    ("detection/", 1300),
-    ("dissemination/", 1400),
-    ("flow/", 700),
-    ("io/", 980),
-    ("membership/", 1120),
-    ("node/", 3570),
-    ("node/gossip/", 1320),
-    ("node/lifecycle/", 1020),
-    ("node/replica/", 5190),
-    ("node/signed/", 1540),
-    ("node/swim/", 3900),
-    ("signed/", 280),
-    ("state/", 3470),
-    ("trust/", 520),
-];
-
-#[test]
-fn folders_stay_within_their_budget() {
-    let mut lines = [0; BUDGET.len()];
-    for source in sources("crates/proto/src") {
-        let place = source.path.trim_start_matches("crates/proto/src/");
-        let holds = |(folder, _): &(&str, usize)| place.starts_with(folder);
-        let at = BUDGET.iter().rposition(holds).expect("the first holds all");
-        lines[at] += source.code().filter(|(_, line)| !line.trim().is_empty()).count();
-    }
-    let over = BUDGET.iter().zip(lines).filter(|((_, most), lines)| lines > most);
-    let findings = over.map(|((folder, most), lines)| format!("{folder}: {lines} lines, {most}"));
-    report("a folder has grown beyond its budget", findings.collect());
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::codec::Bytes;
-use tidings_consensus::{record, variants};
+use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{record, variants};
 
 use crate::record::{Edit, EditError, Value};
 use crate::ring::{Member, Ring, StoreId};

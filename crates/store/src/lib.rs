@@ -43,4 +43,4 @@ pub use io::Disk;
 pub use lies::Lie;
 pub use message::sender_of;
 pub use store::Store;
-pub use tidings_consensus::codec::{Bytes, Wire};
+pub use tidings_proto::wire::record::{Bytes, Wire};

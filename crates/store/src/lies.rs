@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidings_consensus::codec::{Bytes, Wire};
+use tidings_proto::wire::record::{Bytes, Wire};
 
 use crate::message::{self, Call, Fence, Mark, Message, Question};
 use crate::record::{Encoded, Record, Stamp};

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidings_consensus::codec::{Bytes, DecodeError, Decoded, Reader};
-use tidings_consensus::{record, variants};
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader};
+use tidings_proto::wire::record::{record, variants};
 
 use crate::io::{Copies, Error, Level, Refusal, Report};
 use crate::record::{Edit, Encoded, Stamp};

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use tidings_consensus::codec::{DecodeError, Decoded, Reader, Wire};
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::wire::record::{DecodeError, Decoded, Reader, Wire};
 
 pub const SLOTS: u16 = 16_384;
 pub const PARTITIONS: usize = 1024;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Holder, Session, SessionId};
-use crate::codec::{Bytes, record, variants};
+use tidings_proto::wire::record::{Bytes, record, variants};
 
 /// Which keys under a prefix to show. `from` is the lowest key.
 #[derive(Clone, Debug, PartialEq, Eq)]

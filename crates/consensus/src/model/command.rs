@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Entry, Operation, Session, SessionId, SessionSpec, Transacted};
-use crate::codec::{Bytes, record, variants};
+use tidings_proto::wire::record::{Bytes, record, variants};
 
 /// A command that fails changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::codec::{Bytes, Decoded, Reader, Wire, record};
+use tidings_proto::wire::record::{Bytes, Decoded, Reader, Wire, record};
 
 /// Drawn when a log is founded. Every message carries it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

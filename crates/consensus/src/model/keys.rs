@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::SessionId;
-use crate::codec::{Bytes, record, variants};
+use tidings_proto::wire::record::{Bytes, record, variants};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

@@ -14,4 +14,4 @@ pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transa
 pub use sessions::{Behavior, Session, SessionId, SessionSpec, Sessions};
 pub use status::{Recovered, Role, Status, VoterStatus};
 
-pub use crate::codec::Bytes;
+pub use tidings_proto::wire::record::Bytes;

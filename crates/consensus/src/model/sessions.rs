@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec::{Decoded, Reader, Wire, record, variants};
+use tidings_proto::wire::record::{Decoded, Reader, Wire, record, variants};
 
 /// Written like a UUID, as in Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{LogId, Prefix, Voter};
-use crate::codec::{record, variants};
+use tidings_proto::wire::record::{record, variants};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {

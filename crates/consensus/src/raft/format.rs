@@ -1,6 +1,6 @@
 //! Our own encoding of Raft's values, so that neither files nor messages depend on openraft.
 //!
-//! In the terms of [`codec`](crate::codec):
+//! In the terms of [`tidings_proto::wire::record`]:
 //!
 //! | value | encoding |
 //! |---|---|
@@ -18,8 +18,10 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
-use crate::codec::{DecodeError, Decoded, Reader, Wire, nested, put_nested, record, variants};
 use crate::model::{Command, VoterId};
+use tidings_proto::wire::record::{
+    DecodeError, Decoded, Reader, Wire, nested, put_nested, record, variants,
+};
 
 type Term = CommittedLeaderId<u64>;
 /// Identifies an entry. It is openraft's `LogId`; ours identifies a whole log.

@@ -1,9 +1,9 @@
 //! The file of a backup: a line that names it, a version, the founding, the state, and a checksum.
 
 use crate::Error;
-use crate::codec::{Reader, Wire};
 use crate::model::{Bytes, Founding};
 use crate::state::State;
+use tidings_proto::wire::record::{Reader, Wire};
 
 /// The work is returned, because a large state takes too long for the task of a node.
 pub(super) fn encode(founding: Founding, state: State) -> impl FnOnce() -> Bytes + Send {

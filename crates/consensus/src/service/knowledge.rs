@@ -7,9 +7,9 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 use super::Place;
-use crate::codec::{DecodeError, Decoded, Wire};
 use crate::machine::locked;
 use crate::model::{Bytes, Directory, LogId, Scope};
+use tidings_proto::wire::record::{DecodeError, Decoded, Wire};
 
 pub(super) struct Knowledge {
     pub(super) configured: Vec<Bytes>,

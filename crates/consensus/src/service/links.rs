@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::messages::{Kind, Reply, Request};
 use super::rights::screen;
 use crate::cluster::{Lane, Later, Party, Receiver, Sender, Stream};
-use crate::codec::Wire;
 use crate::limits::STATE_BYTES_MAX;
 use crate::machine::locked;
 use crate::raft::Tasks;
+use tidings_proto::wire::record::Wire;
 
 #[derive(Clone)]
 pub(super) struct Links {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::{SessionScope, Wait};
 use crate::Error;
-use crate::codec::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
 use crate::model::{
     Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Operation, Outcome,
     Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
 };
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
 
 /// The newest kinds of commands that this release applies. A release that adds one raises this, and
 /// proposes the new kind only when the [`Hello`] of every voter has its version.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::codec::{record, variants};
 use crate::model::{Bytes, SessionId};
 use crate::raft::Location;
+use tidings_proto::wire::record::{record, variants};
 
 pub struct Settings {
     /// Where a voter keeps its log. Other nodes have none.

@@ -15,7 +15,7 @@ use super::links::IDLE_BEATS;
 use super::messages::{Kind, Reply, Request};
 use crate::Error;
 use crate::cluster::{Receiver, Sender, Stream};
-use crate::codec::Wire;
+use tidings_proto::wire::record::Wire;
 
 /// Returns when the stream has ended. Calls that are not answered by then are cancelled.
 pub(super) async fn serve<F: Future<Output = Reply>>(

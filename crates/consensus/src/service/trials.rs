@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use super::messages::{Kind, Reply, Request};
 use super::{backup, knowledge};
-use crate::codec::Wire;
+use tidings_proto::wire::record::Wire;
 
 /// Nothing panics, and whatever is accepted means the same after it is encoded again.
 pub fn run(bytes: &[u8]) {

@@ -1,12 +1,12 @@
 //! The limits of one command, which do not depend on the state.
 
 use crate::Error;
-use crate::codec::Wire;
 use crate::limits::{
     IMPORT_BYTES_MAX, KEY_BYTES_MAX, OPERATIONS_MAX, SESSION_BYTES_MAX, TRANSACTION_BYTES_MAX,
     TTL_MAX, TTL_MIN, VALUE_BYTES_MAX,
 };
 use crate::model::{Command, Operation, SessionSpec};
+use tidings_proto::wire::record::Wire;
 
 /// Checks the limits of one command, which do not depend on the state.
 pub fn check(command: &Command) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec::{Bytes, record};
+use tidings_proto::wire::record::{Bytes, record};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Delays {

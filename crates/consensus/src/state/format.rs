@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::State;
 use super::delays::Delay;
 use super::prefixes::Prefixes;
-use crate::codec::{DecodeError, Decoded, Reader, Wire, record};
 use crate::model::{Entry, Prefix, Session};
+use tidings_proto::wire::record::{DecodeError, Decoded, Reader, Wire, record};
 
 impl State {
     /// With a version in front, and the ring at the end if there is one. Snapshots and backups contain this.

@@ -22,11 +22,11 @@ use std::time::Duration;
 pub use check::check;
 
 use crate::Error;
-use crate::codec::Bytes;
 use crate::limits::STATE_BYTES_MAX;
 use crate::model::{
     Command, DecidedRing, Entry, Operation, Outcome, Prefix, Scope, Session, SessionId, Transacted,
 };
+use tidings_proto::wire::record::Bytes;
 
 /// A clone shares all keys and values.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 //! `consensus_state` and the tests call this.
 
 use super::State;
-use crate::codec::{Reader, Wire};
 use crate::model::Command;
+use tidings_proto::wire::record::{Reader, Wire};
 
 /// Reads the bytes as a state and as a list of commands, and applies these. Panics on a fault.
 pub fn run(data: &[u8]) {

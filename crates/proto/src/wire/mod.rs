@@ -6,3 +6,4 @@
 pub mod codec;
 pub mod frame;
 pub mod packet;
+pub mod record;

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use tidings_consensus::codec::Reader;
 use tidings_proto::anti_entropy::merkle;
+use tidings_proto::wire::record::Reader;
 
 use super::{Node, Scope};
 use crate::io::{Refusal, Report};

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use tidings_consensus::codec::{Bytes, Decoded, Wire};
 use tidings_proto::Time;
+use tidings_proto::wire::record::{Bytes, Decoded, Wire};
 
 use super::Node;
 use super::tasks::Address;

@@ -1,6 +1,6 @@
 //! The part of every member in a removal of tombstones, which `upkeep/collect.rs` leads.
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use super::Node;
 use crate::config::Fault;

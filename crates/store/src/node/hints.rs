@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use crate::limits::HINT_BYTES_MAX;
 use crate::ring::StoreId;

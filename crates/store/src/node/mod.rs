@@ -14,8 +14,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::codec::Bytes;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::Bytes;
 use tidings_proto::{Now, Time};
 
 pub(crate) use self::calls::{Ask, Caller, Scope};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_consensus::codec::Wire;
 use tidings_proto::Time;
+use tidings_proto::wire::record::Wire;
 
 use crate::io::Output;
 use crate::message::{self, Message};

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use tidings_consensus::record;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::record;
 
 use super::{Node, Scope};
 use crate::config::Fault;

@@ -3,8 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use tidings_consensus::codec::{Bytes, DecodeError, Decoded, Reader, Wire};
-use tidings_consensus::record;
+use tidings_proto::wire::record::record;
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
 
 use super::merging::Merging;
 use super::{Lease, Plain, Record, Stamp};

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use tidings_consensus::codec::{Bytes, DecodeError, Decoded, Reader, Wire};
 use tidings_proto::base::context::ShortDot;
 use tidings_proto::base::operation::{Kind, Operation, OperationError};
 use tidings_proto::state::crdt::Merged;
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
 
 use super::{Stamp, Value};
 use crate::slot::hash;

@@ -11,7 +11,7 @@ mod codec;
 mod merging;
 mod value;
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 pub use self::codec::Encoded;
 use self::merging::Merging;

@@ -1,8 +1,8 @@
 //! The laws of merging, on the records that random clients produce.
 
 use proptest::prelude::*;
-use tidings_consensus::codec::Wire;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::Wire;
 
 use super::*;
 

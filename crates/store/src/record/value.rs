@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tidings_consensus::codec::Bytes;
-use tidings_consensus::variants;
 use tidings_proto::base::operation::{Kind, Operation, OperationError};
 use tidings_proto::state::crdt::Merged;
+use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::variants;
 
 use super::merging::{assignment, insertion};
 use super::{Record, Writer};

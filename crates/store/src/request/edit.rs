@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use super::rounds::Reading;
 use super::{Request, Stop, check};

@@ -8,8 +8,8 @@ mod scan;
 
 use std::sync::Arc;
 
-use tidings_consensus::codec::Bytes;
 use tidings_proto::Time;
+use tidings_proto::wire::record::Bytes;
 
 pub(crate) use self::edit::serve_edit;
 pub(crate) use self::scan::scan;

@@ -1,6 +1,6 @@
 //! Reading a key, replacing its value, deleting it and changing its deadline.
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use super::{Request, Stop};
 use crate::config::Fault;

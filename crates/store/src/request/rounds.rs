@@ -1,6 +1,6 @@
 //! The two rounds of which requests for one key consist: reading it, and writing its record.
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use super::quorum::Round;
 use super::{Request, Stop};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tidings_consensus::codec::{Bytes, DecodeError, Decoded, Reader, Wire};
-use tidings_consensus::record;
+use tidings_proto::wire::record::record;
+use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
 
 use crate::limits::{COPIES_MAX, MEMBERS_MAX};
 use crate::slot::{PARTITIONS, Partition};

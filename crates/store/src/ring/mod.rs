@@ -5,7 +5,7 @@ mod plan;
 
 use std::sync::Arc;
 
-use tidings_consensus::{record, variants};
+use tidings_proto::wire::record::{record, variants};
 
 pub use self::layout::{Layout, Member, StoreId};
 pub use self::plan::{PlanError, Share, plan};

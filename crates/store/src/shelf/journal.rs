@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 
-use tidings_consensus::codec::Bytes;
+use tidings_proto::wire::record::Bytes;
 
 use crate::io::Disk;
 

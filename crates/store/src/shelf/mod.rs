@@ -9,8 +9,8 @@ mod sums;
 use std::io;
 use std::ops::Range;
 
-use tidings_consensus::codec::{Bytes, Wire};
 use tidings_proto::anti_entropy::merkle::MerkleTree;
+use tidings_proto::wire::record::{Bytes, Wire};
 
 use self::journal::Journal;
 pub(crate) use self::sums::Sums;

@@ -10,8 +10,8 @@
 //!
 //! An expired record takes the same way, and becomes a tombstone in the last round.
 
-use tidings_consensus::codec::Bytes;
 use tidings_proto::Time;
+use tidings_proto::wire::record::Bytes;
 
 use super::{BREATH, is_down, ready, upkeep_pause};
 use crate::config::Fault;

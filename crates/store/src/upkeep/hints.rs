@@ -1,7 +1,7 @@
 //! Sends owners the current records of the keys whose writes they have missed.
 
-use tidings_consensus::codec::Bytes;
 use tidings_proto::Time;
+use tidings_proto::wire::record::Bytes;
 
 use super::{BREATH, INTERVAL, is_down};
 use crate::message::{Answer, Question};

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use tidings_consensus::codec::Reader;
 use tidings_proto::anti_entropy::merkle::{self, HashRange, TreeWalk};
+use tidings_proto::wire::record::Reader;
 
 use super::BREATH;
 use crate::io::Refusal;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use tidings_consensus::codec::put_nested;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::put_nested;
 use tidings_store::Wire;
 use tidings_store::io::Input;
 use tidings_store::slot::{Partition, Position};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tidings_consensus::Settings;
-use tidings_consensus::codec::Bytes;
 use tidings_consensus::limits::{KEY_BYTES_MAX, PREFIXES_MAX};
+use tidings_proto::wire::record::Bytes;
 
 use crate::builder::Builder;
 use crate::errors::StartError;

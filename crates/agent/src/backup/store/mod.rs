@@ -9,7 +9,7 @@ mod tests;
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use tidings_consensus::codec::{self, Bytes, DecodeError, Decoded, Wire};
+use tidings_proto::wire::record::{self, Bytes, DecodeError, Decoded, Wire};
 use tidings_store::record::Value;
 
 /// A longer block is refused. The largest record of the store fits after a block that is almost full.
@@ -153,7 +153,7 @@ impl Wire for Item {
         }
     }
 
-    fn read(from: &mut codec::Reader<'_>) -> Decoded<Item> {
+    fn read(from: &mut record::Reader<'_>) -> Decoded<Item> {
         let (key, deadline_ms) = Wire::read(from)?;
         let value = match from.u8("a kind")? {
             1 => Value::Bytes(Wire::read(from)?),
@@ -171,7 +171,7 @@ fn put_value(kind: u8, value: &impl Wire, out: &mut Vec<u8>) {
 }
 
 fn items(block: &[u8]) -> Decoded<Vec<Item>> {
-    let (mut from, mut items) = (codec::Reader::new(block), Vec::new());
+    let (mut from, mut items) = (record::Reader::new(block), Vec::new());
     while !from.is_empty() {
         if items.len() == BLOCK_ITEMS_MAX {
             return Err(DecodeError::TooLong("a block"));

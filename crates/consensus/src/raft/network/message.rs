@@ -1,9 +1,9 @@
 //! The messages between replicas, and the checks that keep absurd ones away from openraft.
 
-use crate::codec::{Bytes, Wire, record, variants};
 use crate::limits::{MESSAGE_BYTES_MAX, STATE_BYTES_MAX};
 use crate::model::VoterId;
 use crate::raft::format::{Checksum, Entry, EntryId, SnapshotMeta, Vote};
+use tidings_proto::wire::record::{Bytes, Wire, record, variants};
 
 /// The entries of one message. The rest is room for the other fields and for the envelope.
 pub(crate) const ENTRIES_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 4096;

@@ -19,11 +19,11 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use super::Peers;
 use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request};
 use crate::cluster::Lane;
-use crate::codec::Wire;
 use crate::machine::locked;
 use crate::model::{Voter, VoterId};
 use crate::raft::Types;
 use crate::raft::format::{Entry, EntryId, Snapshot, SnapshotData, Vote};
+use tidings_proto::wire::record::Wire;
 
 /// The ways from one replica to the others. Clones share what they know.
 #[derive(Clone)]

@@ -24,11 +24,11 @@ use tokio::task::AbortHandle;
 use super::network::{ENTRIES_BYTES_MAX, Inbox, Links, Peers};
 use super::{Raft, Store, Tasks, Types};
 use crate::Error;
-use crate::codec::Wire;
 use crate::machine::Machine;
 use crate::model::{Command, Outcome, Voter, VoterId};
 use status::Metrics;
 pub(crate) use status::ReplicaStatus;
+use tidings_proto::wire::record::Wire;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {

@@ -6,9 +6,9 @@ use std::ops::Range;
 use tokio::sync::oneshot;
 
 use crate::cluster::Later;
-use crate::codec::Wire;
 use crate::model::{Founding, VoterId};
 use crate::raft::format::{Entry, EntryId, Snapshot, Vote};
+use tidings_proto::wire::record::Wire;
 
 /// No method blocks. Each queues its work when it is called, not when its future is polled.
 pub(super) trait Disk: Send + Sync {

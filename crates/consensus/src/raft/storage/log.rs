@@ -14,10 +14,10 @@ use openraft::{LogIdOptionExt, RaftLogReader};
 
 use super::disk::{Batch, Change, Disk, Opened, Slot};
 use super::tail::{Recent, Tail};
-use crate::codec::Wire;
 use crate::machine::locked;
 use crate::raft::format::{Entry, EntryId, Vote};
 use crate::raft::{Tasks, Types};
+use tidings_proto::wire::record::Wire;
 
 /// Clones are the same log.
 #[derive(Clone)]

@@ -1,8 +1,8 @@
 //! Tests the reads of people who look around.
 
 use super::*;
-use crate::codec::Wire;
 use crate::limits::{BROWSE_STEP_MAX, HEAD_BYTES_MAX, OPERATIONS_MAX};
+use tidings_proto::wire::record::Wire;
 
 fn names(browsed: &Browsed) -> Vec<&str> {
     browsed.items.iter().map(|item| str::from_utf8(&item.key).unwrap()).collect()

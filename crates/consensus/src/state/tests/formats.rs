@@ -1,8 +1,8 @@
 //! The bytes of format 1. Voters and backups have stored them, so they never change.
 
 use super::*;
-use crate::codec::{DecodeError, Wire};
 use crate::state::trials;
+use tidings_proto::wire::record::{DecodeError, Wire};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -4,8 +4,8 @@ use tidings_proto::base::rng::Rng;
 
 use super::model::Model;
 use super::*;
-use crate::codec::Wire;
 use crate::state::trials;
+use tidings_proto::wire::record::Wire;
 
 const STEPS: u64 = 120;
 const KEYS: [&str; 7] = ["a", "a/1", "a/2", "a/b/1", "a/b/2", "c/1", "d"];

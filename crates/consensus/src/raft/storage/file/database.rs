@@ -1,7 +1,7 @@
 //! The file `consensus.redb`, a redb database with two tables.
 //!
 //! `entries` maps positions to entries. `meta` has `format` (four bytes, little-endian), `place`,
-//! and the values that [`Slot`] names. All but `format` are encoded as in [`codec`](crate::codec).
+//! and the values that [`Slot`] names. All but `format` are encoded as in [`tidings_proto::wire::record`].
 
 use std::fs::File;
 use std::io;
@@ -13,9 +13,9 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefiniti
 use super::directory::text;
 use super::place::Place;
 use super::scratch::Scratch;
-use crate::codec::Wire;
 use crate::model::VoterId;
 use crate::raft::storage::disk::{Batch, Change, Opened, Slot, damaged};
+use tidings_proto::wire::record::Wire;
 
 pub(super) struct Database(redb::Database);
 

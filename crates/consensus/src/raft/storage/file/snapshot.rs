@@ -16,9 +16,9 @@ use std::path::Path;
 
 use super::database::{FORMAT, check_format};
 use super::directory::{self, SNAPSHOT, text};
-use crate::codec::{Wire, record};
 use crate::model::VoterId;
 use crate::raft::format::{Checksum, Snapshot, SnapshotData, SnapshotMeta};
+use tidings_proto::wire::record::{Wire, record};
 
 struct Head {
     voter: VoterId,

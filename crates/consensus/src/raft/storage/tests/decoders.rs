@@ -8,8 +8,8 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::codec::{DecodeError, Wire};
 use crate::raft::format::{SnapshotData, SnapshotMeta, SnapshotParts, StoredMembership, Vote};
+use tidings_proto::wire::record::{DecodeError, Wire};
 
 fn entry_ids() -> impl Strategy<Value = EntryId> {
     (0..1u64 << 62, prop_oneof![0..300u64, 0..1u64 << 62]).prop_map(|(term, at)| id(term, at))

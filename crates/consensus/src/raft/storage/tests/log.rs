@@ -6,8 +6,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::codec::Wire;
 use crate::raft::format::{SnapshotData, Vote};
+use tidings_proto::wire::record::Wire;
 
 #[tokio::test(start_paused = true)]
 async fn everything_survives_a_restart() {

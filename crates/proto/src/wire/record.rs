@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use tidings_proto::wire::codec::{DecodeError, Decoded, Reader};
-use tidings_proto::wire::codec::{put_bytes, put_varint};
+pub use super::codec::{DecodeError, Decoded, Reader};
+use super::codec::{put_bytes, put_varint};
 
 /// A value with an encoding. The macros `record!` and `variants!` implement it.
 pub trait Wire: Sized {
@@ -34,19 +34,20 @@ pub trait Wire: Sized {
 pub type Bytes = Arc<[u8]>;
 
 /// Encodes a struct as its fields, in this order: `record!(Voter { id, name });`.
+#[doc(hidden)]
 #[macro_export]
-macro_rules! record {
+macro_rules! wire_record {
     ($name:ident { $($field:ident),* $(,)? }) => {
-        impl $crate::codec::Wire for $name {
+        impl $crate::wire::record::Wire for $name {
             fn put(&self, out: &mut Vec<u8>) {
-                $crate::codec::put_nested(out, |out| {
-                    $($crate::codec::Wire::put(&self.$field, out);)*
+                $crate::wire::record::put_nested(out, |out| {
+                    $($crate::wire::record::Wire::put(&self.$field, out);)*
                 });
             }
 
-            fn read(from: &mut $crate::codec::Reader<'_>) -> $crate::codec::Decoded<Self> {
-                let mut from = $crate::codec::nested(from, stringify!($name))?;
-                Ok($name { $($field: $crate::codec::Wire::read(&mut from)?),* })
+            fn read(from: &mut $crate::wire::record::Reader<'_>) -> $crate::wire::record::Decoded<Self> {
+                let mut from = $crate::wire::record::nested(from, stringify!($name))?;
+                Ok($name { $($field: $crate::wire::record::Wire::read(&mut from)?),* })
             }
         }
     };
@@ -54,41 +55,42 @@ macro_rules! record {
 
 /// Encodes an enum: `variants!(Shape { 1 Point, 2 Circle { radius }, 3 Group(parts) });`. A number
 /// is never used again for something else.
+#[doc(hidden)]
 #[macro_export]
-macro_rules! variants {
+macro_rules! wire_variants {
     ($name:ident {
         $($number:literal $variant:ident $({ $($field:ident),* })? $(($inner:ident))?),* $(,)?
     }) => {
-        impl $crate::codec::Wire for $name {
+        impl $crate::wire::record::Wire for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
                     $($name::$variant $({ $($field),* })? $(($inner))? => {
                         out.push($number);
-                        $crate::codec::put_nested(out, |_out| {
-                            $($($crate::codec::Wire::put($field, _out);)*)?
-                            $($crate::codec::Wire::put($inner, _out);)?
+                        $crate::wire::record::put_nested(out, |_out| {
+                            $($($crate::wire::record::Wire::put($field, _out);)*)?
+                            $($crate::wire::record::Wire::put($inner, _out);)?
                         });
                     })*
                 }
             }
 
-            fn read(from: &mut $crate::codec::Reader<'_>) -> $crate::codec::Decoded<Self> {
+            fn read(from: &mut $crate::wire::record::Reader<'_>) -> $crate::wire::record::Decoded<Self> {
                 let number = from.u8(stringify!($name))?;
-                let mut _from = $crate::codec::nested(from, stringify!($name))?;
+                let mut _from = $crate::wire::record::nested(from, stringify!($name))?;
                 match number {
                     $($number => {
-                        $($(let $field = $crate::codec::Wire::read(&mut _from)?;)*)?
-                        $(let $inner = $crate::codec::Wire::read(&mut _from)?;)?
+                        $($(let $field = $crate::wire::record::Wire::read(&mut _from)?;)*)?
+                        $(let $inner = $crate::wire::record::Wire::read(&mut _from)?;)?
                         Ok($name::$variant $({ $($field),* })? $(($inner))?)
                     })*
-                    _ => Err($crate::codec::DecodeError::Invalid(stringify!($name))),
+                    _ => Err($crate::wire::record::DecodeError::Invalid(stringify!($name))),
                 }
             }
         }
     };
 }
 
-pub(crate) use {record, variants};
+pub use {wire_record as record, wire_variants as variants};
 
 /// Writes the length of what `content` writes, and then that.
 pub fn put_nested(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
@@ -225,6 +227,33 @@ impl<const N: usize> Wire for [u8; N] {
     }
 }
 
+/// A field that was appended after a release. It is `None` in what that release has written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended<T>(pub Option<T>);
+
+impl<T> Default for Appended<T> {
+    fn default() -> Appended<T> {
+        Appended(None)
+    }
+}
+
+impl<T> From<T> for Appended<T> {
+    fn from(value: T) -> Appended<T> {
+        Appended(Some(value))
+    }
+}
+
+/// Only further appended fields may follow it, and after a `None` they have to be `None` too.
+impl<T: Wire> Wire for Appended<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.iter().for_each(|value| value.put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Appended<T>> {
+        (!from.is_empty()).then(|| T::read(from)).transpose().map(Appended)
+    }
+}
+
 impl<T: Wire> Wire for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {
         self.is_some().put(out);
@@ -311,7 +340,7 @@ mod tests {
 
     struct New {
         name: String,
-        added: Vec<u64>,
+        added: Appended<Vec<u64>>,
     }
 
     #[derive(Debug, PartialEq)]
@@ -329,7 +358,10 @@ mod tests {
 
     #[test]
     fn a_field_that_a_later_release_has_appended_is_skipped() {
-        let new = (New { name: "a".to_owned(), added: vec![1, 300] }, 7_u64);
+        let new = (New { name: "a".to_owned(), added: vec![1, 300].into() }, 7_u64);
+        assert_eq!(New::decode(&new.0.encode()).unwrap().added, new.0.added);
+        let old = (Old { name: "a".to_owned() }, 7_u64);
+        assert_eq!(<(New, u64)>::decode(&old.encode()).unwrap().0.added, Appended(None));
         assert_eq!(Wire::decode(&new.encode()), Ok((Old { name: "a".to_owned() }, 7_u64)));
         assert_eq!(Shape::decode(&[2, 2, 5, 9]), Ok(Shape::Circle { radius: 5 }));
     }
