@@ -15,6 +15,18 @@ use crate::record::{Edit, EditError, Value};
 use crate::ring::{Member, Ring, StoreId};
 use crate::slot::Position;
 
+/// The keys on the disk that the store shares with the code that keeps its files.
+pub mod notes {
+    /// The format and the id. They never change, so a copy of them can replace damaged ones.
+    pub const IDENTITY: [[u8; 4]; 2] = [[0xFF, b'f', 0, 0], [0xFF, b'i', 0, 0]];
+    /// Whoever salvages damaged files adds this key, with a text that names the file and the damage.
+    /// Any other key may then be missing or have an earlier value, but none has a false one.
+    pub const DAMAGE_FOUND: [u8; 4] = [0xFF, b'd', 0, 0];
+    /// The store turns [`DAMAGE_FOUND`] into this at its start. The commit that deletes it says that
+    /// all partitions are repaired, so the damaged files are not needed any more.
+    pub const DAMAGE_UNDER_REPAIR: [u8; 4] = [0xFF, b'e', 0, 0];
+}
+
 /// Reads what [`Output::Persist`] has written. A commit that has not ended may be visible or not.
 pub trait Disk: Send {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>>;
@@ -50,11 +62,26 @@ pub enum Input<'a> {
     Ring(Arc<Ring>),
     /// The end of the last [`Output::Persist`]. After an error, the same changes come again.
     Persisted(Result<(), String>),
+    /// The space on the disk, whenever the driver has measured it.
+    Room(Room),
+    /// For a store without a disk: this node has files, but cannot use them now, for this reason.
+    NoFiles(String),
     /// The driver chooses `id`.
     Command {
         id: u64,
         command: Command,
     },
+}
+
+/// The space on the disk of a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    /// What the files of the store take.
+    pub disk_bytes: u64,
+    /// What is left on their file system.
+    pub free_bytes: u64,
+    /// The rest is needed to delete and to compact, so the store refuses additions.
+    pub is_low: bool,
 }
 
 /// What a node may do besides coordinating the requests of clients.

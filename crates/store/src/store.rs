@@ -66,6 +66,8 @@ impl Store {
             }
             Input::Ring(ring) => node.adopt(ring),
             Input::Persisted(result) => node.end_commit(result),
+            Input::Room(room) => node.room = room,
+            Input::NoFiles(reason) => node.report(crate::io::Trouble::Disk { reason }),
             Input::Command { id, command } => {
                 let is_busy = node.tasks.len() >= REQUESTS_MAX;
                 drop(node);

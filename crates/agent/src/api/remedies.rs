@@ -107,7 +107,16 @@ fn of_consensus(alarm: &str) -> &'static str {
 fn store_remedy(alarm: &str) -> &'static str {
     match alarm {
         "store_disk" => "free space or repair the disk; the agent tries again every second",
-        "store_damaged" => "replace the disk if it happens again",
+        "store_damaged" => {
+            "nothing unless `tidings ring status` names a command; replace the disk if it happens \
+             again"
+        }
+        "store_full" => "delete keys, enlarge the disk, or add a member",
+        "store_waiting" => {
+            "start those owners, or run the command that `tidings ring status` names"
+        }
+        "store_deletes_lost" => "repeat the deletes that matter, such as revoked sessions",
+        "store_clock" => "set that clock, and run NTP on the host",
         "store_outdated" => {
             "nothing after a restore or a return to the ring; otherwise find out why the disk \
              went back"

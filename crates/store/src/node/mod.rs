@@ -26,7 +26,7 @@ pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
 use crate::config::Config;
-use crate::io::{Disk, Level, Output, Refusal, Stats, Trouble};
+use crate::io::{Disk, Level, Output, Refusal, Room, Stats, Trouble};
 use crate::record::{Edit, Stamp};
 use crate::ring::{Ring, Step, StoreId};
 use crate::shelf::{Note, Shelf};
@@ -54,6 +54,7 @@ pub(crate) struct Node {
     pub(crate) spreads_rings: bool,
     /// Edits that other nodes have sent, and that have no task yet.
     pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
+    pub(crate) room: Room,
     standings: Vec<Standing>,
     calls: Calls,
     waiting: Waiting,
@@ -97,6 +98,7 @@ impl Node {
             should_compare: false,
             spreads_rings: true,
             forwarded: Vec::new(),
+            room: Room::default(),
             standings,
             calls: Calls::new(rng.u64() >> 16),
             waiting: Waiting::default(),

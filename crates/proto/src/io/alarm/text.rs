@@ -5,9 +5,9 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use super::Alarm;
-use super::errors::put_attempt;
-use super::one_line;
 use crate::base::id::NodeId;
+use crate::io::errors::put_attempt;
+use crate::io::one_line;
 
 impl Alarm {
     /// Indexed by [`Alarm::kind`].
@@ -63,6 +63,10 @@ impl Alarm {
         "revoked",
         "rejected",
         "network_refused",
+        "store_full",
+        "store_waiting",
+        "store_deletes_lost",
+        "store_clock",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
@@ -229,6 +233,30 @@ impl Alarm {
             }
             Alarm::StoreForeignRing { ring } => {
                 write!(f, "the cluster has a second ring, {ring}, which this node refuses")
+            }
+            Alarm::StoreFileDamaged { reason } => {
+                write!(f, "the store was damaged, and copies its partitions again: {reason}")
+            }
+            Alarm::StoreFull { disk_bytes, free_bytes } => write!(
+                f,
+                "the store refuses additions: its files take {} MiB, and {} MiB are free",
+                disk_bytes >> 20,
+                free_bytes >> 20
+            ),
+            Alarm::StoreWaiting { partitions, owners } => write!(
+                f,
+                "the store cannot repair {partitions} partitions, because these owners are silent \
+                 or damaged: {}",
+                owners.join(", ")
+            ),
+            Alarm::StoreDeletesLost { partitions } => write!(
+                f,
+                "deleted keys may have returned in {partitions} partitions, because no owner has \
+                 their latest state"
+            ),
+            Alarm::StoreClock { name, by, is_ahead } => {
+                let side = if *is_ahead { "ahead" } else { "behind" };
+                write!(f, "the clock of {name} is {} s {side}", by.as_secs())
             }
             _ => self.describe_signatures(f),
         }
