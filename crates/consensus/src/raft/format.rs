@@ -18,9 +18,9 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
-use crate::model::{Command, VoterId};
+use crate::model::{Command, Founding, VoterId};
 use tidings_proto::wire::record::{
-    DecodeError, Decoded, Reader, Wire, nested, put_nested, record, variants,
+    self as wire, Bytes, DecodeError, Decoded, Reader, nested, put_nested, record, variants,
 };
 
 type Term = CommittedLeaderId<u64>;
@@ -90,9 +90,67 @@ impl SnapshotParts {
     }
 }
 
-impl Wire for EntryId {
+/// [`wire::Wire`] for what contains openraft's types, for which only a trait of this crate can be
+/// implemented.
+pub(crate) trait Format: Sized {
+    fn put(&self, out: &mut Vec<u8>);
+    fn read(from: &mut Reader<'_>) -> Decoded<Self>;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let mut from = Reader::new(bytes);
+        let value = Self::read(&mut from)?;
+        if from.is_empty() { Ok(value) } else { Err(DecodeError::TooLong("a message")) }
+    }
+}
+
+macro_rules! as_on_the_wire {
+    ($($name:ty),*) => {$(
+        impl Format for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                wire::Wire::put(self, out);
+            }
+
+            fn read(from: &mut Reader<'_>) -> Decoded<Self> {
+                wire::Wire::read(from)
+            }
+        }
+    )*};
+}
+
+as_on_the_wire!(bool, u64, Bytes, Checksum, VoterId, Founding, Arc<Command>, BTreeMap<VoterId, String>);
+
+impl<T: Format> Format for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {
-        (self.leader_id.term, self.index).put(out);
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Option<T>> {
+        bool::read(from)?.then(|| T::read(from)).transpose()
+    }
+}
+
+impl<T: Format> Format for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Vec<T>> {
+        (0..from.count(usize::MAX, 1, "a list")?).map(|_| T::read(from)).collect()
+    }
+}
+
+impl Format for EntryId {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.leader_id.term.put(out);
+        self.index.put(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<EntryId> {
@@ -100,7 +158,7 @@ impl Wire for EntryId {
     }
 }
 
-impl Wire for Vote {
+impl Format for Vote {
     fn put(&self, out: &mut Vec<u8>) {
         put_nested(out, |out| {
             self.leader_id.term.put(out);
@@ -116,7 +174,7 @@ impl Wire for Vote {
     }
 }
 
-impl Wire for Membership {
+impl Format for Membership {
     fn put(&self, out: &mut Vec<u8>) {
         let sets = self.get_joint_config().iter().map(|set| set.iter().copied().collect());
         let names = self.nodes().map(|(id, name)| (*id, name.clone()));
@@ -134,14 +192,14 @@ impl Wire for Membership {
     }
 }
 
-impl Wire for Entry {
+impl Format for Entry {
     fn put(&self, out: &mut Vec<u8>) {
         self.log_id.put(out);
         self.payload.put(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Entry> {
-        let entry = Entry { log_id: Wire::read(from)?, payload: Wire::read(from)? };
+        let entry = Entry { log_id: Format::read(from)?, payload: Format::read(from)? };
         match &entry.payload {
             // Without any set of voters, every node would be a majority.
             EntryPayload::Membership(voters) if voters.get_joint_config().is_empty() => {
@@ -152,7 +210,7 @@ impl Wire for Entry {
     }
 }
 
-impl Wire for StoredMembership {
+impl Format for StoredMembership {
     fn put(&self, out: &mut Vec<u8>) {
         put_nested(out, |out| {
             self.log_id().put(out);
@@ -162,12 +220,12 @@ impl Wire for StoredMembership {
 
     fn read(from: &mut Reader<'_>) -> Decoded<StoredMembership> {
         let from = &mut nested(from, "a stored membership")?;
-        Ok(StoredMembership::new(Wire::read(from)?, Wire::read(from)?))
+        Ok(StoredMembership::new(Format::read(from)?, Format::read(from)?))
     }
 }
 
-variants!(Payload { 1 Blank, 2 Normal(command), 3 Membership(membership) });
-record!(SnapshotMeta { last_log_id, last_membership });
+variants!(Format for Payload { 1 Blank, 2 Normal(command), 3 Membership(membership) });
+record!(Format for SnapshotMeta { last_log_id, last_membership });
 
 /// Raft adds to terms and positions, which must not overflow.
 fn counter(from: &mut Reader<'_>, what: &'static str) -> Decoded<u64> {

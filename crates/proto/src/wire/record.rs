@@ -34,53 +34,72 @@ pub trait Wire: Sized {
 pub type Bytes = Arc<[u8]>;
 
 /// Encodes a struct as its fields, in this order: `record!(Voter { id, name });`.
+///
+/// Fields of a third crate's types cannot implement [`Wire`]. For them, a trait with the same methods
+/// can be named first: `record!(Format for Append { vote, entries });`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! wire_record {
-    ($name:ident { $($field:ident),* $(,)? }) => {
-        impl $crate::wire::record::Wire for $name {
+    ($name:ident $fields:tt) => {
+        const _: () = {
+            use $crate::wire::record::Wire;
+            $crate::wire_record!(Wire for $name $fields);
+        };
+    };
+    ($wire:ident for $name:ident { $($field:ident),* $(,)? }) => {
+        impl $wire for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 $crate::wire::record::put_nested(out, |out| {
-                    $($crate::wire::record::Wire::put(&self.$field, out);)*
+                    $($wire::put(&self.$field, out);)*
                 });
             }
 
-            fn read(from: &mut $crate::wire::record::Reader<'_>) -> $crate::wire::record::Decoded<Self> {
+            fn read(
+                from: &mut $crate::wire::record::Reader<'_>,
+            ) -> $crate::wire::record::Decoded<Self> {
                 let mut from = $crate::wire::record::nested(from, stringify!($name))?;
-                Ok($name { $($field: $crate::wire::record::Wire::read(&mut from)?),* })
+                Ok($name { $($field: $wire::read(&mut from)?),* })
             }
         }
     };
 }
 
 /// Encodes an enum: `variants!(Shape { 1 Point, 2 Circle { radius }, 3 Group(parts) });`. A number
-/// is never used again for something else.
+/// is never used again for something else. It can name another trait, as `record!` can.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! wire_variants {
-    ($name:ident {
+    ($name:ident $variants:tt) => {
+        const _: () = {
+            use $crate::wire::record::Wire;
+            $crate::wire_variants!(Wire for $name $variants);
+        };
+    };
+    ($wire:ident for $name:ident {
         $($number:literal $variant:ident $({ $($field:ident),* })? $(($inner:ident))?),* $(,)?
     }) => {
-        impl $crate::wire::record::Wire for $name {
+        impl $wire for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
                     $($name::$variant $({ $($field),* })? $(($inner))? => {
                         out.push($number);
                         $crate::wire::record::put_nested(out, |_out| {
-                            $($($crate::wire::record::Wire::put($field, _out);)*)?
-                            $($crate::wire::record::Wire::put($inner, _out);)?
+                            $($($wire::put($field, _out);)*)?
+                            $($wire::put($inner, _out);)?
                         });
                     })*
                 }
             }
 
-            fn read(from: &mut $crate::wire::record::Reader<'_>) -> $crate::wire::record::Decoded<Self> {
+            fn read(
+                from: &mut $crate::wire::record::Reader<'_>,
+            ) -> $crate::wire::record::Decoded<Self> {
                 let number = from.u8(stringify!($name))?;
                 let mut _from = $crate::wire::record::nested(from, stringify!($name))?;
                 match number {
                     $($number => {
-                        $($(let $field = $crate::wire::record::Wire::read(&mut _from)?;)*)?
-                        $(let $inner = $crate::wire::record::Wire::read(&mut _from)?;)?
+                        $($(let $field = $wire::read(&mut _from)?;)*)?
+                        $(let $inner = $wire::read(&mut _from)?;)?
                         Ok($name::$variant $({ $($field),* })? $(($inner))?)
                     })*
                     _ => Err($crate::wire::record::DecodeError::Invalid(stringify!($name))),

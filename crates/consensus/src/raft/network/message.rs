@@ -2,8 +2,8 @@
 
 use crate::limits::{MESSAGE_BYTES_MAX, STATE_BYTES_MAX};
 use crate::model::VoterId;
-use crate::raft::format::{Checksum, Entry, EntryId, SnapshotMeta, Vote};
-use tidings_proto::wire::record::{Bytes, Wire, record, variants};
+use crate::raft::format::{Checksum, Entry, EntryId, Format, SnapshotMeta, Vote};
+use tidings_proto::wire::record::{Bytes, record, variants};
 
 /// The entries of one message. The rest is room for the other fields and for the envelope.
 pub(crate) const ENTRIES_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 4096;
@@ -68,17 +68,17 @@ pub(super) enum Reply {
     },
 }
 
-variants!(Request {
+variants!(Format for Request {
     1 Append(append),
     2 PreVote(candidacy),
     3 Vote(candidacy),
     4 Snapshot(part),
     5 HandOver { vote, to, last },
 });
-record!(Append { vote, previous, committed, entries });
-record!(Candidacy { vote, last, invited });
-record!(Part { vote, meta, checksum, length, offset, bytes });
-variants!(Reply { 1 Accepted, 2 Conflict, 3 Superseded { vote }, 4 Voted { vote, granted, last } });
+record!(Format for Append { vote, previous, committed, entries });
+record!(Format for Candidacy { vote, last, invited });
+record!(Format for Part { vote, meta, checksum, length, offset, bytes });
+variants!(Format for Reply { 1 Accepted, 2 Conflict, 3 Superseded { vote }, 4 Voted { vote, granted, last } });
 
 impl Request {
     /// `None`: it is malformed, or no replica would send it to `receiver`. Openraft asserts much

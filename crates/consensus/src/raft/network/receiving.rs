@@ -12,9 +12,8 @@ use tokio::time::Instant;
 
 use super::message::{Append, Candidacy, Part, Reply, Request, agree};
 use crate::machine::locked;
-use crate::raft::format::{Checksum, EntryId, Snapshot, SnapshotParts, Vote};
+use crate::raft::format::{Checksum, EntryId, Format, Snapshot, SnapshotParts, Vote};
 use crate::raft::{Raft, Types};
-use tidings_proto::wire::record::Wire;
 
 #[derive(Default)]
 pub(crate) struct Inbox {

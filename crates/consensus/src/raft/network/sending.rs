@@ -22,8 +22,7 @@ use crate::cluster::Lane;
 use crate::machine::locked;
 use crate::model::{Voter, VoterId};
 use crate::raft::Types;
-use crate::raft::format::{Entry, EntryId, Snapshot, SnapshotData, Vote};
-use tidings_proto::wire::record::Wire;
+use crate::raft::format::{Entry, EntryId, Format, Snapshot, SnapshotData, Vote};
 
 /// The ways from one replica to the others. Clones share what they know.
 #[derive(Clone)]

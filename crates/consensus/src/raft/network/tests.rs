@@ -13,9 +13,8 @@ use super::message::{Append, Candidacy, Part, Reply, Request};
 use super::*;
 use crate::model::VoterId;
 use crate::raft::format::{
-    Entry, EntryId, Membership, Payload, SnapshotMeta, StoredMembership, Vote,
+    Entry, EntryId, Format, Membership, Payload, SnapshotMeta, StoredMembership, Vote,
 };
-use tidings_proto::wire::record::Wire;
 
 const SENDER: VoterId = VoterId(1);
 const RECEIVER: VoterId = VoterId(0);

@@ -7,8 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::Later;
 use crate::model::{Founding, VoterId};
-use crate::raft::format::{Entry, EntryId, Snapshot, Vote};
-use tidings_proto::wire::record::Wire;
+use crate::raft::format::{Entry, EntryId, Format, Snapshot, Vote};
 
 /// No method blocks. Each queues its work when it is called, not when its future is polled.
 pub(super) trait Disk: Send + Sync {
@@ -61,7 +60,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) fn set(slot: Slot, value: &impl Wire) -> Change {
+    pub(super) fn set(slot: Slot, value: &impl Format) -> Change {
         Change::Set(slot, value.encode())
     }
 }
@@ -169,7 +168,7 @@ pub(super) fn damaged(reason: impl Display) -> String {
     format!("the file is damaged ({reason}): move it away, and this voter starts as a new one")
 }
 
-fn decoded<T: Wire>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
+fn decoded<T: Format>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
     bytes.map(T::decode).transpose().map_err(damaged)
 }
 

@@ -15,9 +15,8 @@ use openraft::{LogIdOptionExt, RaftLogReader};
 use super::disk::{Batch, Change, Disk, Opened, Slot};
 use super::tail::{Recent, Tail};
 use crate::machine::locked;
-use crate::raft::format::{Entry, EntryId, Vote};
+use crate::raft::format::{Entry, EntryId, Format, Vote};
 use crate::raft::{Tasks, Types};
-use tidings_proto::wire::record::Wire;
 
 /// Clones are the same log.
 #[derive(Clone)]

@@ -14,8 +14,8 @@ use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening, Slot};
 use crate::cluster::Later;
 use crate::machine::locked;
 use crate::raft::Tasks;
+use crate::raft::format::Format;
 use crate::raft::format::Snapshot;
-use tidings_proto::wire::record::Wire;
 
 /// A disk of the test network. Clones are the same disk. A flush takes some virtual time.
 #[derive(Clone, Default)]

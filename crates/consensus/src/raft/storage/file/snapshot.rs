@@ -17,8 +17,8 @@ use std::path::Path;
 use super::database::{FORMAT, check_format};
 use super::directory::{self, SNAPSHOT, text};
 use crate::model::VoterId;
-use crate::raft::format::{Checksum, Snapshot, SnapshotData, SnapshotMeta};
-use tidings_proto::wire::record::{Wire, record};
+use crate::raft::format::{Checksum, Format, Snapshot, SnapshotData, SnapshotMeta};
+use tidings_proto::wire::record::record;
 
 struct Head {
     voter: VoterId,
@@ -26,7 +26,7 @@ struct Head {
     checksum: Checksum,
 }
 
-record!(Head { voter, meta, checksum });
+record!(Format for Head { voter, meta, checksum });
 
 pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> Result<(), String> {
     let data = &snapshot.snapshot;

@@ -8,8 +8,10 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::raft::format::{SnapshotData, SnapshotMeta, SnapshotParts, StoredMembership, Vote};
-use tidings_proto::wire::record::{DecodeError, Wire};
+use crate::raft::format::{
+    Format, SnapshotData, SnapshotMeta, SnapshotParts, StoredMembership, Vote,
+};
+use tidings_proto::wire::record::DecodeError;
 
 fn entry_ids() -> impl Strategy<Value = EntryId> {
     (0..1u64 << 62, prop_oneof![0..300u64, 0..1u64 << 62]).prop_map(|(term, at)| id(term, at))
@@ -37,7 +39,7 @@ fn entries() -> impl Strategy<Value = Entry> {
 }
 
 /// The value comes back, no part of it passes for all, and what damage leaves is stable.
-fn check<T: Wire + PartialEq + Debug>(value: &T, damage: &[(Index, u8)]) {
+fn check<T: Format + PartialEq + Debug>(value: &T, damage: &[(Index, u8)]) {
     let mut bytes = value.encode();
     assert_eq!(T::decode(&bytes).as_ref(), Ok(value));
     for (at, byte) in damage {

@@ -6,8 +6,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::raft::format::{SnapshotData, Vote};
-use tidings_proto::wire::record::Wire;
+use crate::raft::format::{Format, SnapshotData, Vote};
 
 #[tokio::test(start_paused = true)]
 async fn everything_survives_a_restart() {
