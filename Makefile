@@ -35,7 +35,7 @@ test-package: package       ## installs the package on three fresh Debian hosts 
 	./packaging/test
 
 test-crates:                ## the archives for crates.io, and the tutorial from an empty folder
-	$(CARGO) package --locked -p tidings-proto -p tidings-consensus -p tidings-store -p tidings
+	$(CARGO) package --locked -p tidings-proto -p tidings-files -p tidings-consensus -p tidings-store -p tidings
 	./release/tutorial
 
 test:                       ## the same tests as `cargo test --workspace`, in less time

@@ -54,11 +54,15 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 8] = [
+const DIRECTION: [(&str, &[&str]); 9] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
-    ("consensus", &["tidings-proto", "tidings-consensus"]), // its tests use its features
-    ("store", &["tidings-proto", "tidings-store"]), // the same
-    ("tidings", &["tidings-proto", "tidings-consensus", "tidings-store", "tidings"]), // its tests use its feature `testing`
+    ("files", &[]),
+    ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
+    ("store", &["tidings-proto", "tidings-files", "tidings-store"]),         // the same
+    (
+        "tidings",
+        &["tidings-proto", "tidings-files", "tidings-consensus", "tidings-store", "tidings"],
+    ), // its tests use its feature `testing`
     ("settings", &["tidings-proto"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
@@ -66,6 +70,7 @@ const DIRECTION: [(&str, &[&str]); 8] = [
         "agent",
         &[
             "tidings-proto",
+            "tidings-files",
             "tidings-consensus",
             "tidings-store",
             "tidings-settings",

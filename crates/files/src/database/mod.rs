@@ -1,0 +1,62 @@
+//! Opens files of redb so that damage is an error. By itself, redb verifies its checksums only after a
+//! crash, and may panic on a damaged page, or copy it into its next commit.
+//!
+//! Damage has the error `Corrupted`, or an I/O error of the kind `InvalidData` or `UnexpectedEof`.
+
+mod guard;
+mod overlay;
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use redb::{Builder, Database, DatabaseError, StorageError};
+
+pub use self::guard::Guard;
+use self::overlay::Overlay;
+use crate::drop_cache;
+
+/// Verifies all of a file, and gives a database whose changes never reach that file.
+pub fn inspect(path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {
+    let file = File::open(path)?;
+    check_not_empty(&file)?;
+    builder(cache_bytes).create_with_backend(Overlay::new(file)?)
+}
+
+/// Verifies what the disk has of a file, and opens it for writing. The caller holds the lock of the
+/// directory.
+pub fn open(path: &Path, cache_bytes: usize) -> Result<(Database, Guard), DatabaseError> {
+    drop_cache(path)?;
+    let file = File::options().read(true).write(true).open(path)?;
+    check_not_empty(&file)?;
+    let guard = Guard::new(file)?;
+    Ok((builder(cache_bytes).create_with_backend(guard.clone())?, guard))
+}
+
+/// Makes a database in an empty file.
+pub fn create(file: &File, cache_bytes: usize) -> Result<Database, DatabaseError> {
+    builder(cache_bytes).create_with_backend(Guard::new(file.try_clone()?)?)
+}
+
+fn builder(cache_bytes: usize) -> Builder {
+    let mut builder = Builder::new();
+    builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
+    builder
+}
+
+/// The engine would make a new database in it.
+fn check_not_empty(file: &File) -> Result<(), DatabaseError> {
+    match file.metadata()?.len() {
+        0 => Err(StorageError::Corrupted("the file is empty".to_owned()).into()),
+        _ => Ok(()),
+    }
+}
+
+fn invalid(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
