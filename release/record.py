@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Records a release for the tests in crates/agent/tests/agent/releases.rs: record.py COMMIT BINARY
 
-The binary of that commit writes a data directory, which becomes release/data/COMMIT.tar.gz. Its
-commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
+The binary of that commit writes a data directory, which becomes release/data/COMMIT.tar.gz. The
+files and backups of a cluster with consensus, a store and signatures become COMMIT-cluster.tar.gz.
+Its commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
 """
 
 import contextlib
@@ -17,38 +18,9 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent / "clients"))
-from support import free_port, request, wait  # noqa: E402
-
-# The agent that opens the directory looks for its old peer. No test listens on this address.
-HOST = "127.77.0.1"
-
-
-class Agent:
-    def __init__(self, binary: str, data: Path, *flags: str) -> None:
-        self.binary = binary
-        self.http, self.gossip = f"127.0.0.1:{free_port()}", f"{HOST}:{free_port()}"
-        command = [binary, "agent", "--name", data.name, "--data-dir", str(data), *flags]
-        command += ["--cluster", "fixture", "--http", self.http, "--bind", self.gossip]
-        self.process = subprocess.Popen(command, env={"TIDINGS_DNS": "off"})
-
-    def is_ready(self) -> bool:
-        with contextlib.suppress(ConnectionError):
-            return bool(request(self.http, "GET", "/readyz")[0] == 200)
-        return False
-
-    def run(self, words: str) -> str:
-        command = [self.binary, "--http-addr", self.http, *words.split()]
-        return subprocess.check_output(command, text=True)
-
-    def ask(self, method: str, path: str, body: object = None) -> str:
-        status, text = request(self.http, method, path, body)
-        if status != 200:
-            raise SystemExit(f"{method} {path}: {status} {text}")
-        return str(text)
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
+from recording import cluster  # noqa: E402
+from recording.agent import Agent  # noqa: E402
+from support import request, wait  # noqa: E402
 
 
 def fill(a: Agent, b: Agent) -> None:
@@ -83,23 +55,53 @@ def commands(agent: Agent, words: str = "") -> Iterator[str]:
 
 
 def fields(value: object, path: str) -> Iterator[str]:
-    if isinstance(value, dict) and not path.endswith(("/drops", "/delays", "/rtt")):
+    if isinstance(value, dict) and not path.endswith(("/drops", "/delays", "/rtt", "/tags")):
         for name, inner in value.items():
             yield from fields(inner, f"{path}/{name}")
     else:
         yield path
 
 
+def routes(agent: Agent, commit: str) -> Iterator[str]:
+    """The source builds some routes from parts, so the manual adds those. No route takes TRACE."""
+    grep = ["git", "grep", "-h", "", commit, "--", "crates/agent/src/http", "docs/*.md"]
+    text = subprocess.check_output(grep, cwd=HERE.parent, text=True)
+    paths = re.findall(r'\.route\(\s*"(/.*?)"', text)
+    paths += re.findall(r"/v1/(?:session|txn|tidings/ring)[a-z/]*", text)
+    for path in set(paths):
+        if request(agent.http, "TRACE", re.sub("[{*}]", "", path))[0] == 405:
+            yield f"route {path}"
+
+
 def offered(agent: Agent, commit: str) -> Iterator[str]:
     yield from commands(agent)
     yield from fields(json.loads(agent.ask("GET", "/v1/tidings/status")), "status ")
-    grep = ["git", "grep", "-h", "", commit, "--", "crates/agent/src/http"]
+    yield from routes(agent, commit)
     for kind, pattern, text in [
         ("metric", r"^# TYPE (\w+ \w+)", agent.ask("GET", "/metrics")),
         ("setting", r"^([a-z][\w.]+) ", agent.run("config show")),
-        ("route", r'\.route\(\s*"(/.*?)"', subprocess.check_output(grep, cwd=HERE.parent).decode()),
     ]:
         yield from (f"{kind} {it}" for it in re.findall(pattern, text, re.MULTILINE))
+
+
+def offered_by_cluster(agent: Agent, commit: str) -> Iterator[str]:
+    """What exists only with consensus, the store and signatures."""
+    for name in re.findall(r"^# TYPE (\w+ \w+)", agent.ask("GET", "/metrics"), re.MULTILINE):
+        yield f"metric {name}"
+    yield from fields(json.loads(agent.ask("GET", "/v1/tidings/status")), "status ")
+    for route in ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]:
+        answer = json.loads(agent.ask("GET", f"/v1/tidings/{route}"))
+        yield from fields(with_first_items(answer), f"field {route} ")
+    yield from routes(agent, commit)
+
+
+def with_first_items(value: object) -> object:
+    """Turns each list of objects into an object, so that the fields of its first item count."""
+    if isinstance(value, dict):
+        return {name: with_first_items(inner) for name, inner in value.items()}
+    if isinstance(value, list) and value and isinstance(value[0], dict):
+        return {"0": with_first_items(value[0])}
+    return value
 
 
 def main(commit: str, binary: str) -> None:
@@ -116,10 +118,17 @@ def main(commit: str, binary: str) -> None:
         (folder / "written").write_text(str(int(time.time())))
         archive = HERE / "data" / f"{commit[:7]}.tar.gz"
         subprocess.run(["tar", "-czf", archive, "a", "written"], cwd=folder, check=True)
+    with tempfile.TemporaryDirectory() as name:
+        with contextlib.closing(cluster.Cluster(binary, Path(name))) as recorded:
+            recorded.fill()
+            lines |= {f"cluster {it}" for it in {*offered_by_cluster(recorded.a, commit)} - lines}
+            recorded.finish()
+        archive = HERE / "data" / f"{commit[:7]}-cluster.tar.gz"
+        subprocess.run(["tar", "--sparse", "-czf", archive, "."], cwd=name, check=True)
     listed.write_text("\n".join(sorted(lines)) + "\n")
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(*sys.argv[1:])
+    main(sys.argv[1], str(Path(sys.argv[2]).resolve()))

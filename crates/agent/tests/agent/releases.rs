@@ -1,5 +1,7 @@
 //! What earlier releases stored and offered still works. `release/record.py` records a release.
 
+mod cluster;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -7,6 +9,7 @@ use std::process::{Command, Output};
 use std::time::UNIX_EPOCH;
 
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
@@ -17,10 +20,7 @@ const WITHOUT_SERVICES: &str = "e6569ec";
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {
     for commit in COMMITS.lines().map(|line| &line[..7]) {
-        println!("the directory of {commit}");
-        let dir = tempfile::tempdir().unwrap();
-        let archive = format!("{}/../../release/data/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        printed(Command::new("tar").args(["-xzmf", &archive]).current_dir(&dir).output().unwrap());
+        let dir = unpack(commit);
         let data = dir.path().join("a");
         // The second start reads what this version has made of the directory.
         for counter in ["42", "43"] {
@@ -38,6 +38,14 @@ fn the_data_directory_of_each_release_opens_whole() {
             ask(&agent, "kv update counter add 1");
         }
     }
+}
+
+fn unpack(name: &str) -> TempDir {
+    println!("the files of {name}");
+    let dir = tempfile::tempdir().unwrap();
+    let archive = format!("{}/../../release/data/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    printed(Command::new("tar").args(["-xzmf", &archive]).current_dir(&dir).output().unwrap());
+    dir
 }
 
 fn expect_values(agent: &Agent) {
@@ -74,10 +82,13 @@ fn every_released_metric_route_and_status_field_is_served() {
     let (metrics, status) = (agent.get("/metrics").text(), agent.get("/v1/tidings/status").json());
     expect_all("metric", |metric| metrics.contains(&format!("# TYPE {metric}\n")));
     expect_all("status", |field| status.pointer(field).is_some());
-    // No route takes this method, so nothing happens. An unknown path has another status.
-    let exists = |path: &str| agent.request("TRACE", path, b"").status == 405;
-    assert!(!exists("/v1/tidings/unknown"));
-    expect_all("route", |route| exists(&route.replace(['{', '*', '}'], "")));
+    assert!(!has_route(&agent, "/v1/tidings/unknown"));
+    expect_all("route", |route| has_route(&agent, route));
+}
+
+/// No route takes this method, so nothing happens. An unknown path has another status.
+fn has_route(agent: &Agent, route: &str) -> bool {
+    agent.request("TRACE", &route.replace(['{', '*', '}'], ""), b"").status == 405
 }
 
 #[test]
