@@ -8,9 +8,10 @@ import threading
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from contextlib import closing, nullcontext
+from typing import Any, NamedTuple
 
-from locking.hosts import Host, network_of
+from locking.hosts import network_of
 
 from .history import TWICE, Outcome, Read, Write
 
@@ -21,17 +22,25 @@ PATIENCE = 15  # longer than any pause of an agent
 READS = {"string": "GET", "counter": "GET", "set": "SMEMBERS", "hash": "HGETALL"}
 # The nth increment of a counter adds STEP ** n, so its digits show how often each has counted.
 STEP, INCREMENTS = 4, 31
-REFUSALS = ("NOQUORUM", "ERR the store has no layout", "ERR this node coordinates too many")
+REFUSALS = ("NOQUORUM", "OOM", "ERR the store has no layout", "ERR this node coordinates too many")
 
 
 class ErrorReply(Exception):
     pass
 
 
+class Entrance(NamedTuple):
+    """The Redis port of an agent, in the network of the process `pid` or in our own."""
+
+    name: str
+    pid: str | None
+    port: int = PORT
+
+
 class Connection:
-    def __init__(self, host: Host) -> None:
-        with network_of(host.pid):
-            self.socket = socket.create_connection(("127.0.0.1", PORT), PATIENCE)
+    def __init__(self, entrance: Entrance) -> None:
+        with network_of(entrance.pid) if entrance.pid else nullcontext():
+            self.socket = socket.create_connection(("127.0.0.1", entrance.port), PATIENCE)
         self.replies: io.BufferedReader = self.socket.makefile("rb")
 
     def call(self, *words: str) -> Any:
@@ -78,28 +87,28 @@ def cells_of(key: str, reply: Any) -> dict[str, str]:
 
 
 class Workload:
-    def __init__(self, hosts: list[Host], seed: int) -> None:
+    def __init__(self, entrances: list[Entrance], seed: int) -> None:
         self.writes: list[Write] = []
         self.reads: list[Read] = []
         self.seed, self.began, self.stopping = seed, time.monotonic(), threading.Event()
         self.lock = threading.Lock()
         self.numbers: dict[str, itertools.count[int]] = defaultdict(itertools.count)
-        pool = ThreadPoolExecutor(2 * len(hosts))
-        self.threads = [pool.submit(self.client, host, n) for n, host in enumerate(2 * hosts)]
+        pool = ThreadPoolExecutor(2 * len(entrances))
+        self.threads = [pool.submit(self.client, it, n) for n, it in enumerate(2 * entrances)]
 
     def now(self) -> float:
         return time.monotonic() - self.began
 
-    def client(self, host: Host, number: int) -> None:
+    def client(self, entrance: Entrance, number: int) -> None:
         chance = random.Random(f"{self.seed} {number}")
         while not self.stopping.wait(TICK):
             try:
-                connection = Connection(host)
+                connection = Connection(entrance)
             except OSError:  # the agent is down, and nothing was sent
                 continue
             try:
                 while not self.stopping.wait(TICK - self.now() % TICK):
-                    self.request(connection, host.name, chance)
+                    self.request(connection, entrance.name, chance)
             except OSError:  # a write that was under way is recorded as unknown
                 continue
             finally:
@@ -150,6 +159,16 @@ class Workload:
             case "hash":
                 return ["HSET", key, name, number], name, number
         return [], None, None
+
+    def final_reads(self, entrance: Entrance, r: int) -> list[Read]:
+        """Reads every key that a client has tried to write."""
+        reads = []
+        with closing(Connection(entrance)) as connection:
+            connection.call("QUORUM", "R", str(r))
+            for key in sorted({write.key for write in self.writes}):
+                began, cells = self.now(), connection.read(key)
+                reads.append(Read(key, cells, began, self.now(), entrance.name, True))
+        return reads
 
     def raise_failures(self) -> None:
         for thread in self.threads:
