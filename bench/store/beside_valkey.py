@@ -32,6 +32,7 @@ class Plan(NamedTuple):
 
 
 FULL = Plan(500_000, 5_000_000, 5, 4)
+BESIDE_PREVIOUS = Plan(100_000, 100_000, 6, 3)
 QUICK = Plan(2_000, 20_000, 1, 1)
 
 
@@ -258,11 +259,37 @@ figures come from `ring plan`.
 """
 
 
+def previous(plan: Plan, root: Path, stack: ExitStack) -> str:
+    binary = Path(os.environ.get("PREVIOUS_BIN", ""))
+    if not binary.is_file():
+        raise SystemExit("FAILED: PREVIOUS_BIN must name a release build of the previous release")
+    plan = plan if plan is QUICK else BESIDE_PREVIOUS
+    stores = {"now": Tidings(3, root, stack), "before": Tidings(3, root, stack, previous=binary)}
+    for store in stores.values():
+        fill(store, 0, plan.keys)
+    ratios, tables = [], []
+    for title, mode, option in [
+        ("writes", "write", ""),
+        ("reads at R = 2", "read", ""),
+        ("reads at R = 1", "read", "QUORUM R 1"),
+    ]:
+        results = in_turns(plan, {name: load_of(mode, it, option) for name, it in stores.items()})
+        ratios.append(ratio(title, results["now"], results["before"], 0.9))
+        tables.append(rate_table(title, results))
+    head = ["| now, to the previous release | ratio | target |", "|---|--:|--:|"]
+    method = f"""\
+Each release has three nodes and {plan.keys:,} keys. They take turns under {CLIENTS} clients, in \
+{plan.rounds} rounds of {plan.round_seconds} s.
+"""
+    return "\n\n".join(["\n".join(head + ratios), *tables, method])
+
+
 PARTS = {
     "rates": ("Writes and reads", rates),
     "kill": ("After a node is killed", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
+    "previous": ("Beside the previous release", previous),
 }
 
 
@@ -293,7 +320,8 @@ def main() -> None:
     choice.add_argument("--page", type=Path, help="also write the sections into this file")
     choice.add_argument("--quick", action="store_true", help="only show that everything runs")
     options = parser.parse_args()
-    names = " ".join(options.parts).replace(",", " ").split() or list(PARTS)
+    usual = [name for name in PARTS if name != "previous" or "PREVIOUS_BIN" in os.environ]
+    names = " ".join(options.parts).replace(",", " ").split() or usual
     if unknown := set(names) - PARTS.keys():
         parser.error(f"the parts are {', '.join(PARTS)}, not {', '.join(sorted(unknown))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
