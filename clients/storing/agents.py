@@ -2,7 +2,7 @@
 
 import shutil
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -10,17 +10,30 @@ from typing import Any
 from locking.hosts import Host, add_switches, require, wait
 from support import TIDINGS, Process, call
 
-from .workload import PORT
+from .workload import PORT, Entrance
 
 FAULTS = ["SIGKILL", "SIGSTOP", "partition"]
+DISK_BYTES = 4 << 30  # of a tmpfs, which takes memory only for what is written
+
+
+def entrance(host: Host) -> Entrance:
+    return Entrance(host.name, host.pid)
+
+
+def data_of(host: Host) -> Path:
+    return Path(f"/proc/{host.pid}/root/var/lib/tidings")
 
 
 class Agents:
-    """The first three are voters. The sixth host has no agent until it joins."""
+    """The first three are voters. The sixth host has no agent until it joins. The first has a real
+    disk, and the others one that can be filled."""
 
     def __init__(self) -> None:
         add_switches()
         self.hosts = [Host(f"n{number}", f"10.0.0.{number}") for number in range(1, 7)]
+        self.voters = self.hosts[:3]
+        for host in self.hosts[1:]:
+            host.run(f"mount --no-mtab --types tmpfs --options size={DISK_BYTES} disk /var/lib")
         self.running: dict[Host, Process] = {}
         self.epoch = 0  # of the last ring without a move
         self.keyring = Path("keyring").resolve()
@@ -37,12 +50,12 @@ class Agents:
         succeeded, text = self.hosts[0].attempt(f"{TIDINGS} consensus init n1 n2 n3")
         return succeeded or "the cluster has the log" in text
 
-    def start(self, host: Host) -> None:
-        command = [str(TIDINGS), "agent", f"--name={host.name}", f"--bind={host.address}:7946"]
-        command += ["--store", f"--redis=127.0.0.1:{PORT}", "--dns=off"]
-        command += ["--data-dir=/var/lib/tidings", f"--keyring={self.keyring}"]
+    def start(self, host: Host, wrapper: Sequence[str] = ()) -> None:
+        command = [*wrapper, str(TIDINGS), "agent", f"--name={host.name}"]
+        command += [f"--bind={host.address}:7946", "--store", f"--redis=127.0.0.1:{PORT}"]
+        command += ["--dns=off", "--data-dir=/var/lib/tidings", f"--keyring={self.keyring}"]
         command += [f"--join={it.address}:7946" for it in self.hosts[:3] if it is not host]
-        self.running[host] = host.start("agent", command + ["--voter"] * (host in self.hosts[:3]))
+        self.running[host] = host.start("agent", command + ["--voter"] * (host in self.voters))
 
     def kill(self, host: Host) -> None:
         self.require_running()
@@ -52,9 +65,17 @@ class Agents:
         for host, agent in self.running.items():
             require(agent.process.poll() is None, f"{host} has ended: {agent.last_line()}")
 
+    def restart(self, host: Host, wrapper: Sequence[str] = ()) -> None:
+        self.kill(host)
+        self.start(host, wrapper)
+
+    def has_raised(self, alarm: str, host: Host) -> bool:
+        """Since its last start."""
+        return f"alarm: {alarm}:" in self.running[host].log.read_text(errors="replace")
+
     def wipe(self, host: Host) -> None:
         self.kill(host)
-        shutil.rmtree(host.directory / "var/lib/tidings")
+        shutil.rmtree(data_of(host))
         self.start(host)
 
     @contextmanager
@@ -84,7 +105,8 @@ class Agents:
         members = status.get("members", [])
         is_whole = sorted(it["name"] for it in members) == sorted(it.name for it in self.running)
         is_still = is_whole and not status.get("step")
-        return is_still and all(it.get("report") and it["report"]["ready"] for it in members)
+        reports = [member.get("report") for member in members]
+        return is_still and all(it and it["ready"] and not it["to_copy"] for it in reports)
 
     def wait_for_move(self) -> None:
         def has_ended() -> bool:

@@ -8,7 +8,7 @@ that had begun and that no acknowledged write had replaced before the read began
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import NamedTuple
 
@@ -38,6 +38,12 @@ class Write:
     ended: float
     outcome: Outcome
     origin: str = ""
+    copies: int = 2  # that an acknowledgement stands for
+    destroyed: float = math.inf  # from when injected faults may have taken all those copies
+
+    def as_known_to(self, read: "Read") -> "Write":
+        is_excused = self.destroyed < read.ended
+        return replace(self, outcome=Outcome.UNKNOWN) if is_excused else self
 
     @property
     def certain_from(self) -> float:
@@ -71,7 +77,7 @@ def by_key(writes: Iterable[Write]) -> dict[str, list[Write]]:
 def violations(writes: Iterable[Write], reads: Iterable[Read]) -> Iterator[Violation]:
     grouped = by_key(write for write in writes if write.outcome is not Outcome.REFUSED)
     for read in reads:
-        begun = [write for write in grouped.get(read.key, []) if write.began < read.ended]
+        begun = [it.as_known_to(read) for it in grouped.get(read.key, []) if it.began < read.ended]
         for cell in sorted({it.cell for it in begun if it.cell is not None} | read.cells.keys()):
             if rule := judge(read, cell, [it for it in begun if it.cell in (cell, None)]):
                 yield Violation(rule, cell, read)

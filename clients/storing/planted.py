@@ -1,10 +1,12 @@
 """Falsifies single reads of a real history, to show that the rules notice."""
 
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 
 from locking.hosts import require
 
+from .excuses import Destruction, excuse
 from .history import Outcome, Read, Rule, Write, by_key, violations
 from .workload import STEP, cells_of
 
@@ -35,7 +37,7 @@ def check(writes: list[Write], reads: list[Read]) -> dict[Rule, int]:
     grouped = by_key(writes)
     counts = dict.fromkeys([Rule.LOST, Rule.TWICE, Rule.STALE, Rule.RETURNED], 0)
     for read in reads:
-        own = grouped.get(read.key, [])
+        own = [write.as_known_to(read) for write in grouped.get(read.key, [])]
         for rule, forged in dict(forgeries(own, read)).items():
             found = [violation.rule for violation in violations(own, [forged])]
             require(found == [rule], f"planted that {rule.value}, but found {found} in {forged}")
@@ -43,3 +45,23 @@ def check(writes: list[Write], reads: list[Read]) -> dict[Rule, int]:
     for rule, count in counts.items():
         require(count, f"the history is too thin to plant that {rule.value}")
     return counts
+
+
+def check_excuses() -> None:
+    """A write at time 10 is lost. Only the destruction of a whole quorum excuses that."""
+    ever = -math.inf
+    cases: list[tuple[int, dict[str, float], int, bool]] = [
+        (2, {"a": ever, "b": 5}, 20, True),
+        (3, {"a": 5, "b": 5, "c": 5}, 20, True),
+        (2, {"a": ever}, 20, False),
+        (3, {"a": ever, "b": ever}, 20, False),
+        (2, {"a": ever, "d": ever}, 20, False),  # d is no owner
+        (2, {"a": ever, "b": 15}, 20, False),  # the snapshot of b has the write
+        (2, {"a": ever, "b": ever}, 8, False),  # before the write
+        (2, {"a": ever, "b": ever}, 40, False),  # after the read
+    ]
+    for copies, since, at, is_excused in cases:
+        write = Write("key", "", "value", 10, 11, Outcome.ACKNOWLEDGED, copies=copies)
+        destruction = Destruction(at, at, since, {"key": ["a", "b", "c"]})
+        found = list(violations(excuse([write], [destruction]), [Read("key", {}, 30, 31)]))
+        require(is_excused != bool(found), f"{found} for {copies} copies after {destruction}")

@@ -1,0 +1,36 @@
+"""Which acknowledged writes the injected faults may have destroyed.
+
+Nothing that the agents say about their records counts here. Clients cannot see which owners have
+acknowledged a write, so any set of that size may have been its quorum.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from .history import Outcome, Write
+
+
+@dataclass(frozen=True)
+class Destruction:
+    """The faults of one trial. All copies are whole before it, and again before the next."""
+
+    began: float
+    ended: float
+    since: Mapping[str, float]  # for each host, the time after which it has lost its writes
+    owners: Mapping[str, Sequence[str]]  # of each key
+
+    def has_taken(self, write: Write) -> bool:
+        if write.outcome is not Outcome.ACKNOWLEDGED or write.began > self.ended:
+            return False
+        hit = (self.since[it] for it in self.owners.get(write.key, []) if it in self.since)
+        return sum(since < write.ended for since in hit) >= write.copies
+
+
+def excuse(writes: Iterable[Write], destructions: Sequence[Destruction]) -> list[Write]:
+    """From its destruction on, a write counts as one whose outcome is unknown."""
+
+    def marked(write: Write) -> Write:
+        times = [it.began for it in destructions if it.has_taken(write)]
+        return replace(write, destroyed=min(times)) if times else write
+
+    return [marked(write) for write in writes]
