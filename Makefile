@@ -58,7 +58,7 @@ test-simulated:
 	nice -n 19 $(TEST) --no-run
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
-test-integrations:          ## clients of Consul, a comparison with it, the dashboard in a browser, the guides in docs/, and an upgrade
+test-integrations:          ## clients of Consul, a comparison with it, the dashboard in a browser, the guides in docs/, the packaging, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
 	./clients/run
 	./clients/compare
@@ -71,6 +71,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 	./clients/kubernetes
 	$(TEST) --lib -- --ignored commits_resume_after_a_full_disk # mounts a tmpfs
 	./packaging/test-names
+	./packaging/test-build
 	./release/upgrade
 
 test-clients: test-integrations

@@ -13,6 +13,7 @@ import tarfile
 import time
 
 EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
+GZIP_LEVEL = int(os.environ.get("GZIP_LEVEL", "9"))
 USER = 65532  # as in other distroless images
 
 
@@ -61,7 +62,7 @@ def main(program, notices, version, archive):
         "schemaVersion": 2,
         "mediaType": kind + "manifest.v1+json",
         "config": add(json.dumps(config).encode(), kind + "config.v1+json"),
-        "layers": [add(gzip.compress(raw, mtime=0), kind + "layer.v1.tar+gzip")],
+        "layers": [add(gzip.compress(raw, GZIP_LEVEL, mtime=0), kind + "layer.v1.tar+gzip")],
     }
     described = add(json.dumps(manifest).encode(), manifest["mediaType"])
     described["annotations"] = {"org.opencontainers.image.ref.name": f"tidings:{version}"}
