@@ -19,6 +19,7 @@ fn members_have_the_tags_that_consul_prints() {
     assert_eq!(members[0]["Tags"], expected);
     assert_eq!((&this["Member"], &this["Meta"]), (&members[0], &json!({ "rack": "r1" })));
     assert_eq!(agent.get("/v1/agent/members?wan=1").json()[0]["Name"], "a.dc1");
+    assert_eq!(agent.get("/v1/agent/members?wan=").json()[0]["Name"], "a");
     assert_eq!(agent.get("/v1/agent/members?segment=alpha").status, 500);
 }
 
@@ -40,6 +41,29 @@ fn joining_the_own_address_succeeds() {
         assert_eq!(answer.status, 200, "{addr}: {}", answer.text());
     }
     assert_eq!(agent.statuses().len(), 1);
+}
+
+#[test]
+fn requests_for_the_wan_pool_change_no_cluster() {
+    let (here, mut there) = (Agent::start("a", &[]), Agent::start("b", &[]));
+    let join = format!("/v1/agent/join/{}", there.gossip);
+    let is_refused = |path: &str| {
+        for wan in ["wan", "wan=", "wan=1", "wan=true", "wan=false", "prune&%77an=0"] {
+            let answer = here.put(&format!("{path}?{wan}"), b"");
+            assert_eq!(answer.status, 501, "{path}?{wan}");
+            assert!(answer.text().contains("there is no WAN pool"), "{}", answer.text());
+        }
+    };
+    is_refused(&join);
+    assert_eq!((here.statuses().len(), there.statuses().len()), (1, 1));
+
+    assert_eq!(here.put(&join, b"").status, 200);
+    eventually("b is a member", || here.sees("b", "alive").then_some(()));
+    there.kill();
+    eventually("b has failed", || here.sees("b", "failed").then_some(()));
+    is_refused("/v1/agent/force-leave/b");
+    assert!(here.sees("b", "failed"));
+    assert_eq!(here.get("/v1/operator/keyring?local-only=false").status, 501);
 }
 
 #[test]

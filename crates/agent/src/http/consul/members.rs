@@ -39,7 +39,9 @@ pub(super) async fn members(
         let text = format!("segment {segment:?}: expected none, as there are no network segments");
         return Err(ApiError::internal(text));
     }
-    let (members, datacenter, wan) = (app.node.members(), app.datacenter(), query.has("wan"));
+    // Consul takes every value as true, except an empty one.
+    let wan = query.bytes("wan").is_some_and(|value| !value.is_empty());
+    let (members, datacenter) = (app.node.members(), app.datacenter());
     let record = |member: &Member| {
         let record = MemberRecord::new(member, datacenter);
         if wan {
