@@ -16,6 +16,7 @@ mod http;
 mod journal;
 mod log;
 mod name_service;
+mod open_files;
 mod os;
 mod outbound;
 #[cfg(feature = "store")]

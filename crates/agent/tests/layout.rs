@@ -21,6 +21,7 @@ const ROWS: [&[&str]; 14] = [
     &[
         "children",
         "connections",
+        "open_files",
         "failure",
         "journal",
         "log",

@@ -27,6 +27,7 @@ use crate::failure::Failure;
 use crate::handlers::Handlers;
 use crate::http::{self, AgentInfo, App, Guard, ReloadRequest};
 use crate::log::{self, Log};
+use crate::open_files::Shares;
 use crate::os;
 
 /// How long a leaving agent waits for its peers to hear of it.
@@ -97,6 +98,7 @@ impl Signals {
 async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
+    let shares = Shares::of(os::raise_file_limit(), loaded.settings.store);
     let wanted = loaded.settings.http;
     let guard = Guard::new(&loaded, &loaded.settings)?;
     let services = service_files(&loaded.settings, checks::read_files)?;
@@ -128,16 +130,18 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let app = Arc::new(app);
     let listener = listener.into_std();
     listener
-        .and_then(|listener| http::start(listener, Arc::clone(&app), os::raise_file_limit()))
+        .and_then(|listener| http::start(listener, Arc::clone(&app), shares.http))
         .map_err(|error| Failure::Failed(format!("http {http}: {error}")))?;
     #[cfg(feature = "dns")]
     if let Some(dns) = dns {
         tracing::info!(dns = %dns.addr(), "answering DNS queries");
-        dns.start(node.clone()).map_err(|error| Failure::Failed(format!("dns: {error}")))?;
+        dns.start(node.clone(), shares.dns)
+            .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
     }
     #[cfg(feature = "store")]
     if let Some(listener) = redis {
-        let started = crate::redis::start(listener, node.clone(), app.tokens.subscribe()).await;
+        let started =
+            crate::redis::start(listener, node.clone(), app.tokens.subscribe(), shares.redis).await;
         started.map_err(|error| Failure::Failed(format!("redis: {error}")))?;
     }
     tokio::spawn(systemd::supervise(node.clone()));

@@ -81,8 +81,9 @@ impl Dns {
         self.addr
     }
 
-    /// Answers queries until the process ends, on a separate thread.
-    pub(crate) fn start(self, node: Node) -> io::Result<()> {
+    /// Answers queries until the process ends, on a separate thread. `files_max` is how many files
+    /// the connections of clients may take.
+    pub(crate) fn start(self, node: Node, files_max: usize) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (datagrams, streams) = {
             let _inside = runtime.enter();
@@ -94,7 +95,7 @@ impl Dns {
         let answer = async move {
             tokio::join!(
                 server::serve_datagrams(Arc::new(datagrams), &self.clients, &responder),
-                server::serve_streams(&streams, &self.clients, &responder),
+                server::serve_streams(&streams, &self.clients, &responder, files_max),
             );
         };
         let thread = std::thread::Builder::new().name("dns".to_owned());

@@ -45,8 +45,9 @@ pub(super) async fn serve_streams(
     listener: &TcpListener,
     clients: &Clients,
     responder: &Arc<Responder>,
+    files_max: usize,
 ) {
-    let mut connections = Connections::new("dns", CONNECTIONS_MAX);
+    let mut connections = Connections::new("dns", CONNECTIONS_MAX.min(files_max));
     loop {
         let (stream, from) = connections.accept(listener).await;
         if !clients.admit(from.ip()) {
@@ -80,6 +81,7 @@ async fn serve_stream(
     }
 }
 
-/// One more closes the connection that is idle for longest.
+/// Connections at once, if the limit of open files allows it. One more closes the connection that
+/// is idle for longest.
 const CONNECTIONS_MAX: usize = 256;
 const IDLE_MAX: Duration = Duration::from_secs(10);

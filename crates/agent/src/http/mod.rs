@@ -22,7 +22,7 @@ pub(crate) use server::serve::listen;
 pub(crate) use server::{AgentInfo, App};
 
 /// Serves HTTP until the process ends, on a separate thread, so clients cannot delay gossip.
-/// `files_max` is the limit of open files.
+/// `files_max` is how many files its connections may take.
 pub(crate) fn start(
     listener: std::net::TcpListener,
     app: Arc<App>,

@@ -38,7 +38,6 @@ use self::budget::{Budget, ReadsAhead};
 use self::session::Session;
 use crate::config::tokens::Tokens;
 use crate::connections::Connections;
-use crate::os;
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
@@ -56,11 +55,12 @@ struct Server {
     started: Instant,
 }
 
-/// Serves the port until the node stops.
+/// Serves the port until the node stops. `files_max` is how many files its connections may take.
 pub(crate) async fn start(
     listener: TcpListener,
     node: Node,
     tokens: watch::Receiver<Option<Tokens>>,
+    files_max: usize,
 ) -> Result<(), Box<dyn Error>> {
     let addr = listener.local_addr()?;
     announce(&node, addr).await?;
@@ -72,9 +72,7 @@ pub(crate) async fn start(
     };
     let (budget, reads_ahead) = (Budget::default(), ReadsAhead::new());
     let server = Server { node, store, tokens, budget, reads_ahead, started: Instant::now() };
-    // HTTP may take three quarters of the files, and the store needs some too.
-    let limit = (os::raise_file_limit() / 8).clamp(1, CONNECTIONS_MAX);
-    runtime.spawn(accept(listener, Arc::new(server), limit));
+    runtime.spawn(accept(listener, Arc::new(server), CONNECTIONS_MAX.min(files_max)));
     tracing::info!(redis = %addr, "answering the Redis protocol");
     Ok(())
 }

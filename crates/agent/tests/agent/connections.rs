@@ -36,7 +36,7 @@ fn an_incomplete_request_is_closed_and_does_not_block_others() {
 
 #[test]
 fn leaked_connections_shut_nobody_out() {
-    // Room for 40 connections.
+    // Room for 18 connections.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 80 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tidings")]);
     let agent = Agent::start_by(limited, "a", &[]);

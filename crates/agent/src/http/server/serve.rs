@@ -1,6 +1,5 @@
 //! Accepts HTTP connections, within limits. A new connection replaces the one that is idle for
-//! longest, and incomplete requests time out. HTTP never uses all files, because gossip needs some
-//! too.
+//! longest, and incomplete requests time out.
 
 use std::convert::Infallible;
 use std::future::Future as _;
@@ -31,8 +30,6 @@ use crate::connections::{Activity, Connections};
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
 const CONNECTIONS_MAX: usize = 16_384;
-/// Files that the agent itself needs: sockets, its threads and its data.
-const AGENT_FILES: usize = 40;
 /// Longest time from the first to the last byte of a request's head. Between requests, a connection
 /// may be idle.
 const HEAD_WAIT: Duration = Duration::from_secs(20);
@@ -59,8 +56,7 @@ pub(crate) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
 
 pub(crate) async fn serve(listener: TcpListener, pipeline: Pipeline, files_max: usize) {
     let pipeline = Arc::new(pipeline);
-    let files = (files_max / 4 * 3).min(files_max.saturating_sub(AGENT_FILES));
-    let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files).max(1));
+    let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files_max));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
     loop {
         let (stream, _) = connections.accept(&listener).await;

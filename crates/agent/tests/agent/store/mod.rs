@@ -3,6 +3,8 @@
 mod backup;
 mod keys;
 mod members;
+#[cfg(target_os = "linux")]
+mod open_files;
 
 use std::process::Output;
 
