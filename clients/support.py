@@ -22,6 +22,13 @@ PORTS = iter(range(20_000 + os.getpid() % 100 * 100, 32_768))
 PATIENCE = 30  # seconds until a client must have followed a change
 
 
+def skip(reason):
+    """Reports tests that this machine cannot run. CI has to run all of them."""
+    if "CI" in os.environ:
+        raise SystemExit(f"FAILED: CI must not skip tests: {reason}")
+    print(f"skipped: {reason}")
+
+
 def install():
     """Installs each client into its own directory, unless it is already installed."""
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--root-user-action=ignore"]

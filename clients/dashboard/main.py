@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from locking.hosts import logs, require
-from support import HERE, INSTALLED, TIDINGS, call
+from support import HERE, INSTALLED, TIDINGS, call, skip
 
 from . import access, browser, editing, first_steps, names, outage, ring
 from .user import User
@@ -55,7 +55,7 @@ def run_isolated(pictures: Path | None) -> None:
 def start_isolated(directory: Path, pictures: Path | None) -> subprocess.Popen[bytes] | None:
     allowed = subprocess.run([*ISOLATE, "true"], check=False, capture_output=True, text=True)
     if allowed.returncode:
-        print(f"skipped: the outage needs namespaces of its own: {allowed.stderr.strip()}")
+        skip(f"the outage needs namespaces of its own: {allowed.stderr.strip()}")
         return None
     directory.mkdir()
     command = [*ISOLATE, sys.executable, str(HERE / "page"), "--isolated"]

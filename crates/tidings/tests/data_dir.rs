@@ -188,6 +188,7 @@ async fn a_crash_while_the_directory_is_made_leaves_it_usable() {
 async fn a_full_disk_is_named_and_the_node_goes_on_when_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some(_mount) = SmallDisk::mount(dir.path()) else {
+        assert!(std::env::var_os("CI").is_none(), "CI must be able to mount a file system");
         println!("skipped: no right to mount a small file system");
         return;
     };

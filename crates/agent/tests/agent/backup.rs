@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, eventually, free_address, one_line_failure, run, say, tidings};
+use crate::support::{Agent, eventually, free_address, one_line_failure, run, skip, tidings};
 
 /// Commands that create every kind of record. Two keys are older than their policies.
 const EVERYTHING: [&str; 21] = [
@@ -237,7 +237,7 @@ fn deleting_everything_asks_first_on_a_terminal() {
         script.args(["-qc", &format!("\"$PROGRAM\" kv delete --recurse {arguments}"), "/dev/null"]);
         script.env("PROGRAM", tidings().get_program()).env("TIDINGS_HTTP_ADDR", &site.agent.http);
         script.stdin(fs::File::open(site.dir.path().join("file")).unwrap());
-        let Ok(output) = script.output() else { return say("skipped, no program `script`") };
+        let Ok(output) = script.output() else { return skip("no program `script`") };
         assert_eq!(String::from_utf8_lossy(&output.stdout).contains("(1 key)? [y/N]"), asks);
         assert_eq!(site.ok("kv list"), left);
     }

@@ -7,7 +7,9 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Agent, PATIENCE, eventually, read_answer, say, tidings, try_request_with};
+use crate::support::{
+    Agent, PATIENCE, eventually, read_answer, say, skip, tidings, try_request_with,
+};
 
 #[test]
 fn twelve_stalled_readers_of_a_listing_of_50_mib_add_less_than_64_mib() {
@@ -67,7 +69,7 @@ fn process_1_reaps_orphans_and_still_learns_the_result_of_checks() {
         command
     };
     if !unshare("true").output().is_ok_and(|output| output.status.success()) {
-        return say("skipped, no process namespace");
+        return skip("no process namespace");
     }
     let dir = tempfile::tempdir().unwrap();
     let (file, runs) = (dir.path().join("web.json"), dir.path().join("runs"));

@@ -1,6 +1,6 @@
 //! Tests agents whose disk is full or whose data directory cannot be used. They report it, remain
 //! members, and accept writes again as soon as they can. The tests mount small file systems in
-//! their own mount namespaces. They need root, and print a line when they are skipped.
+//! their own mount namespaces. They need root, and fail in CI if they are skipped.
 
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::support::{Agent, Answer, eventually, one_line_failure, run, say, tidings};
+use crate::support::{Agent, Answer, eventually, one_line_failure, run, skip, tidings};
 
 const BIN: &str = env!("CARGO_BIN_EXE_tidings");
 const QUIET: [&str; 6] = ["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log-level", "off"];
@@ -87,7 +87,7 @@ impl Drop for SmallDisk {
 fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return say("skipped: no right to mount a small file system");
+        return skip("no right to mount a small file system");
     };
     let data = dir.path().join("data");
     let data = data.to_str().unwrap();
@@ -175,7 +175,7 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
 fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return say("skipped: no right to mount a small file system");
+        return skip("no right to mount a small file system");
     };
     let (data, peer) = (dir.path().join("data"), Agent::start("peer", &[]));
     let files = tempfile::tempdir().unwrap(); // on another disk
@@ -252,7 +252,7 @@ fn in_use(agent: &Agent, ids: &[&str]) {
 fn an_agent_killed_on_a_full_disk_comes_back_as_a_member_and_writes_when_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return say("skipped: no right to mount a small file system");
+        return skip("no right to mount a small file system");
     };
     let data = dir.path().join("data");
     let peer = Agent::start("peer", &[]);
@@ -328,7 +328,7 @@ fn after_its_data_directory_was_deleted_an_agent_accepts_no_write_and_is_not_rea
 fn a_first_start_on_a_full_disk_gives_a_one_line_error_and_exit_1() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return say("skipped: no right to mount a small file system");
+        return skip("no right to mount a small file system");
     };
     disk.fill();
     let data = dir.path().join("data");
@@ -377,7 +377,7 @@ fn an_unreadable_data_directory_gives_a_one_line_error_and_exit_1() {
             let line = one_line_failure(&output, 1);
             assert!(line.contains(text) && line.contains("unreadable"), "{line}");
         }
-        Err(error) => say(&format!("skipped: another user cannot run the program: {error}")),
+        Err(error) => skip(&format!("another user cannot run the program: {error}")),
     }
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
     fs::set_permissions(&data, mode).unwrap();

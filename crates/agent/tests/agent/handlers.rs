@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::bounds::children;
-use crate::support::{Agent, eventually, one_line_failure, say, tidings};
+use crate::support::{Agent, eventually, one_line_failure, skip, tidings};
 
 /// The working directory of an agent, with its settings and the files that its handlers write.
 struct Host(TempDir);
@@ -371,7 +371,7 @@ fn process_1_reaps_the_children_of_handlers() {
         command
     };
     if !unshare(Path::new("true")).output().is_ok_and(|output| output.status.success()) {
-        return say("skipped, no process namespace");
+        return skip("no process namespace");
     }
     leaves_no_process(unshare(Path::new(tidings().get_program())), |id| children(id)[0]);
 }

@@ -1,6 +1,6 @@
 //! Tests agents on a bad network: partitions, packet loss, one-way links and invalid packets. Each
 //! test has its own network namespace, so it affects nothing else on the host. The tests need root,
-//! `ip`, `nft` and `unshare`, and print a line when they are skipped.
+//! `ip`, `nft` and `unshare`, and fail in CI if they are skipped.
 
 mod addresses;
 
@@ -20,7 +20,7 @@ use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
 
-use crate::support::{Agent, Dice, PATIENCE, eventually, say, wait_until_read};
+use crate::support::{Agent, Dice, PATIENCE, eventually, say, skip, wait_until_read};
 
 /// A network namespace that lives as long as the process that holds it open, which ends when its
 /// input does: at the latest with this test, however that ends.
@@ -72,7 +72,7 @@ impl Drop for Network {
 pub(crate) fn in_a_network(test: fn()) {
     let network = match Network::create() {
         Ok(network) => network,
-        Err(reason) => return say(&format!("skipped, no network namespace: {reason}")),
+        Err(reason) => return skip(&format!("no network namespace: {reason}")),
     };
     let outcome = std::thread::scope(|scope| {
         let inside = || {

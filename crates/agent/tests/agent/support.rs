@@ -30,6 +30,12 @@ pub(crate) fn say(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
+/// Reports a test that this machine cannot run. CI has to run all of them.
+pub(crate) fn skip(reason: &str) {
+    assert!(std::env::var_os("CI").is_none(), "CI must not skip this test: {reason}");
+    say(&format!("skipped: {reason}"));
+}
+
 /// Random numbers from a seed (SplitMix64): equal seeds, equal choices.
 pub(crate) struct Dice(u64);
 

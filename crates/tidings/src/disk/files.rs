@@ -657,6 +657,7 @@ mod tests {
             done.is_ok_and(|out| out.status.success())
         };
         if !mount(&["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs"]) {
+            assert!(std::env::var_os("CI").is_none(), "CI must be able to mount a file system");
             println!("skipped: no right to mount a small file system");
             return;
         }
