@@ -35,7 +35,18 @@ const BESIDE: [(&str, &[&str]); 4] = [
     ("io", &["base", "limits", "config"]),
 ];
 
-/// Calls that the state machine and the simulated world must not make, with the reason.
+/// The state machines and the simulated world. The same inputs must give the same results there.
+const REPEATABLE: [&str; 5] = [
+    "crates/proto/src",
+    "crates/store/src",
+    "crates/consensus/src/state",
+    "crates/sim/src",
+    "crates/lab/src",
+];
+/// The only part of them that does real I/O.
+const REAL_DISK: &str = "crates/store/src/disk/";
+
+/// Calls that they must not make, with the reason.
 const BANNED: [(&str, &str); 7] = [
     ("Instant::now", "time is an argument"),
     ("SystemTime", "time is an argument"),
@@ -212,6 +223,8 @@ fn named_modules(line: &str) -> Vec<&str> {
     after
         .flat_map(|rest| match rest.strip_prefix('{') {
             Some(list) => list.split(", ").map(first_word).collect(),
+            // An exported macro is at the root of the crate, whichever module defines it.
+            None if rest[first_word(rest).len()..].starts_with('!') => Vec::new(),
             None => vec![first_word(rest)],
         })
         .filter(|name| name.starts_with(|c: char| c.is_ascii_lowercase()))
@@ -223,11 +236,15 @@ fn first_word(text: &str) -> &str {
 }
 
 #[test]
-fn the_core_and_the_simulated_world_make_no_banned_calls() {
+fn state_machines_and_the_simulated_world_make_no_banned_calls() {
     let mut findings = Vec::new();
-    for source in
-        ["crates/proto/src", "crates/sim/src", "crates/lab/src"].iter().flat_map(|f| sources(f))
-    {
+    let is_exempt = |source: &Source| {
+        source.path.starts_with(REAL_DISK) || source.is_test() || source.path.ends_with("/tests.rs")
+    };
+    for folder in REPEATABLE {
+        assert!(!sources(folder).is_empty(), "{folder} has moved");
+    }
+    for source in REPEATABLE.iter().flat_map(|f| sources(f)).filter(|source| !is_exempt(source)) {
         for (n, line) in source.code() {
             let allowed = |call: &str| ALLOWED.contains(&(source.path.as_str(), call));
             let banned = BANNED.iter().filter(|(call, _)| line.contains(call) && !allowed(call));
@@ -407,6 +424,7 @@ fn this_test_finds_what_it_looks_for() {
     assert_eq!(named_modules("use crate::base::id::NodeId;"), ["base"]);
     assert_eq!(named_modules("use crate::{config::Config, node::Node};"), ["config", "node"]);
     assert_eq!(named_modules("    crate::state::store::Store, crate::io::Stats"), ["state", "io"]);
+    assert!(named_modules("$crate::wire_record!(a);").is_empty());
     assert_eq!(may_name("wire"), Some(vec!["base", "limits", "config", "flow", "io"]));
     assert_eq!(may_name("io"), Some(vec!["base", "limits", "config"]));
     assert_eq!(may_name("misc"), None);
