@@ -65,4 +65,14 @@ pub enum Fault {
     KeepsOutdated,
     /// Tombstones stay.
     NeverCollects,
+    /// A node that has missed a removal of tombstones drops its older records without asking anyone.
+    DiscardsFirst,
+    /// An owner removes tombstones without first fetching what it has missed.
+    VouchesUnseen,
+    /// A change of the deadline counts from the slowest clock among the owners.
+    TakesSlowestClock,
+    /// An owner does not report which partitions it lacks, so plans count it as whole.
+    CountsLackingAsWhole,
+    /// A damaged owner counts as one that has answered in full.
+    TrustsDamaged,
 }

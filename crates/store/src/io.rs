@@ -8,12 +8,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_proto::wire::record::Bytes;
+use tidings_proto::wire::record::{
+    Appended, Bytes, DecodeError, Decoded, Reader, Wire, nested, put_nested,
+};
 use tidings_proto::wire::record::{record, variants};
 
 use crate::record::{Edit, EditError, Value};
 use crate::ring::{Member, Ring, StoreId};
-use crate::slot::Position;
+use crate::slot::{Partition, Position};
 
 /// The keys on the disk that the store shares with the code that keeps its files.
 pub mod notes {
@@ -250,6 +252,8 @@ pub enum Refusal {
     Unready,
     #[error("cannot accept the request")]
     Invalid,
+    #[error("has a nearly full disk, and takes only deletes")]
+    Full,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -278,6 +282,19 @@ pub struct Report {
     pub hints: usize,
     /// Of keys and records, before compression.
     pub bytes: u64,
+    pub condition: Appended<Condition>,
+}
+
+/// What keeps a node from serving, or soon may.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    pub room: Room,
+    /// It cannot commit, or cannot open its files.
+    pub has_disk_failed: bool,
+    /// The partitions in whose quorums it does not count until it has copied them, in order.
+    pub lacking: Vec<Partition>,
+    /// Those of them that it lacks because its files were damaged.
+    pub damaged: Vec<Partition>,
 }
 
 /// Counters since the start.
@@ -297,7 +314,7 @@ pub struct Stats {
     pub malformed_packets: u64,
 }
 
-/// What an operator should know.
+/// What an operator should know. A cause that lasts is reported again every minute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// The disk has refused a read or a commit. Other owners serve the keys meanwhile.
@@ -309,10 +326,30 @@ pub enum Trouble {
     Damaged {
         slot: u16,
     },
+    /// The files were salvaged, and not all partitions are repaired yet.
+    FileDamaged {
+        reason: String,
+    },
     /// This node has missed a removal of tombstones, because it was no member then or its disk was
-    /// rolled back. It has discarded the older parts of so many records.
+    /// rolled back. It has dropped the parts of so many records that other owners have deleted.
     Outdated {
         records: u64,
+    },
+    /// No owner knows the latest deletes in so many partitions, so deleted keys may have returned.
+    DeletesLost {
+        partitions: usize,
+    },
+    /// This node cannot repair so many partitions while these owners are silent or damaged.
+    Waiting {
+        partitions: usize,
+        owners: Vec<String>,
+    },
+    /// This node refuses additions.
+    Full(Room),
+    /// The clock of this node or of another is far ahead, or behind if the number is negative.
+    Clock {
+        name: String,
+        ahead_ms: i64,
     },
     /// This node follows another ring than the one that it was given.
     ForeignRing {
@@ -343,10 +380,46 @@ fn listed(members: &[Silent]) -> String {
 record!(Level { read, write, is_sloppy });
 record!(Copies { epoch, owners, hints });
 record!(Silent { name, why });
-record!(Report { epoch, is_loaded, is_warm, to_copy, keys, tombstones, strays, hints, bytes });
+record!(Report {
+    epoch,
+    is_loaded,
+    is_warm,
+    to_copy,
+    keys,
+    tombstones,
+    strays,
+    hints,
+    bytes,
+    condition
+});
+record!(Condition { room, has_disk_failed, lacking, damaged });
+record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),
 });
-variants!(Refusal {
-    1 Silent, 2 Stranger, 3 Epoch, 4 Fenced, 5 Disk, 6 Busy, 7 Unready, 8 Invalid,
-});
+
+/// A variant, as `variants!` writes it. `Full` is `Disk` with a flag, because earlier releases drop
+/// a packet with a number that they do not know.
+impl Wire for Refusal {
+    fn put(&self, out: &mut Vec<u8>) {
+        let is_full = *self == Refusal::Full;
+        let known = if is_full { Refusal::Disk } else { *self };
+        out.push(1 + REFUSALS.iter().take_while(|&&it| it != known).count() as u8);
+        put_nested(out, |out| Appended(is_full.then_some(true)).put(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Refusal> {
+        let place = usize::from(from.u8("Refusal")?).wrapping_sub(1);
+        let mut fields = nested(from, "Refusal")?;
+        match REFUSALS.get(place).ok_or(DecodeError::Invalid("Refusal"))? {
+            Refusal::Disk if Appended::read(&mut fields)?.0 == Some(true) => Ok(Refusal::Full),
+            known => Ok(*known),
+        }
+    }
+}
+
+/// In the order of their numbers, from 1.
+const REFUSALS: [Refusal; 8] = {
+    use Refusal::{Busy, Disk, Epoch, Fenced, Invalid, Silent, Stranger, Unready};
+    [Silent, Stranger, Epoch, Fenced, Disk, Busy, Unready, Invalid]
+};

@@ -11,6 +11,7 @@
 //! | [`ring`] | who owns each partition, and the steps of a change |
 //! | [`record`] | what is stored for a key, and how two copies merge |
 //! | [`io`] | inputs, outputs, commands and their results |
+//! | [`outlook`] | what the reports of all members show together |
 //! | `disk` | the files of a node; only with the feature `disk`, and used only by the driver |
 //! | `message` | what nodes send to each other |
 //! | `lies` | packets that no honest node sends; only for tests |
@@ -29,6 +30,7 @@ mod lies;
 pub mod limits;
 mod message;
 mod node;
+pub mod outlook;
 pub mod record;
 mod request;
 pub mod ring;

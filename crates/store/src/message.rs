@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader};
+use tidings_proto::wire::record::{Appended, Bytes, DecodeError, Decoded, Reader};
 use tidings_proto::wire::record::{record, variants};
 
 use crate::io::{Copies, Error, Level, Refusal, Report};
@@ -14,12 +14,13 @@ use crate::slot::{Partition, Position};
 #[derive(Debug)]
 pub(crate) enum Message {
     Call(Call),
-    /// `epoch` and `fence` are those of the node that answers.
+    /// `epoch`, `fence` and `wall_ms` are those of the node that answers.
     Reply {
         id: u64,
         epoch: u64,
         fence: Option<Fence>,
         result: Outcome,
+        wall_ms: Appended<u64>,
     },
     Ring(Arc<Ring>),
 }
@@ -131,6 +132,7 @@ pub(crate) enum Answer {
     /// The write is durable. `newest` is the latest timestamp that the owner had before.
     Held {
         newest: Stamp,
+        trust: Appended<Trust>,
     },
     Edited(Result<(i64, Copies), Error>),
     /// All records of the span before `end`.
@@ -139,6 +141,7 @@ pub(crate) enum Answer {
         end: Position,
         trust: Trust,
         wall_ms: u64,
+        vouched: Appended<Mark>,
     },
     Sums {
         sums: Vec<u128>,
@@ -170,6 +173,17 @@ pub(crate) struct PartitionSum {
     pub(crate) sum: u128,
     pub(crate) fence: Fence,
     pub(crate) trust: Trust,
+    /// These two are those of `Stored`.
+    pub(crate) vouched: Appended<Mark>,
+    pub(crate) is_damaged: Appended<bool>,
+}
+
+impl Trust {
+    /// The mark for which an owner vouches. One of an earlier release names none, and has either
+    /// followed every removal of tombstones or discarded its records.
+    pub(crate) fn vouched(self, named: Appended<Mark>, settled: Mark) -> Mark {
+        named.0.unwrap_or(if self == Trust::Lacking { Mark::default() } else { settled })
+    }
 }
 
 /// The name of the node that has sent a packet.
@@ -199,8 +213,8 @@ const NAME_BYTES_MAX: usize = 1024;
 record!(Call { id, to, epoch, scope, question });
 record!(Fence { promised, settled });
 record!(Mark { epoch, time });
-record!(PartitionSum { sum, fence, trust });
-variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result }, 3 Ring(ring) });
+record!(PartitionSum { sum, fence, trust, vouched, is_damaged });
+variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms }, 3 Ring(ring) });
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });
 variants!(Question {
     1 Read { key, known },
@@ -223,9 +237,9 @@ variants!(Question {
 variants!(Answer {
     1 Done,
     2 Record { record, is_known, trust, wall_ms },
-    3 Held { newest },
+    3 Held { newest, trust },
     4 Edited(result),
-    5 Page { records, end, trust, wall_ms },
+    5 Page { records, end, trust, wall_ms, vouched },
     6 Sums { sums, trust },
     7 Partitions(sums),
     8 Walked(page),

@@ -17,7 +17,7 @@ use crate::node::{Node, Shared, Task, TaskId};
 use crate::record::Encoded;
 use crate::request;
 use crate::ring::{Ring, StoreId};
-use crate::upkeep::{collect, compare, conduct, copy, hints, strays, survey, sweep};
+use crate::upkeep::{alarms, collect, compare, conduct, copy, hints, strays, survey, sweep, vouch};
 
 pub struct Store {
     shared: Shared,
@@ -38,12 +38,14 @@ impl Store {
         let shared = Shared::new(Node::open(config, name, Rng::from_seed(seed), disk, now)?);
         let mut store = Store { shared, suspended: BTreeMap::new() };
         store.spawn(hints::run);
+        store.spawn(alarms::run);
         if has_disk {
             store.spawn(sweep::run);
             store.spawn(compare::run);
             store.spawn(copy::run);
             store.spawn(strays::run);
             store.spawn(collect::run);
+            store.spawn(vouch::run);
             store.spawn(conduct::run);
         }
         store.resume();
@@ -66,8 +68,8 @@ impl Store {
             }
             Input::Ring(ring) => node.adopt(ring),
             Input::Persisted(result) => node.end_commit(result),
-            Input::Room(room) => node.room = room,
-            Input::NoFiles(reason) => node.report(crate::io::Trouble::Disk { reason }),
+            Input::Room(room) => node.set_room(room),
+            Input::NoFiles(reason) => node.lose_files(reason),
             Input::Command { id, command } => {
                 let is_busy = node.tasks.len() >= REQUESTS_MAX;
                 drop(node);

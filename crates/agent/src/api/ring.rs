@@ -14,13 +14,16 @@ pub(crate) struct Status {
     pub(crate) step: Option<String>,
     /// How much of a change the slowest member has copied, from 0 to 1.
     pub(crate) progress: Option<f64>,
-    /// Partitions of which too few owners answer.
+    /// Partitions of which too few owners answer and count.
     pub(crate) without_quorum: usize,
     /// By name. A member that is replaced stands beside its successor.
     pub(crate) members: Vec<Member>,
     /// Live nodes that offer a store, but are no members.
     pub(crate) offers: Vec<Offer>,
     pub(crate) warnings: Vec<String>,
+    /// The commands that let members repair their partitions, if they cannot without an operator.
+    #[serde(default)]
+    pub(crate) remedy: Option<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -55,6 +58,20 @@ pub(crate) struct Report {
     /// Keys that it remembers for members that have missed a write.
     pub(crate) hints: usize,
     pub(crate) bytes: u64,
+    /// Of its files, and what is left beside them; `null` for a member of an earlier release.
+    #[serde(default)]
+    pub(crate) disk_bytes: Option<u64>,
+    #[serde(default)]
+    pub(crate) free_bytes: Option<u64>,
+    /// It refuses additions.
+    #[serde(default)]
+    pub(crate) full: bool,
+    /// Partitions in whose quorums it does not count, because it has lost writes.
+    #[serde(default)]
+    pub(crate) lacking: usize,
+    /// It lacks them because its files were damaged.
+    #[serde(default)]
+    pub(crate) damaged: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -117,10 +134,16 @@ pub(crate) struct Owner {
 }
 
 impl Status {
-    /// Names the silent owners if a partition has no quorum.
+    /// Names the owners that do not count if a partition has no quorum.
     pub(crate) fn why_no_quorum(&self) -> Option<String> {
-        let silent = |it: &Member| Some(format!("{} {}", it.name, it.silent.as_ref()?));
-        let silent: Vec<String> = self.members.iter().filter_map(silent).collect();
+        let why = |it: &Member| match (&it.silent, &it.report) {
+            (Some(why), _) => Some(format!("{} {why}", it.name)),
+            (_, Some(Report { damaged: true, .. })) => Some(format!("{} is damaged", it.name)),
+            (_, Some(Report { lacking: 1.., .. })) => Some(format!("{} has lost writes", it.name)),
+            _ => None,
+        };
+        let silent: Vec<String> =
+            self.members.iter().filter_map(why).chain(self.remedy.clone()).collect();
         let Status { without_quorum, partitions, .. } = self;
         (*without_quorum > 0).then(|| {
             format!(

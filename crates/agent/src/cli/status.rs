@@ -152,7 +152,8 @@ fn consensus(consensus: &Consensus) -> String {
     line
 }
 
-fn store(Store { epoch, offers, member, members, step, absent }: &Store) -> String {
+fn store(store: &Store) -> String {
+    let Store { epoch, offers, member, members, step, absent, .. } = store;
     let Some(epoch) = epoch else {
         return "no layout yet: `tidings ring commit` makes it".to_owned();
     };
@@ -168,6 +169,12 @@ fn store(Store { epoch, offers, member, members, step, absent }: &Store) -> Stri
     }
     if !absent.is_empty() {
         line += &format!("  not alive: {}: see `tidings ring status`", list(absent));
+    }
+    if let Some((disk, free)) = store.disk_bytes.zip(store.free_bytes) {
+        line += &format!("  {} MiB on disk, {} MiB free", disk >> 20, free >> 20);
+    }
+    if let Some(trouble) = &store.trouble {
+        line += &format!("  this member {}: see `tidings ring status`", plain(trouble));
     }
     line
 }

@@ -1,17 +1,20 @@
 //! The answers of this node to calls. Each comes with the commit that has to end before it is sent.
 
+use std::io;
 use std::ops::Range;
 
 use tidings_proto::anti_entropy::merkle;
 use tidings_proto::wire::record::Reader;
 
+use super::standing::Stored;
 use super::{Node, Scope};
-use crate::io::{Refusal, Report};
+use crate::config::Fault;
+use crate::io::{Condition, Refusal, Report};
 use crate::limits::KEY_BYTES_MAX;
-use crate::message::{Answer, PartitionSum, Question, Trust};
+use crate::message::{Answer, Mark, PartitionSum, Question, Trust};
 use crate::record::Stamp;
 use crate::ring::StoreId;
-use crate::shelf::{Note, Size};
+use crate::shelf::{Note, Shelf, Size};
 use crate::slot::{Partition, Position};
 
 const PAGE_RECORDS_MAX: usize = 2048;
@@ -20,6 +23,13 @@ const PAGE_BYTES: usize = 256 << 10;
 const WALK: Size = Size { records: 2048, bytes: 4 << 20 };
 const WALK_ANSWER_BYTES: usize = 64 << 10;
 
+/// What a read has found, and how far the caller may rely on it.
+struct Shown<T> {
+    content: T,
+    trust: Trust,
+    vouched: Mark,
+}
+
 impl Node {
     pub(super) fn answer(
         &mut self,
@@ -27,41 +37,72 @@ impl Node {
         question: Question,
     ) -> Result<(Answer, u64), Refusal> {
         let Some(scope) = scope else {
-            return Ok((self.answer_for_all(question)?, self.shelf.journal.last_commit()));
+            let waits = !(self.has_disk_failed() && matches!(question, Question::Count));
+            let commit = if waits { self.shelf.journal.last_commit() } else { 0 };
+            return Ok((self.answer_for_all(question)?, commit));
         };
         self.admit(scope)?;
-        let (trust, wall_ms) = (self.trust(scope.partition), self.now.wall_ms);
-        let (key, answer) = match question {
-            Question::Read { key, known } => {
-                let record = self.with_shelf(|shelf| shelf.get(&key))?;
-                let is_known =
-                    known.is_some() && known == record.as_ref().map(|it| it.digest(&key));
-                (
-                    key,
-                    Answer::Record {
-                        record: record.filter(|_| !is_known),
-                        is_known,
-                        trust,
-                        wall_ms,
-                    },
-                )
-            }
+        let is_read = matches!(question, Question::Read { .. } | Question::Scan { .. });
+        let (answer, key) = match question {
+            Question::Read { key, known } => (self.read(scope.partition, &key, known)?, Some(key)),
             Question::Write { key, record } | Question::Hand { key, record }
                 if key.len() <= KEY_BYTES_MAX =>
             {
                 let (old, _) = self.hold(scope, &key, &record)?;
-                (key, Answer::Held { newest: old.map_or(Stamp::default(), |old| old.newest()) })
+                let newest = old.map_or(Stamp::default(), |old| old.newest());
+                // It may have lost a later timestamp, above which the writer would have to go.
+                let trust =
+                    if self.is_lacking(scope.partition) { Trust::Lacking } else { Trust::Whole };
+                (Answer::Held { newest, trust: trust.into() }, Some(key))
             }
-            other => {
-                return Ok((
-                    self.answer_for_partition(scope, other)?,
-                    self.shelf.journal.last_commit(),
-                ));
+            other => (self.answer_for_partition(scope, other)?, None),
+        };
+        let ring = self.shelf.commit_of_note(Note::Ring);
+        let commit = match key {
+            _ if is_read && self.has_disk_failed() => ring,
+            None => self.shelf.journal.last_commit(),
+            Some(key) => {
+                let standing = self.shelf.commit_of_note(Note::Standing(scope.partition));
+                self.with_shelf(|shelf| shelf.commit_of(&key))?.max(standing).max(ring)
             }
         };
-        let notes =
-            [Note::Ring, Note::Standing(scope.partition)].map(|it| self.shelf.commit_of_note(it));
-        Ok((answer, self.with_shelf(|shelf| shelf.commit_of(&key))?.max(notes[0]).max(notes[1])))
+        Ok((answer, commit))
+    }
+
+    fn read(
+        &mut self,
+        partition: Partition,
+        key: &[u8],
+        known: Option<u128>,
+    ) -> Result<Answer, Refusal> {
+        let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
+        let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
+        let record = record.filter(|_| !is_known);
+        Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms })
+    }
+
+    /// Reads for another node. While commits fail, it shows what the disk has, so that one write
+    /// which cannot be committed stops neither reads nor backups.
+    fn show<T>(
+        &mut self,
+        partition: Partition,
+        reads: impl FnOnce(&mut Shelf) -> io::Result<T>,
+    ) -> Result<Shown<T>, Refusal> {
+        let (trust, vouched) = (self.trust(partition), self.standing(partition).stored.vouched);
+        if !self.has_disk_failed() {
+            return Ok(Shown { content: self.with_shelf(reads)?, trust, vouched });
+        }
+        let note = Note::Standing(partition);
+        let stored = self.with_shelf(|shelf| shelf.durable(|it| it.note::<Stored>(note)))?;
+        let stored = stored.unwrap_or_default();
+        if stored.is_outdated || stored.fence.promised < self.fence(partition).settled {
+            return Err(Refusal::Disk);
+        }
+        Ok(Shown {
+            content: self.with_shelf(|shelf| shelf.durable(reads))?,
+            trust: if stored.is_lacking { Trust::Lacking } else { trust },
+            vouched: vouched.min(stored.vouched),
+        })
     }
 
     fn answer_for_partition(
@@ -83,9 +124,16 @@ impl Node {
                         .is_none_or(|only| only.binary_search(&at.key_hash().into()).is_ok())
                 };
                 let size = Size { records, bytes: PAGE_BYTES };
-                let page = self.with_shelf(|shelf| shelf.page(span, size, wanted))?;
+                let Shown { content: page, trust, vouched } =
+                    self.show(partition, |shelf| shelf.page(span, size, wanted))?;
                 let records = page.records.into_iter().map(|it| (it.key, it.record)).collect();
-                Ok(Answer::Page { records, end: page.end, trust, wall_ms: self.now.wall_ms })
+                Ok(Answer::Page {
+                    records,
+                    end: page.end,
+                    trust,
+                    wall_ms: self.now.wall_ms,
+                    vouched: vouched.into(),
+                })
             }
             Question::Slots => {
                 self.require_sums()?;
@@ -97,7 +145,6 @@ impl Node {
             Question::Walk { span, page } => self.walk(within(span)?, &page),
             Question::Check { pass, dead } => self.check(partition, pass, &dead),
             Question::Promise { pass, time } => self.promise(partition, pass, time),
-            Question::Settle { pass, time } => self.settle(partition, pass, time),
             Question::Remove { pass, dead } => self.remove(partition, pass, &dead),
             _ => Err(Refusal::Invalid),
         }
@@ -123,6 +170,8 @@ impl Node {
                     sum: summary(it).sum,
                     fence: self.fence(it),
                     trust: self.trust(it),
+                    vouched: self.standing(it).stored.vouched.into(),
+                    is_damaged: self.standing(it).stored.is_damaged.into(),
                 };
                 Ok(Answer::Partitions(all.into_iter().map(sum).collect()))
             }
@@ -181,6 +230,17 @@ impl Node {
         let mut report =
             Report { epoch: self.epoch(), is_loaded, is_warm, hints, ..Report::default() };
         report.to_copy = self.missing().len();
+        let is_shown = !self.config.has(Fault::CountsLackingAsWhole);
+        let lacking: Vec<_> =
+            Partition::all().filter(|&it| is_shown && self.is_lacking(it)).collect();
+        let damaged = lacking.iter().copied().filter(|&it| self.standing(it).stored.is_damaged);
+        let condition = Condition {
+            room: self.room,
+            has_disk_failed: self.has_disk_failed(),
+            damaged: damaged.collect(),
+            lacking,
+        };
+        report.condition = condition.into();
         for partition in self.shelf.sums.used() {
             let summary = self.shelf.sums.partition(partition);
             report.bytes += summary.bytes;

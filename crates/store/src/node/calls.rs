@@ -124,7 +124,10 @@ impl Node {
                     self.peers.note_silent(&sender, self.now.mono);
                     self.close(id, &sender, None, Err(Refusal::Silent));
                 }
-                Message::Reply { id, epoch, fence, result } => {
+                Message::Reply { id, epoch, fence, result, wall_ms } => {
+                    if let Some((sent, wall_ms)) = self.sent_at(id, &sender).zip(wall_ms.0) {
+                        self.clocks.note(Arc::clone(&sender), wall_ms, sent..self.now.mono);
+                    }
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);
                     }
@@ -133,6 +136,12 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    fn sent_at(&self, id: u64, peer: &str) -> Option<Time> {
+        let place = usize::try_from(id.checked_sub(self.calls.first_id)?).ok()?;
+        let open = self.calls.open.get(place)?.as_ref().filter(|open| &*open.peer == peer)?;
+        Some(open.deadline - self.config.timeout)
     }
 
     pub(crate) fn run_timers(&mut self) {
@@ -163,7 +172,7 @@ impl Node {
             }
         }
         if let (Some((owner, key)), Err(refusal)) = (open.hint, &outcome)
-            && !matches!(refusal, Refusal::Stranger | Refusal::Invalid)
+            && !matches!(refusal, Refusal::Stranger | Refusal::Invalid | Refusal::Full)
         {
             self.hints.note(owner, key);
         }
@@ -184,7 +193,10 @@ impl Node {
         let Call { id, to, epoch, scope, question } = call;
         let mut caller = Caller { peer, id, partition: None };
         if to != self.id {
-            return self.reply(caller, Err(Refusal::Stranger));
+            // A node that cannot open its files does not know its id.
+            let has_no_files = self.has_disk_failed() && !self.shelf.journal.has_disk();
+            let why = if has_no_files { Refusal::Disk } else { Refusal::Stranger };
+            return self.reply(caller, Err(why));
         }
         caller.peer.iter().for_each(|peer| self.inform(peer, epoch));
         let is_excused = matches!(question, Question::Report)
@@ -198,7 +210,7 @@ impl Node {
             return self.reply(caller, outcome);
         }
         let scope = scope.map(|(partition, fence)| {
-            // A false fence would make this node discard the partition.
+            // A false fence would take this node out of the partition's quorums.
             if rights.replicates {
                 self.observe(partition, epoch, fence);
             }
@@ -214,13 +226,16 @@ impl Node {
                 Err(refusal) => self.reply(caller, Err(refusal)),
             };
         }
+        if let (Question::Settle { pass, time }, Some(scope)) = (&question, scope) {
+            return self.settle(caller, scope, *pass, *time);
+        }
         match self.answer(scope, question) {
             Err(refusal) => self.reply(caller, Err(refusal)),
             Ok((answer, commit)) => self.reply_after(commit, caller, Ok(answer)),
         }
     }
 
-    fn reply_after(&mut self, commit: u64, caller: Caller, outcome: Outcome) {
+    pub(crate) fn reply_after(&mut self, commit: u64, caller: Caller, outcome: Outcome) {
         if self.shelf.journal.is_done(commit) || self.config.has(Fault::AnswersEarly) {
             self.reply(caller, outcome);
         } else if self.has_disk_failed() {
@@ -241,7 +256,10 @@ impl Node {
     pub(crate) fn reply(&mut self, Caller { peer, id, partition }: Caller, result: Outcome) {
         let (epoch, fence) = (self.epoch(), partition.map(|partition| self.fence(partition)));
         match peer {
-            Some(peer) => self.peers.send(&peer, &Message::Reply { id, epoch, fence, result }),
+            Some(peer) => {
+                let wall_ms = self.now.wall_ms.into();
+                self.peers.send(&peer, &Message::Reply { id, epoch, fence, result, wall_ms });
+            }
             None => {
                 let own = Arc::clone(self.peers.name());
                 self.close(id, &own, fence.map(|fence| (epoch, fence)), result);

@@ -2,7 +2,7 @@
 
 use tidings_proto::wire::record::Bytes;
 
-use super::Node;
+use super::{Caller, Node, Scope};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::message::{Answer, Mark};
@@ -16,7 +16,11 @@ impl Node {
         pass: u64,
         dead: &[(Bytes, u128)],
     ) -> Result<Answer, Refusal> {
-        if !self.standing(partition).is_owned && !self.with_shelf(|it| it.is_empty(partition))? {
+        let is_ready = match self.standing(partition).is_owned {
+            true => !self.must_copy(partition),
+            false => self.with_shelf(|it| it.is_empty(partition))?,
+        };
+        if !is_ready {
             return Err(Refusal::Unready);
         }
         let (mut agreed, wall_ms) = (Vec::with_capacity(dead.len()), self.now.wall_ms);
@@ -41,19 +45,22 @@ impl Node {
         Ok(Answer::Done)
     }
 
-    pub(super) fn settle(
-        &mut self,
-        partition: Partition,
-        pass: u64,
-        time: u64,
-    ) -> Result<Answer, Refusal> {
-        self.require_pass(partition, pass)?;
-        let mark = Mark { epoch: self.epoch(), time };
-        if mark > self.fence(partition).promised {
-            return Err(Refusal::Invalid);
+    /// An owner answers after `upkeep/vouch.rs` has fetched what it has missed.
+    pub(super) fn settle(&mut self, caller: Caller, scope: Scope, pass: u64, time: u64) {
+        let (partition, mark) = (scope.partition, Mark { epoch: self.epoch(), time });
+        if let Err(why) = self.admit(scope).and_then(|()| self.require_pass(partition, pass)) {
+            return self.reply(caller, Err(why));
+        } else if mark > self.fence(partition).promised {
+            return self.reply(caller, Err(Refusal::Invalid));
         }
         self.change(partition, |stored| stored.fence.settled = mark.max(stored.fence.settled));
-        Ok(Answer::Done)
+        if !self.standing(partition).is_owned {
+            return self.reply_after(self.shelf.journal.last_commit(), caller, Ok(Answer::Done));
+        }
+        if let Some((earlier, _)) = self.settling.insert(partition, (caller, mark)) {
+            self.reply(earlier, Err(Refusal::Busy));
+        }
+        self.tasks.rouse();
     }
 
     pub(super) fn remove(
@@ -63,10 +70,14 @@ impl Node {
         dead: &[(Bytes, u128)],
     ) -> Result<Answer, Refusal> {
         self.require_pass(partition, pass)?;
+        let stored = self.standing(partition).stored;
         for (key, digest) in dead.iter().filter(|(key, _)| Partition::of(key) == partition) {
             let Some(record) = self.unchanged(key, *digest)? else { continue };
             // An expired record becomes a tombstone first: its deadline could affect later writes.
             let rest = (!record.is_tombstone()).then(|| Encoded::new(record.buried()));
+            if rest.is_none() && stored.vouched < stored.fence.settled {
+                continue; // without the tombstone, only vouching would prove the delete
+            }
             self.stats.tombstones_removed += u64::from(rest.is_none());
             self.with_shelf(|shelf| shelf.set(key, rest))?;
         }

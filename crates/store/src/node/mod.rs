@@ -1,15 +1,18 @@
 //! The state of this node, which its tasks share.
 
+mod alarms;
 mod answering;
 mod calls;
+mod clocks;
 mod collecting;
+mod damage;
 mod hints;
 mod peers;
 mod rights;
 mod standing;
 mod tasks;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +21,10 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::wire::record::Bytes;
 use tidings_proto::{Now, Time};
 
+use self::alarms::Raised;
 pub(crate) use self::calls::{Ask, Caller, Scope};
 use self::calls::{Calls, Waiting};
+use self::clocks::Clocks;
 use self::hints::Hints;
 use self::peers::Peers;
 pub(crate) use self::standing::Standing;
@@ -27,6 +32,7 @@ use self::tasks::Tasks;
 pub(crate) use self::tasks::{Shared, Task, TaskId};
 use crate::config::Config;
 use crate::io::{Disk, Level, Output, Refusal, Room, Stats, Trouble};
+use crate::message::Mark;
 use crate::record::{Edit, Stamp};
 use crate::ring::{Ring, Step, StoreId};
 use crate::shelf::{Note, Shelf};
@@ -54,7 +60,17 @@ pub(crate) struct Node {
     pub(crate) spreads_rings: bool,
     /// Edits that other nodes have sent, and that have no task yet.
     pub(crate) forwarded: Vec<(Caller, Bytes, Edit, Level)>,
+    /// The calls to settle a mark that wait for `upkeep/vouch.rs`.
+    pub(crate) settling: BTreeMap<Partition, (Caller, Mark)>,
     pub(crate) room: Room,
+    /// Set while partitions have waited for other owners for some time.
+    pub(crate) stuck: Option<Trouble>,
+    /// What was wrong with the files, until all partitions are repaired.
+    damage: Option<String>,
+    /// Why commits fail, or why the files cannot be opened.
+    disk_failure: Option<String>,
+    raised: Raised,
+    clocks: Clocks,
     standings: Vec<Standing>,
     calls: Calls,
     waiting: Waiting,
@@ -98,7 +114,13 @@ impl Node {
             should_compare: false,
             spreads_rings: true,
             forwarded: Vec::new(),
+            settling: BTreeMap::new(),
             room: Room::default(),
+            stuck: None,
+            damage: None,
+            disk_failure: None,
+            raised: Raised::new(),
+            clocks: Clocks::default(),
             standings,
             calls: Calls::new(rng.u64() >> 16),
             waiting: Waiting::default(),
@@ -109,6 +131,8 @@ impl Node {
             rng,
         };
         ring.into_iter().for_each(|ring| node.follow(ring));
+        node.load_damage()?;
+        node.raise_alarms();
         Ok(node)
     }
 
@@ -119,7 +143,21 @@ impl Node {
             Some(own) if own.epoch >= ring.epoch => {}
             _ => {
                 self.shelf.set_note(Note::Ring, &ring);
+                self.gain_partitions(&ring);
                 self.follow(ring);
+            }
+        }
+    }
+
+    /// A new owner lacks a partition until it has copied it. That is on the disk, because a node that
+    /// is rolled back may never see the step in which it had to copy.
+    fn gain_partitions(&mut self, ring: &Ring) {
+        for partition in Partition::all().filter(|_| ring.epoch > 1) {
+            if ring.owns(self.id, partition) && !self.standing(partition).is_owned {
+                self.change(partition, |stored| {
+                    stored.is_lacking = true;
+                    stored.vouched = Mark::default();
+                });
             }
         }
     }
@@ -166,7 +204,12 @@ impl Node {
         &mut self,
         action: impl FnOnce(&mut Shelf) -> io::Result<T>,
     ) -> Result<T, Refusal> {
-        action(&mut self.shelf).map_err(|error| {
+        let result = action(&mut self.shelf);
+        if !self.shelf.damaged.is_empty() {
+            self.take_damage();
+            return Err(Refusal::Unready);
+        }
+        result.map_err(|error| {
             let is_new = self.read_trouble.is_none_or(|at| self.now.mono >= at + TROUBLE_PAUSE);
             if is_new && !self.has_disk_failed() {
                 self.read_trouble = Some(self.now.mono);
@@ -177,16 +220,16 @@ impl Node {
     }
 
     pub(crate) fn has_disk_failed(&self) -> bool {
-        self.retry_commit.is_some()
+        self.disk_failure.is_some()
     }
 
     pub(crate) fn end_commit(&mut self, result: Result<(), String>) {
         self.shelf.journal.end_commit(result.is_ok());
-        let retry = result.is_err().then_some(self.now.mono + COMMIT_RETRY);
-        match (std::mem::replace(&mut self.retry_commit, retry), result) {
-            (None, Err(reason)) => self.report(Trouble::Disk { reason }),
-            (Some(_), Ok(())) => self.report(Trouble::DiskRecovered),
-            _ => {}
+        self.retry_commit = result.is_err().then_some(self.now.mono + COMMIT_RETRY);
+        let had_failed = std::mem::replace(&mut self.disk_failure, result.err()).is_some();
+        if had_failed != self.has_disk_failed() {
+            self.raise_alarms();
+            self.outputs.extend(had_failed.then_some(Output::Trouble(Trouble::DiskRecovered)));
         }
         self.send_waiting();
     }

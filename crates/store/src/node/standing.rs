@@ -3,13 +3,13 @@
 use std::io;
 
 use tidings_proto::base::rng::Rng;
-use tidings_proto::wire::record::record;
+use tidings_proto::wire::record::{Appended, Decoded, Reader, Wire, record};
 
 use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::Refusal;
 use crate::limits::{RECORD_BYTES_MAX, UNWRITTEN_BYTES_MAX};
-use crate::message::{Fence, Trust};
+use crate::message::{Fence, Mark, Trust};
 use crate::record::Encoded;
 use crate::shelf::{Note, Shelf};
 use crate::slot::Partition;
@@ -27,14 +27,59 @@ pub(crate) struct Standing {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) fence: Fence,
-    /// The node has lost acknowledged writes, so it has to copy them before it counts for reads.
+    /// The node may lack acknowledged writes, so it has to copy them before it counts in quorums.
     pub(crate) is_lacking: bool,
-    /// It has records whose tombstones may be gone elsewhere. Nothing is read or written until
-    /// those are discarded.
+    /// It has records whose tombstones may be gone elsewhere. Nothing is read or written until it
+    /// has asked the owners about them (`upkeep/review.rs`).
     pub(crate) is_outdated: bool,
+    /// While it is outdated: the last promise in which its records have taken part.
+    pub(crate) reviewed: Mark,
+    /// It has all that any owner had before it promised this mark, except for what was deleted. So a
+    /// record up to this time that it lacks was deleted.
+    pub(crate) vouched: Mark,
+    /// It lacks writes because of damage, so its answer does not show that nobody has more.
+    pub(crate) is_damaged: bool,
 }
 
-record!(Stored { fence, is_lacking, is_outdated });
+/// The fields of `Stored` on the disk. The first release of the store wrote only three.
+struct Written {
+    fence: Fence,
+    is_lacking: bool,
+    is_outdated: bool,
+    reviewed: Appended<Mark>,
+    vouched: Appended<Mark>,
+    is_damaged: Appended<bool>,
+}
+
+record!(Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged });
+
+impl Wire for Stored {
+    fn put(&self, out: &mut Vec<u8>) {
+        let written = Written {
+            fence: self.fence,
+            is_lacking: self.is_lacking,
+            is_outdated: self.is_outdated,
+            reviewed: self.reviewed.into(),
+            vouched: self.vouched.into(),
+            is_damaged: self.is_damaged.into(),
+        };
+        written.put(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Decoded<Stored> {
+        let Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged } =
+            Written::read(from)?;
+        let trust = if is_lacking { Trust::Lacking } else { Trust::Whole };
+        Ok(Stored {
+            fence,
+            is_lacking,
+            is_outdated,
+            reviewed: reviewed.0.unwrap_or_default(),
+            vouched: trust.vouched(vouched, fence.settled),
+            is_damaged: is_damaged.0.unwrap_or_default(),
+        })
+    }
+}
 
 impl Standing {
     pub(super) fn load(shelf: &mut Shelf, rng: &mut Rng) -> io::Result<Vec<Standing>> {
@@ -75,6 +120,13 @@ impl Node {
         }
     }
 
+    /// Whether this node does not count in the quorums of a partition that it owns. A new owner
+    /// counts for writes while it copies, because reads have not moved to it yet.
+    pub(crate) fn is_lacking(&self, partition: Partition) -> bool {
+        self.standing(partition).stored.is_lacking
+            && self.ring.as_ref().is_some_and(|ring| ring.read_layout().owns(self.id, partition))
+    }
+
     pub(crate) fn change(&mut self, partition: Partition, change: impl FnOnce(&mut Stored)) {
         let stored = &mut self.standings[partition.index()].stored;
         let before = *stored;
@@ -94,13 +146,16 @@ impl Node {
         let has_missed = theirs.settled > own.promised && !self.config.has(Fault::KeepsOutdated);
         let is_empty = has_missed && self.with_shelf(|it| it.is_empty(partition)) == Ok(true);
         // If they have not settled a promise of an earlier epoch, it has removed nothing. Others may
-        // have settled it, so a new owner makes it too, or it would later discard what it has copied.
+        // have settled it, so a new owner makes it too, or it would later review what it has copied.
         let inherited = Some(theirs.promised).filter(|mark| mark.epoch < epoch).unwrap_or_default();
         self.change(partition, |stored| {
             stored.fence.promised = own.promised.max(inherited).max(theirs.settled);
             stored.fence.settled = own.settled.max(theirs.settled);
             stored.is_lacking |= has_missed;
-            stored.is_outdated |= has_missed && !is_empty;
+            if has_missed && !is_empty && !stored.is_outdated {
+                stored.is_outdated = true;
+                stored.reviewed = own.promised;
+            }
         });
         if has_missed {
             self.note_loss(partition);
@@ -121,6 +176,11 @@ impl Node {
 
     pub(crate) fn admit_write(&self, scope: Scope) -> Result<(), Refusal> {
         self.admit(scope)?;
+        self.admit_commit()
+    }
+
+    /// Fails if the disk takes no further changes now.
+    pub(crate) fn admit_commit(&self) -> Result<(), Refusal> {
         if self.has_disk_failed() || !self.shelf.journal.has_disk() {
             Err(Refusal::Disk)
         } else if self.shelf.journal.unwritten_bytes() > UNWRITTEN_BYTES_MAX {
@@ -144,6 +204,9 @@ impl Node {
             return Err(Refusal::Invalid);
         }
         let has_changed = old.as_ref() != Some(&new);
+        if has_changed && self.room.is_low && new.outgrows(old.as_deref()) {
+            return Err(Refusal::Full);
+        }
         if has_changed {
             self.with_shelf(|shelf| shelf.set(key, Some(new)))?;
         }
@@ -160,7 +223,7 @@ impl Node {
         self.with_shelf(|shelf| shelf.set(key, rest))
     }
 
-    fn note_loss(&mut self, partition: Partition) {
+    pub(super) fn note_loss(&mut self, partition: Partition) {
         let standing = &mut self.standings[partition.index()];
         (standing.secret, standing.pass) = (self.rng.u64(), None);
     }

@@ -65,6 +65,10 @@ impl Merging {
         self.values.iter().all(Merged::is_empty)
     }
 
+    pub(super) fn first_birth(&self) -> Option<Stamp> {
+        self.births.iter().map(|(&tie, &time)| Stamp { time, tie }).min()
+    }
+
     pub(super) fn last_birth(&self) -> Option<Stamp> {
         self.births.iter().map(|(&tie, &time)| Stamp { time, tie }).max()
     }

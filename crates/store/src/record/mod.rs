@@ -89,6 +89,20 @@ impl Record {
         self.generation.max(self.lease.map(|lease| lease.stamp).max(birth).unwrap_or_default())
     }
 
+    /// The earliest of its timestamps. Every tombstone that was removed before is older.
+    pub(crate) fn oldest(&self) -> Stamp {
+        let generation = Some(self.generation).filter(|&it| it != Stamp::default());
+        let birth = self.merging.as_ref().and_then(|merging| merging.first_birth());
+        let stamps = [generation, self.lease.map(|lease| lease.stamp), birth];
+        stamps.into_iter().flatten().min().unwrap_or_default()
+    }
+
+    /// Whether its value needs more space than that of the record which it replaces.
+    pub(crate) fn outgrows(&self, old: Option<&Record>) -> bool {
+        let bytes = |record: &Record| record.value().map(|value| value.bytes());
+        bytes(self) > old.and_then(bytes)
+    }
+
     pub fn deadline_ms(&self) -> Option<u64> {
         match self.lease {
             Some(lease) => lease.deadline_ms,

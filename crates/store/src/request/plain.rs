@@ -49,12 +49,21 @@ impl Request<'_> {
         found: &mut Option<Done>,
     ) -> Result<Done, Stop> {
         let reading = self.read(key).await?;
-        let (entry, deadline_ms) = (reading.entry(), deadline_of(lifetime, reading.wall_ms));
+        let wall_ms = {
+            let node = self.task.node();
+            if node.config.has(Fault::TakesSlowestClock) {
+                reading.wall_ms
+            } else {
+                node.now.wall_ms
+            }
+        };
+        let (entry, deadline_ms) = (reading.entry(), deadline_of(lifetime, wall_ms));
         let changes = lifetime != Lifetime::Unchanged
             && entry.as_ref().is_some_and(|entry| entry.deadline_ms.or(deadline_ms).is_some());
         let done =
             found.get_or_insert(Done { entry, number: changes.into(), copies: reading.copies });
-        let deletes = deadline_ms.is_some_and(|deadline_ms| deadline_ms <= reading.wall_ms);
+        let deletes = lifetime == (Lifetime::For { ms: 0 })
+            || deadline_ms.is_some_and(|deadline_ms| deadline_ms <= reading.wall_ms);
         // Only a strict majority proves that there is nothing to delete.
         let may_exist = reading.record.is_some() || self.level != Default::default();
         if deletes && may_exist {

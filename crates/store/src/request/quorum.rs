@@ -76,8 +76,14 @@ impl Request<'_> {
                 let again = now + now.since(began).clamp(RETRY.0, RETRY.1);
                 let taken =
                     outcome.and_then(|it| round.take(voice.member, it).ok_or(Refusal::Invalid));
-                voice.state =
-                    taken.map_or_else(|why| State::Refused { why, again }, State::Answered);
+                voice.state = match taken {
+                    // It may have copied the partition by the next attempt.
+                    Ok(Trust::Lacking) if !self.level.is_sloppy => {
+                        State::Refused { why: Refusal::Unready, again }
+                    }
+                    Ok(trust) => State::Answered(trust),
+                    Err(why) => State::Refused { why, again },
+                };
                 until = Time::ZERO;
                 continue;
             }
@@ -188,7 +194,9 @@ impl<'a> Quorum<'a> {
 
     fn is_hopeless(&self, node: &Node) -> bool {
         let may_answer = |voice: &Voice<'_>| match voice.state {
-            State::Refused { why: Refusal::Stranger | Refusal::Invalid, .. } => false,
+            State::Refused {
+                why: Refusal::Stranger | Refusal::Invalid | Refusal::Full, ..
+            } => false,
             State::Refused { why: Refusal::Silent, .. } => {
                 !node.peers.health(&voice.member.name).has_failed
             }

@@ -18,7 +18,7 @@ pub(super) struct Reading {
     pub(super) record: Option<Encoded>,
     has_gap: bool,
     has_difference: bool,
-    /// The slowest of their clocks, so that one fast clock ends no lifetime.
+    /// The slowest of their clocks and this node's, so that no owner's clock ends a lifetime early.
     pub(super) wall_ms: u64,
     /// In the order of their answers.
     pub(super) answered: Vec<Member>,
@@ -33,13 +33,14 @@ struct Writing<'a> {
 
 impl Request<'_> {
     pub(super) async fn read(&self, key: &Bytes) -> Result<Reading, Stop> {
+        let wall_ms = self.task.node().now.wall_ms;
         let mut reading = Reading {
             key: key.clone(),
             first: None,
             record: None,
             has_gap: false,
             has_difference: false,
-            wall_ms: u64::MAX,
+            wall_ms,
             answered: Vec::new(),
             copies: Copies::default(),
         };
@@ -110,8 +111,8 @@ impl Round for Writing<'_> {
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
-        let Answer::Held { newest } = answer else { return None };
+        let Answer::Held { newest, trust } = answer else { return None };
         self.newest = self.newest.max(newest);
-        Some(Trust::Whole)
+        Some(trust.0.unwrap_or(Trust::Whole))
     }
 }

@@ -35,7 +35,8 @@ pub(crate) async fn scan(
     let mut request = Request::new(task, from.partition(), level)?;
     loop {
         let span = from..from.partition().positions().end;
-        let mut listing = Listing { span, limit, records: BTreeMap::new(), wall_ms: u64::MAX };
+        let wall_ms = task.node().now.wall_ms;
+        let mut listing = Listing { span, limit, records: BTreeMap::new(), wall_ms };
         let attempt = request.gather(&mut listing).await;
         if request.conclude(attempt)?.is_some() {
             let Listing { span, records, wall_ms, .. } = listing;
@@ -55,7 +56,7 @@ impl Round for Listing {
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
-        let Answer::Page { records, end, trust, wall_ms } = answer else { return None };
+        let Answer::Page { records, end, trust, wall_ms, .. } = answer else { return None };
         self.span.end = self.span.end.min(Some(end).filter(|&end| end > self.span.start)?);
         self.wall_ms = self.wall_ms.min(wall_ms);
         for (key, record) in records {

@@ -28,7 +28,7 @@ pub struct Change {
     pub previous: Arc<Layout>,
     pub step: Step,
     /// Members of `previous` that an operator has given up. No step waits for them, and writes that
-    /// only they have are lost.
+    /// only they have are lost. One that stays a member is damaged, and offers what it can read.
     pub abandoned: Vec<StoreId>,
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Journal {
     committing: Batch,
     /// The number of the last commit that has succeeded.
     done: u64,
+    /// While it is set, reads show only what is on the disk.
+    pub(super) hides_unwritten: bool,
 }
 
 #[derive(Default)]
@@ -30,7 +32,13 @@ struct Batch {
 
 impl Journal {
     pub(crate) fn new(disk: Option<Box<dyn Disk>>) -> Journal {
-        Journal { disk, staged: Batch::default(), committing: Batch::default(), done: 0 }
+        Journal {
+            disk,
+            staged: Batch::default(),
+            committing: Batch::default(),
+            done: 0,
+            hides_unwritten: false,
+        }
     }
 
     pub(crate) fn has_disk(&self) -> bool {
@@ -38,7 +46,8 @@ impl Journal {
     }
 
     pub(crate) fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        match self.staged.changes.get(key).or_else(|| self.committing.changes.get(key)) {
+        let unwritten = self.staged.changes.get(key).or_else(|| self.committing.changes.get(key));
+        match unwritten.filter(|_| !self.hides_unwritten) {
             Some(value) => Ok(value.clone()),
             None => self.disk.as_mut().map_or(Ok(None), |disk| disk.get(key)),
         }
@@ -52,6 +61,9 @@ impl Journal {
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
         let Some(disk) = self.disk.as_mut().filter(|_| start < end) else { return Ok(()) };
+        if self.hides_unwritten {
+            return disk.scan(start, end, &mut visit);
+        }
         let range = (Bound::Included(start), Bound::Excluded(end));
         let batches = [&self.committing, &self.staged];
         let changes: BTreeMap<_, _> =

@@ -14,7 +14,7 @@ use tidings_proto::wire::record::{Bytes, Wire};
 
 use self::journal::Journal;
 pub(crate) use self::sums::Sums;
-use crate::io::Disk;
+use crate::io::{Disk, notes};
 use crate::record::Encoded;
 use crate::slot::{Partition, Position};
 
@@ -23,6 +23,8 @@ pub(crate) struct Shelf {
     pub(crate) sums: Sums,
     /// The last key that was used. A request uses its key several times in a row.
     recent: Option<Recent>,
+    /// The slots in which damage was found, until the node has taken note of them.
+    pub(crate) damaged: Vec<u16>,
 }
 
 struct Recent {
@@ -56,11 +58,13 @@ pub(crate) enum Note {
     Id,
     Ring,
     Standing(Partition),
+    DamageFound,
+    DamageUnderRepair,
 }
 
 impl Shelf {
     pub(crate) fn new(disk: Option<Box<dyn Disk>>) -> Shelf {
-        Shelf { journal: Journal::new(disk), sums: Sums::new(), recent: None }
+        Shelf { journal: Journal::new(disk), sums: Sums::new(), recent: None, damaged: Vec::new() }
     }
 
     pub(crate) fn get(&mut self, key: &[u8]) -> io::Result<Option<Encoded>> {
@@ -91,6 +95,7 @@ impl Shelf {
     ) -> io::Result<Page> {
         let mut page = Page { records: Vec::new(), end: span.end };
         let (mut bytes, mut seen, mut last) = (0, 0, None);
+        let mut unreadable = Vec::new();
         self.journal.scan(&prefix(span.start), &prefix(span.end), |name, value| {
             let Some((position, key)) = split(name) else { return true };
             let is_full = page.records.len() >= size.records || bytes >= size.bytes;
@@ -99,15 +104,27 @@ impl Shelf {
                 return false;
             }
             (seen, last) = (seen + 1, Some(position));
-            if wanted(position)
-                && let Some(record) = readable(value.into())
-            {
-                bytes += name.len() + value.len();
-                page.records.push(Found { position, key: key.into(), record });
+            match wanted(position).then(|| Encoded::stored(value.into())) {
+                Some(Ok(record)) => {
+                    bytes += name.len() + value.len();
+                    page.records.push(Found { position, key: key.into(), record });
+                }
+                Some(Err(_)) => unreadable.push((position, Bytes::from(name))),
+                None => {}
             }
             true
         })?;
-        Ok(page)
+        if unreadable.is_empty() { Ok(page) } else { Err(self.drop_unreadable(unreadable)) }
+    }
+
+    /// Runs reads that show only what is on the disk.
+    pub(crate) fn durable<T>(&mut self, reads: impl FnOnce(&mut Shelf) -> T) -> T {
+        let recent = self.recent.take();
+        self.journal.hides_unwritten = true;
+        let result = reads(self);
+        self.journal.hides_unwritten = false;
+        self.recent = recent.filter(|_| self.damaged.is_empty());
+        result
     }
 
     pub(crate) fn is_empty(&mut self, partition: Partition) -> io::Result<bool> {
@@ -118,11 +135,21 @@ impl Shelf {
         Ok(page.records.is_empty())
     }
 
-    /// Continues the sweep that computes the sums. Returns the slots whose sums were wrong.
-    pub(crate) fn sweep(&mut self, size: Size) -> io::Result<Vec<u16>> {
+    /// Continues the sweep that computes the sums, and finds the slots whose sums were wrong.
+    pub(crate) fn sweep(&mut self, size: Size) -> io::Result<()> {
         self.recent = None;
         let page = self.page(self.sums.swept()..Position::END, size, |_| true)?;
-        Ok(self.sums.sweep(&page.records, page.end))
+        self.damaged.extend(self.sums.sweep(&page.records, page.end));
+        Ok(())
+    }
+
+    /// A note that is plain text.
+    pub(crate) fn text(&mut self, note: Note) -> io::Result<Option<String>> {
+        Ok(self.journal.get(&note.name())?.map(|it| String::from_utf8_lossy(&it).into_owned()))
+    }
+
+    pub(crate) fn set_text(&mut self, note: Note, text: Option<&str>) {
+        self.journal.put(note.name().into(), text.map(|text| text.as_bytes().into()));
     }
 
     pub(crate) fn note<T: Wire>(&mut self, note: Note) -> io::Result<Option<T>> {
@@ -154,10 +181,27 @@ impl Shelf {
             None => {
                 let position = Position::of(key);
                 let name: Bytes = prefix(position).into_iter().chain(key.iter().copied()).collect();
-                Recent { position, record: self.journal.get(&name)?.and_then(readable), name }
+                match self.journal.get(&name)?.map(Encoded::stored).transpose() {
+                    Ok(record) => Recent { position, name, record },
+                    Err(_) => return Err(self.drop_unreadable(vec![(position, name)])),
+                }
             }
         };
         Ok(self.recent.insert(recent))
+    }
+
+    /// Nobody knows what these bytes have added to the sums, so those are computed again.
+    fn drop_unreadable(&mut self, records: Vec<(Position, Bytes)>) -> io::Error {
+        for (position, name) in records {
+            self.damaged.push(position.slot());
+            // A later write may wait for the disk under the same name.
+            if self.journal.commit_of(&name) == 0 {
+                self.journal.put(name, None);
+            }
+        }
+        self.recent = None;
+        self.sums = Sums::new();
+        io::Error::new(io::ErrorKind::InvalidData, "a record is damaged")
     }
 }
 
@@ -173,21 +217,18 @@ impl Page {
 
 impl Note {
     fn name(self) -> [u8; 4] {
-        let (kind, number) = match self {
-            Note::Format => (b'f', 0),
-            Note::Id => (b'i', 0),
-            Note::Ring => (b'r', 0),
-            Note::Standing(partition) => (b'p', partition.slots().start),
-        };
-        let [high, low] = number.to_be_bytes();
-        [NOTES, kind, high, low]
+        match self {
+            Note::Format => notes::IDENTITY[0],
+            Note::Id => notes::IDENTITY[1],
+            Note::Ring => [NOTES, b'r', 0, 0],
+            Note::Standing(partition) => {
+                let [high, low] = partition.slots().start.to_be_bytes();
+                [NOTES, b'p', high, low]
+            }
+            Note::DamageFound => notes::DAMAGE_FOUND,
+            Note::DamageUnderRepair => notes::DAMAGE_UNDER_REPAIR,
+        }
     }
-}
-
-/// A damaged record counts as missing. Its sum then differs, so the sweep reports it, and repair
-/// replaces it.
-fn readable(bytes: Bytes) -> Option<Encoded> {
-    Encoded::stored(bytes).ok()
 }
 
 fn damaged(error: impl std::fmt::Display) -> io::Error {

@@ -6,6 +6,7 @@
 //!    all that it begins from now on.
 //! 3. *Settle*: every member refuses calls that name an earlier time, and confirms that it has had no
 //!    record for others since the check. So nothing older than the tombstone is left, or on its way.
+//!    An owner first fetches what it has missed (`vouch.rs`).
 //! 4. *Remove*: the owners drop the tombstone.
 //!
 //! An expired record takes the same way, and becomes a tombstone in the last round.

@@ -20,6 +20,7 @@ pub(crate) async fn run(task: Task) {
         task.pause(INTERVAL.min(INTERVAL / 20 * (1 + attempt as u32))).await;
     }
     task.node().is_warm = true;
+    task.node().tasks.rouse();
     while task.node().config.merkle_repair {
         let pause = upkeep_pause(&mut task.node());
         let due = task.now() + pause;
@@ -37,7 +38,10 @@ async fn compare_with_all(task: &Task, ring: &Ring) -> bool {
         let is_other = member.id != task.node().id;
         if is_other && !is_down(&task.node(), member) {
             let compared = compare(Source { task, member, epoch: ring.epoch }).await;
-            is_complete &= matches!(compared, Ok(()) | Err(Refusal::Silent | Refusal::Stranger));
+            is_complete &= matches!(
+                compared,
+                Ok(()) | Err(Refusal::Silent | Refusal::Stranger | Refusal::Full)
+            );
         }
     }
     is_complete

@@ -37,7 +37,7 @@ pub(crate) async fn run(task: Task) {
 }
 
 fn is_step_done(node: &Node, Survey { ring, members }: &Survey) -> bool {
-    let Some(Change { previous, step, .. }) = &ring.change else { return false };
+    let Some(Change { previous, step, abandoned }) = &ring.change else { return false };
     let outcome =
         |of: &Member| &members.iter().find(|(it, _)| it.id == of.id).expect("all are asked").1;
     let reports = |of: &Member, test: fn(&Report) -> bool| {
@@ -46,8 +46,12 @@ fn is_step_done(node: &Node, Survey { ring, members }: &Survey) -> bool {
     let moved = || Partition::all().filter(|&partition| ring.moves(partition));
     match step {
         Step::Copying => ring.layout.members().iter().all(|member| {
-            reports(member, |report| report.to_copy == 0)
-                || !moved().any(|it| ring.layout.owns(member.id, it))
+            // What an operator has given up counts only during this change, so repairs end first.
+            let repairs = !abandoned.is_empty() && outcome(member).is_ok();
+            let is_needed = repairs
+                || ring.has_abandoned(member.id)
+                || moved().any(|it| ring.layout.owns(member.id, it));
+            !is_needed || reports(member, |report| report.is_loaded && report.to_copy == 0)
         }),
         // No read of the previous layout may find a majority that still serves it.
         Step::Switching => moved().all(|partition| {

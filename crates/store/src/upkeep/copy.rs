@@ -1,47 +1,62 @@
 //! Copies whole partitions: those that a change gives to this node, and those that it has lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidings_proto::Time;
+
 use super::pull::Source;
-use super::{BREATH, INTERVAL, is_down, ready};
+use super::review::review;
+use super::sources::{Heard, Progress, verdict};
+use super::{INTERVAL, is_down, ready};
 use crate::config::Fault;
-use crate::io::{Refusal, Trouble};
-use crate::message::Trust;
+use crate::io::Trouble;
 use crate::node::{Node, Task};
-use crate::record::Encoded;
-use crate::ring::{Ring, StoreId};
-use crate::shelf::Size;
+use crate::ring::Ring;
 use crate::slot::Partition;
 
 /// So many partitions are copied from all of their owners before the next ones.
 const GROUP: usize = 32;
-const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
+/// Owners that start together, or learn of a ring, wait for each other for a shorter time.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(task: Task) {
-    let mut failures = 0;
+    let (mut failures, mut waits_since) = (0, None);
     loop {
         let ring = ready(&task).await;
-        let is_current = discard_outdated(&task).await.is_ok();
-        let missing = task.node().missing();
-        for group in missing.chunks(GROUP) {
-            if task.node().epoch() == ring.epoch {
-                copy(&task, &ring, group).await;
+        let mut progress = Progress::default();
+        let is_outdated = |&it: &Partition| task.node().standing(it).stored.is_outdated;
+        let outdated: Vec<_> = Partition::all().filter(is_outdated).collect();
+        for group in outdated.chunks(GROUP) {
+            if is_current(&task.node(), &ring) {
+                review(&task, &ring, group, &mut progress).await;
             }
         }
+        let mut missing = task.node().missing();
+        missing.retain(|it| !is_outdated(it));
+        for group in missing.chunks(GROUP) {
+            if is_current(&task.node(), &ring) {
+                copy(&task, &ring, group, &mut progress).await;
+            }
+        }
+        report(&mut task.node(), progress, &mut waits_since);
         // The first attempt often comes before the other owners have the ring.
-        failures = if is_current && missing.is_empty() { 0 } else { failures + 1 };
+        failures = if outdated.is_empty() && missing.is_empty() { 0 } else { failures + 1 };
         task.rest(if failures == 0 { Duration::MAX } else { INTERVAL / 20 * failures.min(20) })
             .await;
     }
 }
 
+fn is_current(node: &Node, ring: &Ring) -> bool {
+    node.epoch() == ring.epoch && node.shelf.sums.is_loaded()
+}
+
 /// Pulls from every owner that answers, and not only from as many as are needed: one of them may have
 /// a write that asked for fewer copies.
-async fn copy(task: &Task, ring: &Ring, group: &[Partition]) {
+async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Progress) {
     let (layout, own) = (ring.read_layout(), task.node().id);
     let secrets: Vec<_> = group.iter().map(|&it| task.node().standing(it).secret).collect();
-    let mut sources = BTreeMap::<Partition, Vec<(StoreId, Trust)>>::new();
+    let mut sources = BTreeMap::<Partition, Vec<Heard>>::new();
     for member in layout.members().iter().filter(|member| member.id != own) {
         let is_wanted = |it: &Partition| {
             let has_enough =
@@ -55,7 +70,7 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition]) {
         // What fails is tried again, and `tidings ring status` shows that it is left.
         let outcomes = Source { task, member, epoch: ring.epoch }.pull(&partitions).await;
         for (partition, outcome) in partitions.into_iter().zip(outcomes.unwrap_or_default()) {
-            sources.entry(partition).or_default().extend(outcome.map(|trust| (member.id, trust)));
+            sources.entry(partition).or_default().extend(outcome);
         }
     }
     let mut node = task.node();
@@ -63,59 +78,36 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition]) {
         let standing = node.standing(partition);
         let is_intact = standing.secret == secret && !standing.stored.is_outdated;
         let sources = sources.remove(&partition).unwrap_or_default();
-        if is_intact && node.epoch() == ring.epoch && are_enough(&node, ring, partition, sources) {
+        if is_intact
+            && node.epoch() == ring.epoch
+            && progress.accepts(partition, verdict(&node, ring, partition, &sources))
+        {
+            let vouched = sources.iter().map(|it| it.vouched).max().unwrap_or_default();
             node.to_copy.remove(&partition);
-            node.change(partition, |stored| stored.is_lacking = false);
+            node.change(partition, |stored| {
+                stored.is_lacking = false;
+                stored.is_damaged = false;
+                stored.vouched = stored.vouched.max(vouched);
+            });
         }
     }
 }
 
-/// Whether these sources together have every write that a majority has acknowledged.
-fn are_enough(
-    node: &Node,
-    ring: &Ring,
-    partition: Partition,
-    mut sources: Vec<(StoreId, Trust)>,
-) -> bool {
-    let layout = ring.read_layout();
-    sources.extend(layout.owns(node.id, partition).then(|| (node.id, node.trust(partition))));
-    let whole = sources.iter().filter(|(_, trust)| *trust != Trust::Lacking).count();
-    let needed = if node.config.has(Fault::CopiesFromOne) { 1 } else { layout.cover() };
-    let asked: BTreeSet<_> = sources.iter().map(|(id, _)| *id).collect();
-    whole >= needed
-        || layout.owners(partition).all(|it| asked.contains(&it.id) || ring.has_abandoned(it.id))
-}
-
-/// Discards the parts of records that a tombstone may have covered before it was removed.
-async fn discard_outdated(task: &Task) -> Result<(), Refusal> {
-    let mut records = 0;
-    let is_outdated = |node: &Node, partition| node.standing(partition).stored.is_outdated;
-    while let Some(partition) = { first(&task.node(), is_outdated) } {
-        let (settled, mut span) = (task.node().fence(partition).settled, partition.positions());
-        while !span.is_empty() {
-            {
-                let mut node = task.node();
-                let page = node.with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
-                span.start = page.end;
-                for found in page.records {
-                    let rest = found.record.after(settled.time).map(Encoded::new);
-                    if rest.as_ref() != Some(&found.record) {
-                        node.reduce(&found.key, rest)?;
-                        records += 1;
-                    }
-                }
-            }
-            task.pause(BREATH).await;
-        }
-        task.node()
-            .change(partition, |stored| stored.is_outdated = stored.fence.settled != settled);
+fn report(node: &mut Node, progress: Progress, waits_since: &mut Option<Time>) {
+    let Progress { reduced, uncertain, waiting, awaited } = progress;
+    if reduced > 0 {
+        node.report(Trouble::Outdated { records: reduced });
     }
-    if records > 0 {
-        task.node().report(Trouble::Outdated { records });
+    if !uncertain.is_empty() {
+        node.report(Trouble::DeletesLost { partitions: uncertain.len() });
     }
-    Ok(())
-}
-
-fn first(node: &Node, test: impl Fn(&Node, Partition) -> bool) -> Option<Partition> {
-    Partition::all().find(|&partition| test(node, partition))
+    node.end_damage();
+    // A full node fails to copy because of its own disk, and has an alarm for that.
+    let waits = !waiting.is_empty() && !node.room.is_low && !node.has_disk_failed();
+    *waits_since = waits.then(|| waits_since.unwrap_or(node.now.mono));
+    let is_stuck = waits_since.is_some_and(|since| node.now.mono >= since + PATIENCE);
+    node.stuck = is_stuck.then(|| Trouble::Waiting {
+        partitions: waiting.len(),
+        owners: awaited.iter().map(ToString::to_string).collect(),
+    });
 }

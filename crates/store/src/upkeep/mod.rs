@@ -1,14 +1,18 @@
-//! The work in the background. Each file but `pull` and `survey` has one task that never ends.
+//! The work in the background. A file with a function `run` has one task that never ends.
 
+pub(crate) mod alarms;
 pub(crate) mod collect;
 pub(crate) mod compare;
 pub(crate) mod conduct;
 pub(crate) mod copy;
 pub(crate) mod hints;
 mod pull;
+mod review;
+mod sources;
 pub(crate) mod strays;
 pub(crate) mod survey;
 pub(crate) mod sweep;
+pub(crate) mod vouch;
 
 use std::sync::Arc;
 use std::time::Duration;

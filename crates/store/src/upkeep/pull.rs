@@ -9,8 +9,9 @@ use tidings_proto::anti_entropy::merkle::{self, HashRange, TreeWalk};
 use tidings_proto::wire::record::Reader;
 
 use super::BREATH;
+use super::sources::Heard;
 use crate::io::Refusal;
-use crate::message::{Answer, Outcome, Question, Trust};
+use crate::message::{Answer, Outcome, PartitionSum, Question, Trust};
 use crate::node::{Ask, Scope, Task};
 use crate::ring::Member;
 use crate::shelf::{Page, Size};
@@ -30,15 +31,12 @@ pub(super) struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// For each partition, how far the source could be trusted once this node has all of its records.
+    /// For each partition, what the source has said of its copy, once this node has all of its records.
     pub(super) async fn pull(
         &self,
         partitions: &[Partition],
-    ) -> Result<Vec<Result<Trust, Refusal>>, Refusal> {
-        let sums = match self.ask(None, Question::Partitions(partitions.to_vec())).await? {
-            Answer::Partitions(sums) if sums.len() == partitions.len() => sums,
-            _ => return Err(Refusal::Invalid),
-        };
+    ) -> Result<Vec<Result<Heard, Refusal>>, Refusal> {
+        let sums = self.sums(partitions).await?;
         let mut outcomes = Vec::with_capacity(sums.len());
         for (&partition, theirs) in partitions.iter().zip(sums) {
             let is_equal = {
@@ -53,9 +51,21 @@ impl Source<'_> {
             if let Err(why @ (Refusal::Silent | Refusal::Epoch | Refusal::Disk)) = outcome {
                 return Err(why);
             }
-            outcomes.push(outcome);
+            // A source that has become lacking in between may have lost what it vouched for.
+            let heard = Heard::new(self.member.id, &theirs);
+            outcomes.push(outcome.and_then(|trust| match trust {
+                Trust::Lacking if heard.is_whole() => Err(Refusal::Unready),
+                _ => Ok(heard),
+            }));
         }
         Ok(outcomes)
+    }
+
+    pub(super) async fn sums(&self, of: &[Partition]) -> Result<Vec<PartitionSum>, Refusal> {
+        match self.ask(None, Question::Partitions(of.to_vec())).await? {
+            Answer::Partitions(sums) if sums.len() == of.len() => Ok(sums),
+            _ => Err(Refusal::Invalid),
+        }
     }
 
     pub(super) async fn ask(&self, scope: Option<Scope>, question: Question) -> Outcome {
@@ -77,6 +87,7 @@ impl Source<'_> {
                 _ => spans.push(span),
             }
         }
+        let mut outcome = Ok(trust);
         for mut span in spans {
             while !span.is_empty() {
                 let own = self
@@ -86,10 +97,13 @@ impl Source<'_> {
                 let part = span.start..own.end;
                 span.start = own.end;
                 let only = self.differences(scope, part.clone(), own).await?;
-                self.fetch(scope, part, only).await?;
+                match self.fetch(scope, part, only).await {
+                    Err(Refusal::Full) => outcome = Err(Refusal::Full),
+                    fetched => fetched?,
+                }
             }
         }
-        Ok(trust)
+        outcome
     }
 
     /// The hashes of the keys of which the source has another record; `None` for all keys.
@@ -121,12 +135,14 @@ impl Source<'_> {
         Ok(Some(hashes))
     }
 
+    /// A full node skips additions and goes on, because the deletes among the rest make room.
     async fn fetch(
         &self,
         scope: Scope,
         mut span: Range<Position>,
         only: Option<Vec<u64>>,
     ) -> Result<(), Refusal> {
+        let mut outcome = Ok(());
         while !span.is_empty() && only.as_ref().is_none_or(|only| !only.is_empty()) {
             let question =
                 Question::Scan { span: span.clone(), limit: SPAN.records, only: only.clone() };
@@ -139,14 +155,16 @@ impl Source<'_> {
             };
             for (key, record) in &records {
                 let mut node = self.task.node();
-                let (_, has_changed) = node.hold(scope, key, record)?;
-                node.stats.records_pulled += u64::from(has_changed);
+                match node.hold(scope, key, record) {
+                    Err(Refusal::Full) => outcome = Err(Refusal::Full),
+                    held => node.stats.records_pulled += u64::from(held?.1),
+                }
             }
             while self.task.node().shelf.journal.unwritten_bytes() > UNWRITTEN_BYTES {
                 self.task.node().admit_write(scope)?;
                 self.task.pause(10 * BREATH).await;
             }
         }
-        Ok(())
+        outcome
     }
 }

@@ -76,7 +76,7 @@ async fn deliver(
             match outcome {
                 Ok(_) => {}
                 Err(_) if task.node().config.has(Fault::DropsStrays) => {}
-                Err(Refusal::Stranger | Refusal::Disk) => is_complete = false,
+                Err(Refusal::Stranger | Refusal::Disk | Refusal::Full) => is_complete = false,
                 Err(why) => return Err(why),
             }
         }

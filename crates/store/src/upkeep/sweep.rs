@@ -1,7 +1,7 @@
 //! Reads the whole disk: quickly after the start to compute the sums, then slowly to check them.
 
 use super::{BREATH, INTERVAL};
-use crate::io::Trouble;
+use crate::io::Refusal;
 use crate::node::Task;
 use crate::shelf::Size;
 use crate::slot::Position;
@@ -13,17 +13,23 @@ pub(crate) async fn run(task: Task) {
         let pause = {
             let node = &mut *task.node();
             let was_loaded = node.shelf.sums.is_loaded();
+            // The node reports damage and errors by itself.
             let swept = node.with_shelf(|shelf| shelf.sweep(PAGE));
-            swept.iter().flatten().for_each(|&slot| node.report(Trouble::Damaged { slot }));
             if !was_loaded && node.shelf.sums.is_loaded() {
                 node.tasks.rouse();
             }
             match swept {
-                Ok(_) if !node.shelf.sums.is_loaded() => BREATH,
-                Ok(_) if node.shelf.sums.swept() == Position::default() => node.config.upkeep,
+                Err(Refusal::Disk) => INTERVAL,
+                _ if !node.shelf.sums.is_loaded() => BREATH,
+                _ if node.shelf.sums.swept() == Position::default() => node.config.upkeep,
                 _ => INTERVAL,
             }
         };
-        task.pause(pause).await;
+        let due = task.now() + pause;
+        task.pause(pause.min(INTERVAL)).await;
+        // Damage can make the sums unknown again.
+        while task.now() < due && task.node().shelf.sums.is_loaded() {
+            task.rest(due.since(task.now())).await;
+        }
     }
 }

@@ -134,6 +134,9 @@ fn a_damaged_record_is_reported_and_repaired() {
     let disk = world.machines[1].disk.clone().unwrap();
     let whole = disk.content().clone();
     *disk.content().first_entry().unwrap().get_mut() = bytes("damaged");
-    assert!(world.run_until(ms(100_000), |_| *disk.content() == whole));
+    assert!(world.run_until(ms(100_000), |world| {
+        disk.content().first_key_value() == whole.first_key_value()
+            && world.store(1).report().to_copy == 0
+    }));
     assert_eq!(world.troubles, [Trouble::Damaged { slot: tidings_store::slot::slot_of(b"key") }]);
 }

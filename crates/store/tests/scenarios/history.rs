@@ -19,6 +19,7 @@ pub(crate) struct History {
     pub(crate) pauses: Vec<(usize, Time)>,
     pub(crate) crashes: Vec<(usize, Time)>,
     pub(crate) has_wiped: bool,
+    pub(crate) has_damaged: bool,
     pub(crate) rollback: Option<Time>,
     pub(crate) has_changed_ring: bool,
     pub(crate) has_removed_member: bool,

@@ -1,6 +1,7 @@
 //! Whole clusters of stores in virtual time.
 
 mod clients;
+mod clocks;
 mod failures;
 mod faults;
 mod format;
@@ -9,9 +10,11 @@ mod hostile;
 mod plain;
 mod random;
 mod repair;
+mod restores;
 mod rules;
 mod scenario;
 mod sizes;
+mod space;
 mod world;
 
 use tidings_store::Bytes;

@@ -37,7 +37,7 @@ fn random_scenarios_break_no_rule() {
         panic!("{failed:?} fail. To replay one: SEEDS={seed}..{} {replay}", seed + 1);
     }
     if chosen.is_none() {
-        assert_eq!(reached.values().filter(|&&count| count > 0).count(), 19, "{reached:#?}");
+        assert_eq!(reached.values().filter(|&&count| count > 0).count(), 20, "{reached:#?}");
     }
 }
 
@@ -52,7 +52,7 @@ fn a_seed_always_gives_the_same_history() {
     assert_eq!(run(), run());
 }
 
-fn chosen_seeds() -> Option<Range<u64>> {
+pub(crate) fn chosen_seeds() -> Option<Range<u64>> {
     let text = std::env::var("SEEDS").ok()?;
     let range = text.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
     Some(range.expect("SEEDS is a range such as 17..18"))

@@ -41,6 +41,8 @@ enum Loss {
     Wipe,
     /// With the state to which the disk returns, once that is chosen.
     Rollback(Option<Content>),
+    /// With the state from which some keys get their values.
+    Damage(Option<Content>),
     Done,
 }
 
@@ -48,6 +50,7 @@ enum Repair {
     Start(usize),
     Reconnect,
     Disk(usize),
+    Room(usize),
     Gossip(usize),
 }
 
@@ -66,9 +69,10 @@ impl Scenario {
         world.network.lag = ms([0, 300, 2000][rng.index(3)]);
         let clocks =
             [Clocks::Right, Clocks::Right, Clocks::OneFast, Clocks::OneSlow, Clocks::AllWrong];
-        let loss = match rng.below(4) {
+        let loss = match rng.below(5) {
             0 => Loss::Wipe,
             1 => Loss::Rollback(None),
+            2 => Loss::Damage(None),
             _ => Loss::None,
         };
         let (history, events, repairs) = Default::default();
@@ -113,7 +117,7 @@ impl Scenario {
         let most = ms([100, 1500, 4000][world.rng.index(3)]);
         let end = world.now + world.upto(most);
         let mut until = |repair| repairs.push((end, repair));
-        match world.rng.below(12) {
+        match world.rng.below(13) {
             0 | 1 => {
                 history.crash(world, node);
                 until(Repair::Start(node));
@@ -157,6 +161,10 @@ impl Scenario {
                 world.input(node, Input::Peer { name: &name, is_alive, rtt: None });
                 until(Repair::Gossip(node));
             }
+            11 if world.machines[node].paused_until < world.now => {
+                world.set_low(node, true);
+                until(Repair::Room(node));
+            }
             _ => self.disturb_clock(),
         }
     }
@@ -191,7 +199,9 @@ impl Scenario {
         let (kind, mut copies) =
             (world.rng.below(6), copies.unwrap_or(ring.layout.copies_wanted()));
         // A rolled-back disk is one lost copy, and a member that leaves while it is down is another.
-        let may_leave = !matches!(self.loss, Loss::Rollback(_)) && self.history.rollback.is_none();
+        let may_leave = !matches!(self.loss, Loss::Rollback(_) | Loss::Damage(_))
+            && self.history.rollback.is_none()
+            && !self.history.has_damaged;
         let leaving = (kind < 3 && may_leave).then(|| nodes.pop()).flatten();
         nodes.extend(spares.iter().take([0, 1, 1, 1, 2, 0][kind as usize]));
         if kind == 5 {
@@ -225,7 +235,17 @@ impl Scenario {
         }
         let disk = world.machines[*victim].disk.clone().expect("a member has a disk");
         let content = match loss {
-            Loss::Rollback(earlier @ None) => return *earlier = Some(disk.content().clone()),
+            Loss::Rollback(earlier @ None) | Loss::Damage(earlier @ None) => {
+                return *earlier = Some(disk.content().clone());
+            }
+            Loss::Damage(Some(earlier)) => {
+                history.crash(world, *victim);
+                disk.damage(earlier, &mut world.rng);
+                history.has_damaged = true;
+                *loss = Loss::Done;
+                world.start(*victim);
+                return self.note("a disk is damaged");
+            }
             Loss::Rollback(earlier) => earlier.take(),
             _ => None,
         };
@@ -246,6 +266,7 @@ impl Scenario {
                 Repair::Start(node) => world.start(node),
                 Repair::Reconnect => world.reconnect(),
                 Repair::Gossip(node) => world.gossip_about(node),
+                Repair::Room(node) => world.set_low(node, false),
                 Repair::Disk(node) => {
                     world.trace(|| format!("the disk of n{node} works"));
                     let machine = &mut world.machines[node];

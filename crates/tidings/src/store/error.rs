@@ -63,11 +63,11 @@ pub enum RingError {
     Invalid(String),
     /// Too many owners of some partitions are gone, so the change could never finish.
     #[error(
-        "the change could never finish, because the data of {} is gone: start them with their \
-         data, or pass --force to give up the writes that only they have", gone.join(", ")
+        "the change could never finish, because the data of {} is gone or damaged: start them \
+         with their data, or pass --force to give up the writes that only they have", gone.join(", ")
     )]
     Stuck {
-        /// The names of the members that are down and leave, or that were wiped.
+        /// The names of the members that are down and leave, that were wiped, or that are damaged.
         gone: Vec<String>,
     },
     /// The log or the members do not answer, or the node has stopped. A commit may have happened.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidings_consensus::Consensus;
 use tidings_proto::View;
 use tidings_proto::io::{Alarm, Command, CommandError, Member};
-use tidings_store::io::{Overstep, Trouble};
+use tidings_store::io::{Overstep, Room, Trouble};
 use tidings_store::ring::{self, Ring, StoreId};
 use tokio::time::sleep;
 
@@ -87,6 +87,17 @@ impl Gossip {
                 return self.rejections.report(Some(&peer), what, reason);
             }
             Trouble::Damaged { slot } => Alarm::StoreDamaged { slot },
+            Trouble::FileDamaged { reason } => Alarm::StoreFileDamaged { reason },
+            Trouble::DeletesLost { partitions } => Alarm::StoreDeletesLost { partitions },
+            Trouble::Waiting { partitions, owners } => Alarm::StoreWaiting { partitions, owners },
+            Trouble::Full(Room { disk_bytes, free_bytes, .. }) => {
+                Alarm::StoreFull { disk_bytes, free_bytes }
+            }
+            Trouble::Clock { name, ahead_ms } => Alarm::StoreClock {
+                name,
+                by: Duration::from_millis(ahead_ms.unsigned_abs()),
+                is_ahead: ahead_ms > 0,
+            },
             Trouble::Outdated { records } => Alarm::StoreOutdated { records },
             Trouble::ForeignRing { id } => Alarm::StoreForeignRing { ring: format!("{id:016x}") },
         };

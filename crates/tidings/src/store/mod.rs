@@ -64,5 +64,5 @@ pub use self::keys::{Scan, Store};
 pub(crate) use self::options::Options;
 pub use self::plan::{Change, Fate, Plan, PlannedMember, Warning};
 pub use self::ring::Ring;
-pub use self::status::{MemberStatus, Report, Status, Step};
+pub use self::status::{Impasse, MemberStatus, Report, Status, Step};
 pub use self::values::{Copies, Entry, Value, Written};

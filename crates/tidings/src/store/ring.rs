@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_store::io::{Command, Reply};
+use tidings_store::io::{Command, Reply, Survey};
 use tidings_store::slot::Partition;
 
 use super::deciding::Decider;
@@ -40,7 +40,7 @@ impl Ring {
     ///
     /// Its members are the present ones and all live nodes that offer a store, without those that
     /// `change` removes. A node that has lost its data replaces the member of its name. A member
-    /// that is down stays.
+    /// that is down stays. This asks the members for their state, as [`Ring::status`] does.
     pub async fn plan(&self, change: Change) -> Result<Plan, RingError> {
         let unavailable = |error: &dyn fmt::Display| RingError::Unavailable(error.to_string());
         // A node that has not joined would plan a second ring.
@@ -48,7 +48,12 @@ impl Ring {
         let offers = self.offers().await.map_err(|error| unavailable(&error))?;
         let (shared, current) = (self.node.shared(), self.current());
         let id = u64::from_le_bytes(shared.host.random().map_err(|error| unavailable(&error))?);
-        let work = move || Plan::new(current.as_deref(), id, &offers, &change);
+        let survey = match &current {
+            Some(ring) => Some(self.survey().await.map_err(|error| unavailable(&error))?)
+                .filter(|survey| survey.ring.epoch == ring.epoch),
+            None => None,
+        };
+        let work = move || Plan::new(current.as_deref(), survey.as_ref(), id, &offers, &change);
         if !shared.host.is_real() {
             return work();
         }
@@ -76,10 +81,7 @@ impl Ring {
     /// Asks all members for their state. Those that do not answer within a second count as silent.
     pub async fn status(&self) -> Result<Status, Error> {
         self.current().ok_or(Error::NoRing)?;
-        match self.node.store().send(Command::Survey).await? {
-            Reply::Survey(survey) => Ok(Status::of(survey)),
-            other => unreachable!("a survey is not answered by {other:?}"),
-        }
+        self.survey().await.map(Status::of)
     }
 
     /// The latest ring that this node knows. This exists for the agent, so any release may change it.
@@ -94,6 +96,13 @@ impl Ring {
         self.node
             .query(|view, _| view.members().filter_map(|it| offer_of(view, &it)).collect())
             .await
+    }
+
+    async fn survey(&self) -> Result<Survey, Error> {
+        match self.node.store().send(Command::Survey).await? {
+            Reply::Survey(survey) => Ok(survey),
+            other => unreachable!("a survey is not answered by {other:?}"),
+        }
     }
 }
 

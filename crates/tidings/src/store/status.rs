@@ -18,6 +18,25 @@ pub struct Status {
     pub step: Option<Step>,
     /// In the order of their names. A member that is replaced is listed beside its successor.
     pub members: Vec<MemberStatus>,
+    /// How many of the 1,024 partitions have too few owners that answer and count.
+    pub without_quorum: usize,
+    /// Set if members cannot repair their partitions without an operator.
+    pub impasse: Option<Impasse>,
+}
+
+/// Partitions with too few whole owners to repair the others.
+///
+/// It ends when the silent members return, unless some are damaged. Otherwise commit a
+/// [forced](super::Change::force) change that removes those that will not return.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Impasse {
+    /// Their number.
+    pub partitions: usize,
+    /// The names of their owners that have not answered.
+    pub silent: Vec<String>,
+    /// The names of their owners that are damaged, if too few would be whole even with the silent ones.
+    pub damaged: Vec<String>,
 }
 
 /// How far a change has come.
@@ -72,10 +91,23 @@ pub struct Report {
     pub hints: usize,
     /// The size of its keys and records, before compression.
     pub bytes: u64,
+    /// The size of its files; `None` for a member of an earlier release.
+    pub disk_bytes: Option<u64>,
+    /// What is left on their file system.
+    pub free_bytes: Option<u64>,
+    /// It refuses additions, because its disk is nearly full.
+    pub is_full: bool,
+    /// Partitions in whose quorums it does not count, because it has lost writes.
+    pub lacking: usize,
+    /// It lacks them because its files were damaged.
+    pub is_damaged: bool,
 }
 
 impl Status {
-    pub(super) fn of(Survey { ring, members }: Survey) -> Status {
+    pub(super) fn of(survey: Survey) -> Status {
+        let without_quorum = survey.without_quorum();
+        let impasse = Impasse::of(&survey);
+        let Survey { ring, members } = survey;
         let is_copying = ring.step() == Some(ring::Step::Copying);
         let status = |(member, report): (Member, Result<io::Report, io::Refusal>)| {
             let owned = Partition::all().filter(|&it| ring.layout.owns(member.id, it));
@@ -96,7 +128,26 @@ impl Status {
             ring::Step::Switching => Step::Switching,
             ring::Step::Releasing => Step::Releasing,
         });
-        Status { epoch: ring.epoch, copies: ring.read_layout().copies(), step, members }
+        Status {
+            epoch: ring.epoch,
+            copies: ring.read_layout().copies(),
+            step,
+            members,
+            without_quorum,
+            impasse,
+        }
+    }
+}
+
+impl Impasse {
+    fn of(survey: &Survey) -> Option<Impasse> {
+        let names = |all: Vec<&Member>| all.iter().map(|it| it.name.to_string()).collect();
+        let found = survey.impasse();
+        (found.partitions > 0).then(|| Impasse {
+            partitions: found.partitions,
+            silent: names(found.silent),
+            damaged: names(found.damaged),
+        })
     }
 }
 
@@ -104,7 +155,23 @@ impl Report {
     fn of(report: io::Report) -> Report {
         let io::Report { epoch, to_copy, keys, tombstones, strays, hints, bytes, .. } = report;
         let is_ready = report.is_loaded && report.is_warm;
-        Report { epoch, is_ready, to_copy, keys, tombstones, strays, hints, bytes }
+        let room = report.condition.0.as_ref().map(|it| it.room);
+        let condition = report.condition.0.unwrap_or_default();
+        Report {
+            epoch,
+            is_ready,
+            to_copy,
+            keys,
+            tombstones,
+            strays,
+            hints,
+            bytes,
+            disk_bytes: room.map(|room| room.disk_bytes),
+            free_bytes: room.map(|room| room.free_bytes),
+            is_full: condition.room.is_low,
+            lacking: condition.lacking.len(),
+            is_damaged: !condition.damaged.is_empty(),
+        }
     }
 }
 

@@ -60,7 +60,8 @@ pub(crate) struct Change {
     /// Owners of each key [default: as before, at first 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     copies: Option<u8>,
-    /// Go on although too many owners are gone. Writes that only they have are lost.
+    /// Go on although too many owners are gone or damaged. What is readable is merged; other writes
+    /// that only they had are lost, and deleted keys may return.
     #[arg(long)]
     force: bool,
 }

@@ -12,8 +12,19 @@ pub(in crate::cli) fn status(status: &Status) -> String {
     let change = status.step.as_ref().map_or("none".to_owned(), |step| {
         format!("{}, {:.0} % copied", plain(step), (100.0 * status.progress.unwrap_or(0.0)).floor())
     });
-    let header =
-        ["NAME", "ZONE", "WEIGHT", "SHARE", "KEYS", "TOMBSTONES", "MIB", "FOR OTHERS", "STATE"];
+    let header = [
+        "NAME",
+        "ZONE",
+        "WEIGHT",
+        "SHARE",
+        "KEYS",
+        "TOMBSTONES",
+        "MIB",
+        "ON DISK",
+        "FREE",
+        "FOR OTHERS",
+        "STATE",
+    ];
     let members = table(&header, status.members.iter().map(|it| member(it, *epoch)).collect());
     // A warning names the node of a wiped member already.
     let is_new = |offer: &&Offer| status.members.iter().all(|member| member.name != offer.name);
@@ -45,6 +56,7 @@ pub(super) fn plan(plan: &Plan) -> String {
     let effect = match plan {
         Plan { changes: false, .. } => "Nothing changes.".to_owned(),
         Plan { epoch: 0, .. } => "This is the first layout.".to_owned(),
+        Plan { moves: 0, .. } => "No partition moves.".to_owned(),
         Plan { moves, .. } => format!("{moves} of {all} copies of partitions move."),
     };
     let next = match plan.committed {
@@ -75,11 +87,15 @@ fn member(member: &Member, epoch: u64) -> Vec<String> {
     let count = |of: fn(&Report) -> String| member.report.as_ref().map_or("-".to_owned(), of);
     let state = match &member.report {
         None => plain(member.silent.as_deref().unwrap_or_default()),
+        Some(Report { damaged: true, lacking, .. }) => {
+            format!("damaged, lacks {}", counted(lacking, "partition"))
+        }
         Some(Report { to_copy: left @ 1.., .. }) => {
             format!("copies {}", counted(left, "partition"))
         }
         Some(report) if report.epoch < epoch => format!("still at epoch {}", report.epoch),
         Some(Report { ready: false, .. }) => "starting".to_owned(),
+        Some(Report { full: true, .. }) => "full".to_owned(),
         Some(_) => "ok".to_owned(),
     };
     vec![
@@ -89,10 +105,16 @@ fn member(member: &Member, epoch: u64) -> Vec<String> {
         format!("{:.1} %", 100.0 * member.share),
         count(|it| it.keys.to_string()),
         count(|it| it.tombstones.to_string()),
-        count(|it| format!("{:.1}", it.bytes as f64 / f64::from(1 << 20))),
+        count(|it| mebibytes(Some(it.bytes))),
+        count(|it| mebibytes(it.disk_bytes)),
+        count(|it| mebibytes(it.free_bytes)),
         count(|it| it.strays.saturating_add(it.hints as u64).to_string()),
         if member.leaving { format!("leaving, {state}") } else { state },
     ]
+}
+
+fn mebibytes(bytes: Option<u64>) -> String {
+    bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)))
 }
 
 fn zone(name: &str) -> String {

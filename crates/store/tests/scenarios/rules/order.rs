@@ -56,7 +56,10 @@ impl<'a> Sight<'a> {
         let (history, is_acknowledged) =
             (self.history, write.done().is_some_and(|(at, _)| at < self.read.start));
         let is_lasting = write.is_strict()
-            || !(history.has_wiped || history.rollback.is_some() || history.has_removed_member)
+            || !(history.has_wiped
+                || history.has_damaged
+                || history.rollback.is_some()
+                || history.has_removed_member)
                 && (history.has_right_clocks() || !history.has_changed_ring);
         let is_fresh = self.read.is_strict()
             && write.is_strict()

@@ -1,10 +1,12 @@
 //! A disk in memory, which outlives the process that uses it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use tidings_proto::base::rng::Rng;
+use tidings_store::io::notes;
 use tidings_store::{Bytes, Disk};
 
 pub(crate) type Content = BTreeMap<Bytes, Bytes>;
@@ -16,6 +18,22 @@ pub(crate) struct MemoryDisk(Arc<Mutex<Content>>);
 impl MemoryDisk {
     pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
         self.0.lock().unwrap()
+    }
+
+    /// As salvaged files are: some keys are missing, and some have the values of an earlier state.
+    pub(crate) fn damage(&self, earlier: &Content, rng: &mut Rng) {
+        let mut content = self.content();
+        let share = [0.05, 0.5, 1.0][rng.index(3)];
+        let keys: BTreeSet<_> = content.keys().chain(earlier.keys()).cloned().collect();
+        for key in keys {
+            if notes::IDENTITY.iter().all(|it| *it != *key) && rng.chance(share) {
+                match earlier.get(&key).filter(|_| rng.chance(0.5)) {
+                    Some(value) => content.insert(key, value.clone()),
+                    None => content.remove(&key),
+                };
+            }
+        }
+        content.insert(notes::DAMAGE_FOUND.into(), b"a file is cut"[..].into());
     }
 
     pub(crate) fn commit(&self, changes: Changes) {

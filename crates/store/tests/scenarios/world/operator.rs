@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_store::io::{Command, Done, Error, Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Done, Error, Input, Level, Lifetime, Operation, Reply, Room};
 use tidings_store::record::Value;
 use tidings_store::ring::{Layout, Member, Ring, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition};
 use tidings_store::{Bytes, Config};
 
-use super::{World, ms};
+use super::{Content, MemoryDisk, World, ms};
 
 impl World {
     /// A world whose first machines are members, with three copies, and ready.
@@ -54,6 +54,43 @@ impl World {
         let next = self.ring().changed_to(self.layout(nodes, copies), Vec::new());
         self.trace(|| format!("a change to {nodes:?} with {copies} copies: {}", next.is_some()));
         next.map(|ring| self.decide(Arc::new(ring))).is_some()
+    }
+
+    /// Does what the status of the ring advises if members cannot repair their partitions: it gives
+    /// up those that are damaged, and removes those that are down. Returns whether it was needed.
+    pub(crate) fn force(&mut self) -> bool {
+        let Ok(Reply::Survey(survey)) = self.command(self.guest(), Command::Survey) else {
+            panic!("the guest has a ring");
+        };
+        let (impasse, ring) = (survey.impasse(), self.ring());
+        let given_up = impasse.silent.iter().chain(&impasse.damaged).map(|it| it.id);
+        let members = ring.layout.members().iter().filter(|it| !impasse.silent.contains(it));
+        let nodes: Vec<_> = members.map(|it| self.node_of(it)).collect();
+        let next =
+            ring.changed_to(self.layout(&nodes, ring.layout.copies_wanted()), given_up.collect());
+        let next = next.filter(|_| impasse.partitions > 0);
+        self.trace(|| format!("the operator finds {impasse:?}"));
+        next.map(|ring| self.decide(Arc::new(ring))).is_some()
+    }
+
+    /// Starts a machine with an earlier state of its disk.
+    pub(crate) fn roll_back(&mut self, node: usize, snapshot: Content) {
+        self.crash(node);
+        *self.disk(node).content() = snapshot;
+        self.start(node);
+    }
+
+    pub(crate) fn snapshot(&self, node: usize) -> Content {
+        self.disk(node).content().clone()
+    }
+
+    pub(crate) fn disk(&self, node: usize) -> MemoryDisk {
+        self.machines[node].disk.clone().expect("the machine has a disk")
+    }
+
+    pub(crate) fn set_low(&mut self, node: usize, is_low: bool) {
+        self.trace(|| format!("n{node} is low on room: {is_low}"));
+        self.input(node, Input::Room(Room { is_low, ..Room::default() }));
     }
 
     /// The machine of a member, whether or not it still has that member's disk.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidings_store::io::Survey;
 use tidings_store::ring::{self, Layout, Member, Ring, Share, Step, StoreId};
 use tidings_store::slot::Partition;
 
@@ -13,9 +14,10 @@ use crate::store::RingError;
 struct Offers<'a>(&'a [Member]);
 
 impl Plan {
-    /// `id` is for a first ring.
+    /// `id` is for a first ring. `survey` has what the members of `current` have reported.
     pub(in crate::store) fn new(
         current: Option<&Ring>,
+        survey: Option<&Survey>,
         id: u64,
         offers: &[Member],
         change: &Change,
@@ -35,22 +37,29 @@ impl Plan {
         let under_way = ring.change.as_ref().filter(|change| change.step != Step::Releasing);
         if let Some(under_way) = under_way.filter(|it| is_same || it.step == Step::Switching) {
             let gone = offers.gone(&under_way.previous, &members);
-            let given_up = give_up(ring, &gone, change)?;
+            let given_up = give_up(ring, survey, &gone, change)?;
             if !given_up.is_empty() {
                 let next = ring.abandoning([&under_way.abandoned[..], &given_up].concat());
                 return Ok(offers.describe(Some(ring), &ring.layout, Next::Ring(next)));
             }
         }
-        if is_same {
+        if is_same && under_way.is_some() {
             return Ok(offers.describe(Some(ring), &ring.layout, Next::Nothing));
         }
         let gone = offers.gone(ring.read_layout(), &members);
-        let layout = place(Some(ring.read_layout()), members, copies)?;
+        let layout = match is_same {
+            true => Layout::clone(&ring.layout),
+            false => place(Some(ring.read_layout()), members, copies)?,
+        };
         let before = gone.iter().map(|it| it.id).filter(|&id| ring.has_abandoned(id)).collect();
         let Some(mut next) = ring.changed_to(layout.clone(), before) else {
             return Ok(offers.describe(Some(ring), &layout, Next::Later));
         };
-        let given_up = give_up(&next, &gone, change)?;
+        let given_up = give_up(&next, survey, &gone, change)?;
+        // A change that moves nothing serves only to give up damaged members.
+        if is_same && given_up.is_empty() {
+            return Ok(offers.describe(Some(ring), &ring.layout, Next::Nothing));
+        }
         next.change.iter_mut().for_each(|change| change.abandoned.extend(&given_up));
         Ok(offers.describe(Some(ring), &layout, Next::Ring(next)))
     }
@@ -153,13 +162,27 @@ fn place(
     ring::plan(current, members, copies).map_err(|error| RingError::Invalid(error.to_string()))
 }
 
-/// Those among the members that are gone which a change has to give up, or it would never finish.
-fn give_up(ring: &Ring, gone: &[&Member], change: &Change) -> Result<Vec<StoreId>, RingError> {
-    let Some(ring::Change { previous, .. }) = &ring.change else { return Ok(Vec::new()) };
+/// The members that a change has to give up, or some partition would never have enough whole owners:
+/// those that are gone, and those that are damaged.
+fn give_up(
+    ring: &Ring,
+    survey: Option<&Survey>,
+    gone: &[&Member],
+    change: &Change,
+) -> Result<Vec<StoreId>, RingError> {
+    let Some(ring::Change { previous, step, .. }) = &ring.change else { return Ok(Vec::new()) };
+    // Members report on the layout that serves reads.
+    let survey = survey.filter(|_| *step == Step::Copying);
+    let is_gone = |owner: &Member| gone.iter().any(|it| it.id == owner.id);
     let mut needed = BTreeMap::new();
-    for partition in Partition::all().filter(|&partition| ring.moves(partition)) {
-        let lost = gone.iter().filter(|member| previous.owns(member.id, partition));
-        if previous.copies() - lost.clone().count() < previous.cover() {
+    for partition in Partition::all() {
+        let owners = previous.owners(partition);
+        let lacks = |owner: &Member| survey.is_some_and(|it| it.lacks(owner.id, partition));
+        let is_damaged =
+            |owner: &Member| survey.is_some_and(|it| it.is_damaged(owner.id, partition));
+        let whole = owners.clone().filter(|it| !is_gone(it) && !lacks(it)).count();
+        if whole < previous.cover() && (ring.moves(partition) || owners.clone().any(lacks)) {
+            let lost = owners.filter(|it| is_gone(it) || is_damaged(it));
             needed.extend(lost.filter(|it| !ring.has_abandoned(it.id)).map(|it| (&it.name, it.id)));
         }
     }

@@ -99,7 +99,8 @@ pub enum Warning {
         /// The name of the member.
         name: String,
     },
-    /// The change is forced, so the writes that only these members have are lost.
+    /// The change is forced, so the writes that only these members had are lost, unless they run
+    /// and can still read them.
     Abandons {
         /// Their names.
         names: Vec<String>,
@@ -123,7 +124,8 @@ impl Change {
         Change { copies: Some(copies), ..self }
     }
 
-    /// Goes on where the plan would fail with [`RingError::Stuck`]. Writes may be lost then.
+    /// Goes on where the plan would fail with [`RingError::Stuck`]. Writes may be lost then,
+    /// and deleted keys may return. Damaged members contribute what they can read.
     pub fn force(self, is_forced: bool) -> Change {
         Change { is_forced, ..self }
     }
@@ -169,7 +171,12 @@ impl fmt::Display for Warning {
                 write!(f, "{name} is down, and the change waits for it: start it, or remove it")
             }
             Warning::Abandons { names } => {
-                write!(f, "writes that are only on {} are given up", names.join(", "))
+                write!(
+                    f,
+                    "writes that are only on {} are given up, unless they can still be read there; \
+                     deleted keys may return",
+                    names.join(", ")
+                )
             }
         }
     }

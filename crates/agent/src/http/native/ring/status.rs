@@ -7,7 +7,8 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use tidings_store::io::{Command, Refusal, Reply, Report, Survey};
+use tidings_store::io::{Command, Condition, Refusal, Reply, Report, Survey};
+use tidings_store::outlook::Impasse;
 use tidings_store::ring::{Change, Layout, Member, Ring, Step, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition};
 use tokio::sync::Mutex;
@@ -49,7 +50,12 @@ pub(in crate::http::native) fn summary(app: &App) -> Option<Summary> {
     let names = BTreeSet::from_iter(ring.members().map(|member| &*member.name));
     let nodes = app.node.members();
     let alive = BTreeSet::from_iter(nodes.healthy().map(|node| &*node.name));
+    let condition = app.node.store().report().and_then(|report| report.condition.0);
+    let condition = condition.filter(|_| app.about.offers_store);
     Some(Summary {
+        disk_bytes: condition.as_ref().map(|it| it.room.disk_bytes),
+        free_bytes: condition.as_ref().map(|it| it.room.free_bytes),
+        trouble: condition.as_ref().and_then(trouble).map(str::to_owned),
         epoch: Some(ring.epoch),
         offers: app.about.offers_store,
         member: names.contains(app.node.name()),
@@ -57,6 +63,16 @@ pub(in crate::http::native) fn summary(app: &App) -> Option<Summary> {
         step: ring.step().map(step_name),
         absent: names.difference(&alive).map(ToString::to_string).collect(),
     })
+}
+
+fn trouble(condition: &Condition) -> Option<&'static str> {
+    let all = [
+        (condition.has_disk_failed, "cannot use its disk"),
+        (!condition.damaged.is_empty(), "is damaged"),
+        (!condition.lacking.is_empty(), "has lost writes"),
+        (condition.room.is_low, "refuses additions"),
+    ];
+    all.into_iter().find_map(|(holds, text)| holds.then_some(text))
 }
 
 async fn ask(app: &App) -> Result<api::Status, ApiError> {
@@ -84,9 +100,7 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
     };
     let silent = survey.members.iter().filter(|(_, report)| report.is_err());
     let silent = BTreeSet::from_iter(silent.map(|(member, _)| member.id));
-    let lacks_quorum = |&partition: &Partition| {
-        ring.write_layouts().any(|it| answering(it, partition, &silent) < it.majority())
-    };
+    let remedy = remedy(survey, nodes);
     let delays = survey.members.iter().filter_map(|(member, report)| {
         Some(delay(ring, member, &nodes.silence(member, *report.as_ref().err()?), &silent))
     });
@@ -97,11 +111,45 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
         partitions: PARTITIONS,
         step: ring.step().map(step_name),
         progress: ring.step().map(|_| progress(ring.epoch, &members)),
-        without_quorum: Partition::all().filter(lacks_quorum).count(),
+        without_quorum: survey.without_quorum(),
+        warnings: delays.chain(members.iter().filter_map(fullness)).chain(remedy.clone()).collect(),
+        remedy,
         members,
         offers: offers.into_iter().map(offer).collect(),
-        warnings: delays.collect(),
     }
+}
+
+fn fullness(member: &api::Member) -> Option<String> {
+    let remedy = "delete keys, enlarge the disk, or add a member";
+    let is_full = member.report.as_ref()?.full;
+    is_full.then(|| format!("{} {}: {remedy}", member.name, Refusal::Full))
+}
+
+/// What ends the wait of members that cannot repair their partitions.
+fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
+    let Impasse { partitions, silent, damaged } = survey.impasse();
+    let names = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| &*it.name)).join(", ");
+    // A commit replaces a wiped member by itself.
+    let is_wiped =
+        |it: &Member| nodes.offers.iter().any(|new| new.name == it.name && new.id != it.id);
+    let absent: Vec<_> = silent.iter().copied().filter(|it| !is_wiped(it)).collect();
+    let removals: String = absent.iter().map(|it| format!(" --remove {}", it.name)).collect();
+    let way_out = match (&absent[..], &damaged[..]) {
+        _ if partitions == 0 => return None,
+        ([], []) => format!(
+            "`tidings ring commit --force` gives up the writes that only {} had",
+            names(&silent)
+        ),
+        ([], _) => {
+            format!("`tidings ring commit --force` merges what is readable on {}", names(&damaged))
+        }
+        _ => format!(
+            "start {}, or give up the writes that only they have with \
+             `tidings ring commit{removals} --force`",
+            names(&absent)
+        ),
+    };
+    Some(format!("{partitions} partitions have too few whole owners to be repaired: {way_out}"))
 }
 
 fn member(
@@ -122,16 +170,26 @@ fn member(
         leaving: !ring.layout.has(member.id),
         moving: owned().filter(|&partition| is_copying && ring.moves(partition)).count(),
         silent: report.as_ref().err().map(|&why| nodes.silence(member, why).to_string()),
-        report: report.as_ref().ok().map(|report| api::Report {
-            epoch: report.epoch,
-            ready: report.is_loaded && report.is_warm,
-            to_copy: report.to_copy,
-            keys: report.keys,
-            tombstones: report.tombstones,
-            strays: report.strays,
-            hints: report.hints,
-            bytes: report.bytes,
-        }),
+        report: report.as_ref().ok().map(shape_report),
+    }
+}
+
+fn shape_report(report: &Report) -> api::Report {
+    let condition = report.condition.0.as_ref();
+    api::Report {
+        epoch: report.epoch,
+        ready: report.is_loaded && report.is_warm,
+        to_copy: report.to_copy,
+        keys: report.keys,
+        tombstones: report.tombstones,
+        strays: report.strays,
+        hints: report.hints,
+        bytes: report.bytes,
+        disk_bytes: condition.map(|it| it.room.disk_bytes),
+        free_bytes: condition.map(|it| it.room.free_bytes),
+        full: condition.is_some_and(|it| it.room.is_low),
+        lacking: condition.map_or(0, |it| it.lacking.len()),
+        damaged: condition.is_some_and(|it| !it.damaged.is_empty()),
     }
 }
 
@@ -271,6 +329,36 @@ mod tests {
         let why = Silence::Refused(Refusal::Stranger);
         let text = delay(&ring, &members("c")[0], &why, &BTreeSet::new());
         assert!(text.ends_with("wiped: the change replaces it"), "{text}");
+    }
+
+    #[test]
+    fn an_impasse_has_no_quorum_and_names_the_command_that_ends_it() {
+        let shown = |silent: &str, lacking: &str, damaged: &str| {
+            let answer = |member: &Member| {
+                let of = |names: &str| {
+                    Vec::from_iter(Partition::all().filter(|_| names.contains(&*member.name)))
+                };
+                let condition = Condition {
+                    lacking: of(lacking),
+                    damaged: of(damaged),
+                    ..Condition::default()
+                };
+                let report = Report { condition: condition.into(), ..Report::default() };
+                if silent.contains(&*member.name) { Err(Refusal::Silent) } else { Ok(report) }
+            };
+            let ring = Arc::new(first("abc"));
+            let answers = ring.members().map(|member| (member.clone(), answer(member))).collect();
+            let nodes = Nodes { offers: Vec::new(), storeless: [].into() };
+            let status = shape(&Survey { ring, members: answers }, &nodes);
+            (status.without_quorum, status.remedy.unwrap_or_default())
+        };
+        assert_eq!(shown("", "c", "c"), (0, String::new()));
+        assert_eq!(shown("", "abc", ""), (PARTITIONS, String::new()));
+        let (without_quorum, remedy) = shown("b", "c", "");
+        assert_eq!(without_quorum, PARTITIONS);
+        assert!(remedy.ends_with("`tidings ring commit --remove b --force`"), "{remedy}");
+        let remedy = shown("", "bc", "c").1;
+        assert!(remedy.ends_with("commit --force` merges what is readable on c"), "{remedy}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The metrics of the store. An agent has them only while its store runs.
 
-use tidings_store::io::{Report, Stats};
+use tidings_store::io::{Condition, Report, Stats};
 
 use crate::http::server::App;
 
@@ -41,15 +41,27 @@ fn counters(stats: Stats) -> [(&'static str, &'static str, u64); 11] {
     ]
 }
 
-fn gauges(report: &Report) -> [(&'static str, &'static str, u64); 7] {
-    let is_ready = report.is_loaded && report.is_warm;
+fn gauges(report: &Report) -> [(&'static str, &'static str, u64); 13] {
+    let Condition { room, has_disk_failed, lacking, damaged } =
+        report.condition.0.clone().unwrap_or_default();
+    let is_ready = report.is_loaded && report.is_warm && !has_disk_failed && lacking.is_empty();
     [
-        ("ready", "1 once this agent has read its disk and compared it.", is_ready.into()),
+        ("ready", "1 while it has compared its disk, and counts in all quorums.", is_ready.into()),
         ("keys", "Keys in the partitions that this agent owns.", report.keys),
         ("tombstones", "Deleted keys that it still remembers.", report.tombstones),
         ("bytes", "Size of its keys and records, before compression.", report.bytes),
         ("hints", "Keys that it remembers for owners that missed a write.", report.hints as u64),
         ("strays", "Records that it holds for their owners.", report.strays),
         ("partitions_to_copy", "Partitions that it still has to copy.", report.to_copy as u64),
+        (
+            "partitions_lacking",
+            "Partitions in whose quorums it does not count.",
+            lacking.len() as u64,
+        ),
+        ("damaged", "1 until it has repaired damaged files.", (!damaged.is_empty()).into()),
+        ("disk_failed", "1 while it cannot open or write its files.", has_disk_failed.into()),
+        ("full", "1 while it refuses additions.", room.is_low.into()),
+        ("disk_bytes", "Size of its files.", room.disk_bytes),
+        ("free_bytes", "What is left on their file system.", room.free_bytes),
     ]
 }

@@ -48,12 +48,15 @@ const bar = (share, tone) => html`<div class="bar">
 
 function member({ id, name, zone, weight, partitions, share, leaving, silent, report }) {
   const [text, tone] = silent ? [silent, "bad"]
+    : report.damaged ? ["damaged", "bad"]
+    : report.full ? ["full", "bad"]
     : leaving ? ["leaving", "warn"]
     : report.to_copy ? [`${many(report.to_copy, "partition")} to copy`, "warn"]
     : report.ready ? ["ready", "good"] : ["starting", "warn"];
   const held = report && [
     many(report.keys, "key"),
     size(report.bytes),
+    report.disk_bytes != null && `${size(report.disk_bytes)} on disk, ${size(report.free_bytes)} free`,
     report.tombstones > 0 && many(report.tombstones, "tombstone"),
     report.strays > 0 && `${many(report.strays, "record")} to hand over`,
     report.hints > 0 && many(report.hints, "hint"),

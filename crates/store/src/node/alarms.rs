@@ -1,0 +1,54 @@
+//! The troubles that last. Each is reported when it begins, and again while it has a cause.
+
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+
+use tidings_proto::Time;
+
+use super::Node;
+use crate::io::{Room, Trouble};
+
+/// The kinds of trouble that were reported lately, and when each is due again.
+pub(super) type Raised = Vec<(Discriminant<Trouble>, Time)>;
+
+const REPETITION: Duration = Duration::from_secs(60);
+
+impl Node {
+    pub(crate) fn raise_alarms(&mut self) {
+        let (causes, now) = (self.causes(), self.now.mono);
+        let has_cause = |kind| causes.iter().any(|cause| discriminant(cause) == kind);
+        self.raised.retain(|&(kind, due)| now < due && has_cause(kind));
+        for cause in causes {
+            if self.raised.iter().all(|(kind, _)| *kind != discriminant(&cause)) {
+                self.raised.push((discriminant(&cause), now + REPETITION));
+                self.report(cause);
+            }
+        }
+    }
+
+    pub(crate) fn set_room(&mut self, room: Room) {
+        if std::mem::replace(&mut self.room, room).is_low && !room.is_low {
+            // The additions that this node has refused have left no hints.
+            self.should_compare = true;
+            self.tasks.rouse();
+        }
+        self.raise_alarms();
+    }
+
+    pub(crate) fn lose_files(&mut self, reason: String) {
+        self.disk_failure = Some(reason);
+        self.raise_alarms();
+    }
+
+    fn causes(&self) -> Vec<Trouble> {
+        let others = self.ring.as_ref().map_or(0, |ring| ring.members().count());
+        let causes = [
+            self.disk_failure.clone().map(|reason| Trouble::Disk { reason }),
+            self.damage.clone().map(|reason| Trouble::FileDamaged { reason }),
+            self.room.is_low.then_some(Trouble::Full(self.room)),
+            self.stuck.clone(),
+            self.clocks.wrong(self.peers.name(), self.now, others - usize::from(self.is_member())),
+        ];
+        causes.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,59 @@
+//! The clocks of the other nodes, as their answers show them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::{Now, Time};
+
+use crate::io::Trouble;
+
+#[derive(Default)]
+pub(super) struct Clocks(BTreeMap<Arc<str>, Sample>);
+
+/// A time of day that a node has named between these two moments.
+struct Sample {
+    wall_ms: u64,
+    between: Range<Time>,
+}
+
+/// A clock that differs by more raises an alarm.
+const TOLERANCE_MS: i64 = 5000;
+/// Owners hear from each other twice in this time.
+const SAMPLE_LIFE: Duration = Duration::from_secs(80);
+
+impl Clocks {
+    pub(super) fn note(&mut self, peer: Arc<str>, wall_ms: u64, between: Range<Time>) {
+        self.0.insert(peer, Sample { wall_ms, between });
+    }
+
+    /// The clock that is furthest off. If most differ from this node's, it is that one.
+    pub(super) fn wrong(&self, own: &str, now: Now, other_members: usize) -> Option<Trouble> {
+        let recent = self.0.iter().filter(|(_, it)| now.mono < it.between.end + SAMPLE_LIFE);
+        let mut leads: Vec<_> = recent.map(|(name, it)| (it.ahead_ms(now), &**name)).collect();
+        // One other clock cannot show which of the two is wrong.
+        if leads.len() < other_members.min(2) {
+            return None;
+        }
+        leads.push((0, own));
+        leads.sort_unstable();
+        let middle = &leads[(leads.len() - 1) / 2..=leads.len() / 2];
+        let usual = middle.iter().map(|(lead, _)| *lead).min_by_key(|lead| lead.unsigned_abs())?;
+        let errors = leads.iter().map(|&(lead, name)| (lead.saturating_sub(usual), name));
+        let (ahead_ms, name) = errors.max_by_key(|(error, _)| error.unsigned_abs())?;
+        (ahead_ms.saturating_abs() > TOLERANCE_MS)
+            .then(|| Trouble::Clock { name: name.to_owned(), ahead_ms })
+    }
+}
+
+impl Sample {
+    /// The least difference from this node's clock that fits, so that a slow answer raises no alarm.
+    fn ahead_ms(&self, now: Now) -> i64 {
+        let lead = |named_at: Time| {
+            let theirs = self.wall_ms.saturating_add(now.mono.since(named_at).as_millis() as u64);
+            i64::try_from(theirs).unwrap_or(i64::MAX).saturating_sub_unsigned(now.wall_ms)
+        };
+        0.clamp(lead(self.between.end), lead(self.between.start))
+    }
+}

@@ -1,0 +1,181 @@
+//! Decides what becomes of the records of a node that has missed a removal of tombstones.
+//!
+//! Some of them may have been deleted, and others may be last copies. The node that has named the
+//! later fence proves nothing, because it may hold no records, or be rolled back itself. So this node
+//! changes nothing until enough owners have answered. It then drops a part of a record only if an
+//! owner vouches for a later mark and lacks that part. Everything else stays.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use tidings_proto::Time;
+use tidings_proto::wire::record::Bytes;
+
+use super::pull::Source;
+use super::sources::{Heard, Progress, verdict};
+use super::{BREATH, is_down};
+use crate::config::Fault;
+use crate::io::Refusal;
+use crate::message::{Answer, Mark, Question, Trust};
+use crate::node::{Ask, Task};
+use crate::record::Encoded;
+use crate::ring::{Member, Ring};
+use crate::shelf::{Found, Size};
+use crate::slot::{Partition, Position};
+
+const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
+
+/// What other owners have of the keys of a span.
+struct Evidence {
+    records: BTreeMap<Bytes, Encoded>,
+    /// It is complete up to here.
+    end: Position,
+    /// The latest mark for which one of them vouches.
+    vouched: Mark,
+}
+
+/// Reviews outdated partitions. What fails stays outdated, and is tried again.
+pub(super) async fn review(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Progress) {
+    let mut answers = ask_owners(task, ring, group).await;
+    for &partition in group {
+        let before = *task.node().standing(partition);
+        let settled = before.stored.fence.settled;
+        let mut heard = answers.remove(&partition).unwrap_or_default();
+        // Such an owner was rolled back too, and did not know it when it answered.
+        heard
+            .iter_mut()
+            .filter(|it| it.promised < settled)
+            .for_each(|it| it.trust = Trust::Lacking);
+        let is_empty = !task.node().shelf.sums.has_records(partition);
+        let verdict = verdict(&task.node(), ring, partition, &heard);
+        let is_hasty = task.node().config.has(Fault::DiscardsFirst);
+        if !is_empty && !is_hasty && !progress.accepts(partition, verdict) {
+            continue;
+        }
+        let latest = heard.iter().map(|it| it.vouched).max().unwrap_or_default();
+        if !is_empty && (latest > before.stored.reviewed || is_hasty) {
+            let knows = |member: &&Member| {
+                let knows = |it: &Heard| it.is_whole() || it.vouched == latest;
+                !is_hasty && heard.iter().any(|it| it.id == member.id && knows(it))
+            };
+            let witnesses: Vec<_> = ring.read_layout().owners(partition).filter(knows).collect();
+            if drop_deleted(task, ring, partition, &witnesses, latest, progress).await.is_err() {
+                continue;
+            }
+        }
+        let mut node = task.node();
+        if node.fence(partition).settled == settled && node.shelf.sums.is_loaded() {
+            node.change(partition, |stored| stored.is_outdated = false);
+            let is_known = latest >= settled || heard.iter().any(Heard::is_whole);
+            progress.uncertain.extend((!is_empty && !is_known).then_some(partition));
+        }
+    }
+}
+
+async fn ask_owners(
+    task: &Task,
+    ring: &Ring,
+    group: &[Partition],
+) -> BTreeMap<Partition, Vec<Heard>> {
+    let (layout, own) = (ring.read_layout(), task.node().id);
+    let mut answers = BTreeMap::<_, Vec<_>>::new();
+    for member in layout.members().iter().filter(|member| member.id != own) {
+        let owned: Vec<_> =
+            group.iter().copied().filter(|&it| layout.owns(member.id, it)).collect();
+        if owned.is_empty() || is_down(&task.node(), member) {
+            continue;
+        }
+        // An owner that does not answer is missing from the verdict.
+        let source = Source { task, member, epoch: ring.epoch };
+        let sums = source.sums(&owned).await;
+        for (partition, sum) in owned.into_iter().zip(sums.unwrap_or_default()) {
+            task.node().observe(partition, ring.epoch, sum.fence);
+            let scope = task.node().scope(partition);
+            if sum.fence.promised < task.node().fence(partition).settled {
+                // The fence in this call makes it review its own records, so it will refuse.
+                let _ = source.ask(Some(scope), Question::Slots).await;
+            }
+            answers.entry(partition).or_default().push(Heard::new(member.id, &sum));
+        }
+    }
+    answers
+}
+
+/// Each record changes in one step to what the witnesses have and what is too new to be deleted. So a
+/// crash in between loses nothing.
+async fn drop_deleted(
+    task: &Task,
+    ring: &Ring,
+    partition: Partition,
+    witnesses: &[&Member],
+    mark: Mark,
+    progress: &mut Progress,
+) -> Result<(), Refusal> {
+    let mut span = partition.positions();
+    while !span.is_empty() {
+        let own = task.node().with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
+        let evidence = gather(task, ring, witnesses, span.start..own.end, &own.records).await?;
+        let time = {
+            let node = task.node();
+            node.admit_commit()?;
+            match node.config.has(Fault::DiscardsFirst) {
+                true => node.fence(partition).settled.time,
+                // A witness has been rolled back since its first answer.
+                false if evidence.vouched < mark => return Err(Refusal::Unready),
+                false => mark.time,
+            }
+        };
+        span.start = evidence.end;
+        for Found { key, record, .. } in own.records.iter().filter(|it| it.position < span.start) {
+            let rest = remainder(record, evidence.records.get(key), time);
+            if rest.as_ref() != Some(record) {
+                let has_lost = rest.as_ref().is_none_or(|rest| rest.joined(record) != *rest);
+                progress.reduced += u64::from(has_lost);
+                task.node().reduce(key, rest)?;
+            }
+        }
+        task.pause(BREATH).await;
+    }
+    Ok(())
+}
+
+/// Asks the witnesses for their records of these keys.
+async fn gather(
+    task: &Task,
+    ring: &Ring,
+    witnesses: &[&Member],
+    span: Range<Position>,
+    own: &[Found],
+) -> Result<Evidence, Refusal> {
+    let scope = task.node().scope(span.start.partition());
+    let mut only: Vec<u64> = own.iter().map(|it| it.position.key_hash().into()).collect();
+    only.sort_unstable();
+    let question = Question::Scan { span: span.clone(), limit: PAGE.records, only: Some(only) };
+    let ask = |&to| Ask { to, epoch: ring.epoch, scope: Some(scope), question: question.clone() };
+    let mut evidence =
+        Evidence { records: BTreeMap::new(), end: span.end, vouched: Mark::default() };
+    for outcome in task.ask_all(witnesses.iter().map(ask).collect(), Time::NEVER).await {
+        let Answer::Page { records, end, trust, vouched, .. } = outcome? else {
+            return Err(Refusal::Invalid);
+        };
+        if end <= span.start {
+            return Err(Refusal::Invalid);
+        }
+        let settled = task.node().fence(scope.partition).settled;
+        evidence.vouched = evidence.vouched.max(trust.vouched(vouched, settled));
+        evidence.end = evidence.end.min(end);
+        for (key, record) in records {
+            let known = evidence.records.entry(key);
+            known.and_modify(|known| *known = known.joined(&record)).or_insert(record);
+        }
+    }
+    Ok(evidence)
+}
+
+/// What is left of a record if tombstones up to `time` were removed, and the witnesses have `theirs`.
+fn remainder(own: &Encoded, theirs: Option<&Encoded>, time: u64) -> Option<Encoded> {
+    let Some(theirs) = theirs else { return own.after(time).map(Encoded::new) };
+    // A tombstone that covered anything later would have covered a part of their record too.
+    let rest = own.after(time.min(theirs.oldest().time.saturating_sub(1)));
+    Some(rest.map_or_else(|| theirs.clone(), |rest| Encoded::new(rest).joined(theirs)))
+}

@@ -1,0 +1,103 @@
+//! Whether the owners that have answered have, between them, all that is left of a partition.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::config::Fault;
+use crate::message::{Mark, PartitionSum, Trust};
+use crate::node::Node;
+use crate::ring::{Member, Ring, StoreId};
+use crate::slot::Partition;
+
+/// What an owner has said about its copy.
+#[derive(Clone, Copy)]
+pub(super) struct Heard {
+    pub(super) id: StoreId,
+    pub(super) trust: Trust,
+    pub(super) promised: Mark,
+    pub(super) vouched: Mark,
+    pub(super) is_damaged: bool,
+}
+
+pub(super) enum Verdict {
+    Enough,
+    /// Only because an operator has given up owners.
+    Forced,
+    /// These owners are silent or damaged.
+    Waits(Vec<Arc<str>>),
+}
+
+/// What one attempt to repair all partitions has done, and what it has left.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Records that have lost parts which were deleted elsewhere.
+    pub(super) reduced: u64,
+    /// Partitions in which deleted keys may have returned.
+    pub(super) uncertain: BTreeSet<Partition>,
+    pub(super) waiting: BTreeSet<Partition>,
+    pub(super) awaited: BTreeSet<Arc<str>>,
+}
+
+impl Heard {
+    pub(super) fn new(id: StoreId, sum: &PartitionSum) -> Heard {
+        Heard {
+            id,
+            trust: sum.trust,
+            promised: sum.fence.promised,
+            vouched: sum.trust.vouched(sum.vouched, sum.fence.settled),
+            is_damaged: sum.is_damaged.0.unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.trust != Trust::Lacking
+    }
+}
+
+impl Progress {
+    /// Returns whether the repair of the partition may go on.
+    pub(super) fn accepts(&mut self, partition: Partition, verdict: Verdict) -> bool {
+        match verdict {
+            Verdict::Enough => {}
+            Verdict::Forced => drop(self.uncertain.insert(partition)),
+            Verdict::Waits(owners) => {
+                self.waiting.insert(partition);
+                self.awaited.extend(owners);
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// N - W + 1 whole owners have every acknowledged write. With fewer, some writes may be lost, but
+/// nothing more can be had once all have answered. A damaged owner may still have more in its files.
+pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &[Heard]) -> Verdict {
+    let (layout, stored) = (ring.read_layout(), node.standing(partition).stored);
+    let own = layout.owns(node.id, partition).then(|| Heard {
+        id: node.id,
+        trust: node.trust(partition),
+        promised: stored.fence.promised,
+        vouched: stored.vouched,
+        is_damaged: stored.is_damaged,
+    });
+    let all = || others.iter().chain(&own);
+    let needed = if node.config.has(Fault::CopiesFromOne) { 1 } else { layout.cover() };
+    if all().filter(|it| it.is_whole()).count() >= needed {
+        return Verdict::Enough;
+    }
+    let heard = |owner: &Member| all().find(|it| it.id == owner.id);
+    let is_intact = |it: &Heard| !it.is_damaged || node.config.has(Fault::TrustsDamaged);
+    let open: Vec<_> =
+        layout.owners(partition).filter(|it| !heard(it).is_some_and(is_intact)).collect();
+    // A member that is given up but stays is damaged, and has to offer what it can read.
+    let is_given_up =
+        |it: &Member| ring.has_abandoned(it.id) && (heard(it).is_some() || !ring.layout.has(it.id));
+    let awaited: Vec<_> =
+        open.iter().filter(|it| !is_given_up(it)).map(|it| Arc::clone(&it.name)).collect();
+    match (open.is_empty(), awaited.is_empty()) {
+        (true, _) => Verdict::Enough,
+        (false, true) => Verdict::Forced,
+        (false, false) => Verdict::Waits(awaited),
+    }
+}

@@ -1,0 +1,75 @@
+//! Wrong clocks shorten no lifetime that was set elsewhere, and an alarm names them.
+
+use tidings_store::io::{Lifetime, Operation, Trouble};
+use tidings_store::{Config, Fault};
+
+use crate::text;
+use crate::world::{World, ms};
+
+const DAY_MS: i64 = 86_400_000;
+
+#[test]
+fn a_slow_owner_does_not_shorten_what_expire_sets() {
+    let survivors = |fault| {
+        let mut world = World::cluster(1, Config { fault, ..Config::default() }, 3, 0);
+        world.machines[2].clock_error_ms = -DAY_MS;
+        // Each read has to include the slow owner.
+        world.crash(0);
+        for node in [1, 3] {
+            let key = format!("key{node}");
+            world.set(node, &key, "value").unwrap();
+            let done = world.strict(node, &key, Operation::Expire(Lifetime::For { ms: 60_000 }));
+            assert_eq!(done.unwrap().number, 1);
+        }
+        world.machines[2].clock_error_ms = 0;
+        ["key1", "key3"].iter().filter(|key| world.get(1, key) == Ok(text("value"))).count()
+    };
+    assert_eq!([None, Some(Fault::TakesSlowestClock)].map(survivors), [2, 0]);
+}
+
+#[test]
+fn a_lifetime_of_zero_deletes_whatever_the_clocks_say() {
+    let mut world = World::cluster(1, Config::default(), 3, 0);
+    world.set(3, "key", "value").unwrap();
+    world.machines[3].clock_error_ms = DAY_MS;
+    world.strict(3, "key", Operation::Expire(Lifetime::For { ms: 0 })).unwrap();
+    assert_eq!(world.get(0, "key"), Ok(None));
+}
+
+#[test]
+fn a_fast_owner_hides_no_key_even_if_it_is_the_only_one() {
+    let mut world = World::cluster(1, Config::default(), 1, 0);
+    world.set(1, "key", "value").unwrap();
+    world.strict(1, "key", Operation::Expire(Lifetime::For { ms: 60_000 })).unwrap();
+    world.machines[0].clock_error_ms = DAY_MS;
+    assert_eq!(world.get(1, "key"), Ok(text("value")));
+}
+
+#[test]
+fn alarms_name_the_clock_that_is_off_for_as_long_as_it_is() {
+    for (wrong, error_ms) in [(2, -DAY_MS), (0, 10_000), (3, DAY_MS)] {
+        let mut world = World::cluster(1, Config::default(), 3, 0);
+        // Slow answers are no wrong clocks.
+        world.network.late = 0.2;
+        world.run(ms(100_000));
+        assert_eq!(world.troubles, []);
+        world.network.late = 0.0;
+        world.machines[wrong].clock_error_ms = error_ms;
+        for _ in 0..3 {
+            world.troubles.clear();
+            world.set(3, "key", "value").unwrap();
+            world.run(ms(61_000));
+            let names_it = |it: &Trouble| {
+                matches!(it, Trouble::Clock { name, ahead_ms }
+                    if *name == format!("n{wrong}") && (ahead_ms - error_ms).abs() < 1000)
+            };
+            let all = &world.troubles;
+            assert!(!all.is_empty() && all.iter().all(names_it), "{all:?}");
+        }
+        world.machines[wrong].clock_error_ms = 0;
+        world.run(ms(80_000));
+        world.troubles.clear();
+        world.run(ms(70_000));
+        assert_eq!(world.troubles, []);
+    }
+}

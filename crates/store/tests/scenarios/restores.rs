@@ -1,0 +1,278 @@
+//! Disks that go back in time or are damaged, any number of them.
+//!
+//! Each key is written once, and deleted at most once. The expected result comes from those calls and
+//! from the moments of the snapshots. `SOAK=1` runs 5,000 seeds, and `SEEDS=a..b` runs those.
+
+use std::collections::BTreeSet;
+
+use tidings_proto::Time;
+use tidings_proto::base::rng::Rng;
+use tidings_store::io::{Operation, Trouble, notes};
+use tidings_store::{Config, Fault};
+
+use crate::random::chosen_seeds;
+use crate::scenario::config;
+use crate::world::{Content, World, ms};
+use crate::{bytes, text};
+
+#[test]
+fn owners_that_are_all_rolled_back_keep_their_keys_and_say_that_deletes_are_lost() {
+    let run = |fault| {
+        let mut world = cluster(fault, 3);
+        let snapshots = [0, 1, 2].map(|node| world.snapshot(node));
+        collect(&mut world, "{a}deleted");
+        snapshots.into_iter().enumerate().for_each(|(node, it)| world.roll_back(node, it));
+        world.run(ms(1000));
+        let kept = world.get(3, "{a}kept");
+        (kept, world.troubles.contains(&Trouble::DeletesLost { partitions: 1 }))
+    };
+    assert_eq!(run(None), (Ok(text("value")), true));
+    assert_eq!(run(Some(Fault::DiscardsFirst)).0, Ok(None));
+}
+
+#[test]
+fn a_delete_holds_if_only_the_latest_snapshot_has_its_fence() {
+    for latest in 0..3 {
+        let mut world = cluster(None, 3);
+        let mut snapshots = [0, 1, 2].map(|node| world.snapshot(node));
+        collect(&mut world, "{a}deleted");
+        snapshots[latest] = world.snapshot(latest);
+        world.set(3, "{a}later", "value").unwrap();
+        collect(&mut world, "{a}later");
+        (0..3).for_each(|node| world.crash(node));
+        // The owners without the fence must wait for the one that has it.
+        for node in [latest + 1, latest + 2, latest].map(|it| it % 3) {
+            world.roll_back(node, snapshots[node].clone());
+            world.run(ms(1000));
+            assert_eq!(world.get(3, "{a}deleted").ok(), (node == latest).then_some(None));
+        }
+        assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
+    }
+}
+
+#[test]
+fn a_record_that_the_owner_with_the_fence_had_missed_is_not_taken_for_deleted() {
+    let run = |fault| {
+        let repairs = Config { hints: false, merkle_repair: false, ..config(fault) };
+        let mut world = World::cluster(1, repairs, 3, 0);
+        world.isolate(&[0]);
+        world.set(3, "{a}kept", "value").unwrap();
+        world.run(ms(2000));
+        world.reconnect();
+        world.set(3, "{a}deleted", "value").unwrap();
+        let snapshots = [1, 2].map(|node| (node, world.snapshot(node)));
+        collect(&mut world, "{a}deleted");
+        snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
+        world.run(ms(3000));
+        world.get(3, "{a}kept")
+    };
+    assert_eq!([None, Some(Fault::VouchesUnseen)].map(run), [Ok(text("value")), Ok(None)]);
+}
+
+#[test]
+fn after_a_rollback_and_a_lost_host_a_forced_change_finishes() {
+    let run = |fault| {
+        let mut world = cluster(fault, 3);
+        let snapshot = world.snapshot(2);
+        collect(&mut world, "{a}deleted");
+        world.crash(1);
+        world.roll_back(2, snapshot);
+        world.run(ms(15_000));
+        let owners = vec!["n1".to_owned()];
+        assert!(world.troubles.contains(&Trouble::Waiting { partitions: 1, owners }));
+        assert!(world.get(3, "{a}kept").is_err() && world.store(2).report().keys == 2);
+        world.force();
+        world.run(ms(5000));
+        (world.get(3, "{a}kept").ok(), world.get(3, "{a}deleted").ok())
+    };
+    assert_eq!(run(None), (Some(text("value")), Some(None)));
+    assert_eq!(run(Some(Fault::CountsLackingAsWhole)), (None, None));
+}
+
+#[test]
+fn a_damaged_member_counts_in_no_quorum_and_keeps_its_files_until_it_has_copied() {
+    let mut world = cluster(None, 3);
+    let earlier = world.snapshot(2);
+    collect(&mut world, "{a}deleted");
+    world.crash(1);
+    salvage(&mut world, 2, earlier);
+    world.run(ms(5000));
+    assert!(matches!(world.troubles[..], [Trouble::FileDamaged { .. }]));
+    assert!(world.get(3, "{a}kept").is_err() && world.set(3, "other", "value").is_err());
+    let is_under_repair =
+        |world: &World| world.snapshot(2).contains_key(&notes::DAMAGE_UNDER_REPAIR[..]);
+    assert!(is_under_repair(&world));
+    world.start(1);
+    assert!(world.run_until(ms(5000), |world| !is_under_repair(world)));
+    world.crash(0);
+    assert_eq!(world.get(2, "{a}kept"), Ok(text("value")));
+    assert_eq!(world.store(2).record(b"{a}deleted").unwrap(), None);
+}
+
+#[test]
+fn two_damaged_members_wait_for_the_command_that_merges_what_is_readable() {
+    let waits = |fault| {
+        let mut world = cluster(fault, 3);
+        world.crash(0);
+        let before = world.snapshot(1);
+        world.set(3, "{a}last", "value").unwrap();
+        let after = world.snapshot(2);
+        world.crash(3);
+        salvage(&mut world, 1, before);
+        salvage(&mut world, 2, after);
+        [0, 3].into_iter().for_each(|node| world.start(node));
+        world.run(ms(5000));
+        let waits = world.get(3, "{a}kept").is_err();
+        assert_eq!(world.force(), waits);
+        world.run(ms(5000));
+        assert_eq!((world.ring().step(), world.get(0, "{a}last")), (None, Ok(text("value"))));
+        let alarms = world.troubles.iter().any(|it| matches!(it, Trouble::DeletesLost { .. }));
+        waits && alarms
+    };
+    assert_eq!([None, Some(Fault::TrustsDamaged)].map(waits), [true, false]);
+}
+
+#[test]
+fn hosts_that_are_rolled_back_to_before_a_move_move_their_keys_again() {
+    let mut world = cluster(None, 6);
+    let snapshots = Vec::from_iter((0..6).map(|node| world.snapshot(node)));
+    world.change_to(&[3, 4, 5], 3);
+    assert!(world.run_until(ms(20_000), |world| world.ring().change.is_none()));
+    collect(&mut world, "{a}deleted");
+    snapshots.into_iter().enumerate().rev().for_each(|(node, it)| world.roll_back(node, it));
+    world.run(ms(10_000));
+    assert_eq!(world.get(6, "{a}kept"), Ok(text("value")));
+}
+
+#[test]
+fn random_restores_keep_every_last_copy_and_every_known_delete() {
+    let all = if std::env::var_os("SOAK").is_some() { 0..5000 } else { 0..30 };
+    let seeds = chosen_seeds().unwrap_or(all);
+    let is_traced = seeds.end - seeds.start == 1;
+    let flaws =
+        Vec::from_iter(seeds.filter_map(|seed| Some((seed, restore(seed, None, is_traced)?))));
+    assert_eq!(flaws, []);
+    for fault in [Fault::DiscardsFirst, Fault::KeepsOutdated] {
+        assert!((0..30).any(|seed| restore(seed, Some(fault), false).is_some()), "{fault:?}");
+    }
+}
+
+/// Three members, which all have two keys of one partition.
+fn cluster(fault: Option<Fault>, disks: usize) -> World {
+    let mut world = World::cluster(1, config(fault), 3, disks - 3);
+    for key in ["{a}kept", "{a}deleted"] {
+        world.set(0, key, "value").unwrap();
+    }
+    world.run(ms(100));
+    world
+}
+
+/// Deletes a key, waits until its tombstone is gone, and lets the guest learn the fence.
+fn collect(world: &mut World, key: &str) {
+    let (guest, owners) = (world.guest(), world.owners(key.as_bytes()));
+    world.strict(guest, key, Operation::Delete).unwrap();
+    let has = |world: &World, node| world.store(node).record(key.as_bytes()).unwrap().is_some();
+    assert!(world.run_until(ms(10_000), |world| !owners.iter().any(|&node| has(world, node))));
+    world.run(ms(100));
+    assert_eq!(world.get(guest, key), Ok(None));
+}
+
+/// Starts a machine with files from which only this content could be read.
+fn salvage(world: &mut World, node: usize, mut readable: Content) {
+    readable.insert(notes::DAMAGE_FOUND.into(), bytes("a file is cut"));
+    world.roll_back(node, readable);
+}
+
+/// What has happened to one key.
+struct Life {
+    key: String,
+    /// Set from the start of its delete.
+    is_deleted: bool,
+    /// From when on every owner had the tombstone, or had removed it.
+    deleted_everywhere: Option<Time>,
+}
+
+/// Returns what is wrong in the end.
+fn restore(seed: u64, fault: Option<Fault>, is_traced: bool) -> Option<String> {
+    let mut rng = Rng::from_u64(!seed);
+    let members = [3, 3, 4, 5][rng.index(4)];
+    let mut world = World::cluster(seed, config(fault), members, 0);
+    world.is_traced = is_traced;
+    // A step beyond the last means that the host is not rolled back.
+    let common = rng.index(STEPS);
+    let steps =
+        Vec::from_iter((0..members).map(|_| [common, rng.index(STEPS), STEPS][rng.index(3)]));
+    let mut snapshots = vec![None; members];
+    let mut lives = Vec::new();
+    for step in 0..STEPS {
+        for node in (0..members).filter(|&node| steps[node] == step) {
+            snapshots[node] = Some((world.now, world.snapshot(node)));
+        }
+        act(&mut world, &mut lives);
+    }
+    world.run(ms(2000));
+    let moments =
+        Vec::from_iter(snapshots.iter().map(|it| it.as_ref().map_or(Time::NEVER, |it| it.0)));
+    (0..members).for_each(|node| world.crash(node));
+    for (node, snapshot) in snapshots.into_iter().enumerate() {
+        snapshot.into_iter().for_each(|(_, content)| *world.disk(node).content() = content);
+    }
+    let damaged = rng.chance(0.3).then(|| rng.index(members));
+    damaged.into_iter().for_each(|node| world.disk(node).damage(&Content::new(), &mut rng));
+    let on_disks =
+        BTreeSet::from_iter((0..members).flat_map(|node| world.snapshot(node).into_keys()));
+    let mut order = Vec::from_iter(0..members);
+    rng.shuffle(&mut order);
+    for node in order {
+        world.start(node);
+        world.run(ms([0, 30, 1500][rng.index(3)]));
+        if let Some(life) = lives.get(rng.index(lives.len() + 1)) {
+            // It may fail now, and only passes the fences on.
+            let _ = world.get(members, &life.key);
+        }
+    }
+    for _ in 0..3 {
+        lives.iter().for_each(|life| drop(world.get(members, &life.key)));
+        world.run(ms(3000));
+        assert!(!world.force() || damaged.is_some(), "seed {seed} needs force without damage");
+    }
+    world.run(ms(3000));
+    lives.iter().find_map(|Life { key, is_deleted, deleted_everywhere }| {
+        let has_copy = on_disks.iter().any(|name| name.ends_with(key.as_bytes()));
+        let knows = |&node: &usize| deleted_everywhere.is_some_and(|at| at <= moments[node]);
+        let mut owners = world.owners(key.as_bytes()).into_iter();
+        let is_known = owners.any(|node| knows(&node) && damaged != Some(node));
+        match world.get(members, key) {
+            Err(error) => Some(format!("{key}: {error}")),
+            Ok(None) if has_copy && !is_deleted => Some(format!("{key} is lost")),
+            Ok(Some(_)) if is_known => Some(format!("{key} has returned")),
+            Ok(_) => None,
+        }
+    })
+}
+
+/// Writes a new key, which one member may miss, or deletes an earlier one.
+fn act(world: &mut World, lives: &mut Vec<Life>) {
+    let guest = world.guest();
+    let chosen = world.rng.index(2 * lives.len() + 1);
+    if let Some(life) = lives.get_mut(chosen).filter(|life| !life.is_deleted) {
+        life.is_deleted = true;
+        let done = world.strict(guest, &life.key, Operation::Delete);
+        world.run(ms(50));
+        life.deleted_everywhere = done.is_ok_and(|it| it.number == 1).then_some(world.now);
+        world.trace(|| format!("{} is deleted", life.key));
+    } else {
+        let key = format!("{{{}}}key{:02}", world.rng.index(3), lives.len());
+        if world.rng.chance(0.3) {
+            world.network.cuts.insert((guest, world.rng.index(guest)));
+        }
+        world.set(guest, &key, "value").unwrap();
+        world.network.cuts.clear();
+        world.trace(|| format!("{key} is written"));
+        lives.push(Life { key, is_deleted: false, deleted_everywhere: None });
+    }
+    let pause = ms([0, 5, 100, 900][world.rng.index(4)]);
+    world.run(pause);
+}
+
+const STEPS: usize = 24;
