@@ -69,6 +69,8 @@ pub enum Fault {
     DiscardsFirst,
     /// An owner removes tombstones without first fetching what it has missed.
     VouchesUnseen,
+    /// An owner takes no note of the writes that it takes after its start.
+    ForgetsFresh,
     /// A change of the deadline counts from the slowest clock among the owners.
     TakesSlowestClock,
     /// An owner does not report which partitions it lacks, so plans count it as whole.

@@ -38,7 +38,9 @@ impl Lie {
                 fence = Fence { promised: mark, settled: mark };
                 Question::Read { key, known: None }
             }
-            Lie::LastDelete => Question::Write { key, record: delete(u64::MAX) },
+            Lie::LastDelete => {
+                Question::Write { key, record: delete(u64::MAX), is_repair: false.into() }
+            }
             Lie::Hand => Question::Hand { key, record: delete(1) },
             Lie::Sums => Question::Slots,
             Lie::Check => Question::Check { pass: 1, dead: Vec::new() },

@@ -62,9 +62,11 @@ pub(crate) enum Question {
         key: Bytes,
         known: Option<u128>,
     },
+    /// `is_repair` if it only passes on what was read.
     Write {
         key: Bytes,
         record: Encoded,
+        is_repair: Appended<bool>,
     },
     /// A write that leaves no hint if it fails, because the caller keeps the record until it is taken.
     Hand {
@@ -218,7 +220,7 @@ variants!(Message { 1 Call(call), 2 Reply { id, epoch, fence, result, wall_ms },
 variants!(Trust { 1 Whole, 2 Warming, 3 Lacking });
 variants!(Question {
     1 Read { key, known },
-    2 Write { key, record },
+    2 Write { key, record, is_repair },
     3 Edit { key, edit, level },
     4 Scan { span, limit, only },
     5 Total { with },

@@ -97,11 +97,6 @@ pub(crate) struct Consensus {
     pub(crate) voters: Vec<String>,
     /// The voters that gossip does not list as alive.
     pub(crate) absent: Vec<String>,
-    /// The size of this agent's store on disk, and what is left beside it.
-    pub(crate) disk_bytes: Option<u64>,
-    pub(crate) free_bytes: Option<u64>,
-    /// Why this member does not serve in full, such as "is damaged".
-    pub(crate) trouble: Option<String>,
 }
 
 impl Consensus {
@@ -126,6 +121,11 @@ pub(crate) struct Store {
     pub(crate) step: Option<String>,
     /// The members that gossip does not list as alive.
     pub(crate) absent: Vec<String>,
+    /// The size of this agent's store on disk, and what is left beside it.
+    pub(crate) disk_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
+    /// Why this member does not serve in full, such as "is damaged".
+    pub(crate) trouble: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

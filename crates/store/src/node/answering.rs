@@ -43,12 +43,17 @@ impl Node {
         };
         self.admit(scope)?;
         let is_read = matches!(question, Question::Read { .. } | Question::Scan { .. });
+        let is_fresh =
+            matches!(question, Question::Write { is_repair, .. } if is_repair.0 != Some(true));
         let (answer, key) = match question {
             Question::Read { key, known } => (self.read(scope.partition, &key, known)?, Some(key)),
-            Question::Write { key, record } | Question::Hand { key, record }
+            Question::Write { key, record, .. } | Question::Hand { key, record }
                 if key.len() <= KEY_BYTES_MAX =>
             {
                 let (old, _) = self.hold(scope, &key, &record)?;
+                if is_fresh {
+                    self.note_fresh(&key, &record)?;
+                }
                 let newest = old.map_or(Stamp::default(), |old| old.newest());
                 // It may have lost a later timestamp, above which the writer would have to go.
                 let trust =

@@ -6,6 +6,7 @@ mod calls;
 mod clocks;
 mod collecting;
 mod damage;
+mod fresh;
 mod hints;
 mod peers;
 mod rights;
@@ -54,6 +55,8 @@ pub(crate) struct Node {
     pub(crate) to_copy: BTreeSet<Partition>,
     /// Whether it has compared sums with the other owners since its start.
     pub(crate) is_warm: bool,
+    /// Whether it has done so with every one of them, and so knows the latest fences.
+    pub(crate) has_heard_all: bool,
     /// Whether another node has asked for a comparison.
     pub(crate) should_compare: bool,
     /// Whether other nodes take rings from this one.
@@ -76,6 +79,7 @@ pub(crate) struct Node {
     waiting: Waiting,
     /// After a failed commit: when to try again.
     retry_commit: Option<Time>,
+    started_ms: u64,
     last_stamp: u64,
     is_announced: bool,
     /// When the disk was last reported for a failed read.
@@ -111,6 +115,8 @@ impl Node {
             outputs: Vec::new(),
             to_copy: BTreeSet::new(),
             is_warm: false,
+            has_heard_all: false,
+            started_ms: now.wall_ms,
             should_compare: false,
             spreads_rings: true,
             forwarded: Vec::new(),

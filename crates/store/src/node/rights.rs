@@ -26,7 +26,7 @@ impl Node {
             | Question::Scan { only: None, .. }
             | Question::Report
             | Question::Count => return None,
-            Question::Write { key, record } if self.is_timely(key, record) => return None,
+            Question::Write { key, record, .. } if self.is_timely(key, record) => return None,
             Question::Write { .. } => Overstep::Timestamp,
             // An honest node asks this after many lost writes. The next regular comparison finds
             // them.

@@ -28,6 +28,7 @@ pub(super) struct Reading {
 struct Writing<'a> {
     key: &'a Bytes,
     record: &'a Encoded,
+    is_repair: bool,
     newest: Stamp,
 }
 
@@ -54,7 +55,8 @@ impl Request<'_> {
         key: &Bytes,
         record: &Encoded,
     ) -> Result<(Copies, Stamp), Stop> {
-        let mut writing = Writing { key, record, newest: Stamp::default() };
+        let mut writing =
+            Writing { key, record, is_repair: !self.has_written, newest: Stamp::default() };
         Ok((self.gather(&mut writing).await?, writing.newest))
     }
 }
@@ -107,7 +109,11 @@ impl Round for Writing<'_> {
     const WRITES: bool = true;
 
     fn question(&self) -> Question {
-        Question::Write { key: self.key.clone(), record: self.record.clone() }
+        Question::Write {
+            key: self.key.clone(),
+            record: self.record.clone(),
+            is_repair: self.is_repair.into(),
+        }
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {

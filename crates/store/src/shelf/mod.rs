@@ -171,6 +171,28 @@ impl Shelf {
         self.journal.put(note.name().into(), Some(value.encode().into()));
     }
 
+    /// The note that `node/fresh.rs` keeps for a key.
+    pub(crate) fn fresh<T: Wire>(&mut self, key: &[u8]) -> io::Result<Option<T>> {
+        let note = self.journal.get(&[&FRESH, key].concat())?;
+        note.map(|bytes| T::decode(&bytes).map_err(damaged)).transpose()
+    }
+
+    pub(crate) fn set_fresh(&mut self, key: &[u8], note: &impl Wire) {
+        self.journal.put([&FRESH, key].concat().into(), Some(note.encode().into()));
+    }
+
+    /// Removes a page of these notes after `start`, and returns where the next one begins.
+    pub(crate) fn clear_fresh(&mut self, start: &[u8]) -> io::Result<Option<Bytes>> {
+        let mut names = Vec::<Bytes>::new();
+        self.journal.scan(start.max(&FRESH), &[NOTES, FRESH[1] + 1], |name, _| {
+            names.push(name.into());
+            names.len() < SEEN_MAX / 4
+        })?;
+        let last = names.last().cloned();
+        names.into_iter().for_each(|name| self.journal.put(name, None));
+        Ok(last)
+    }
+
     pub(crate) fn commit_of_note(&self, note: Note) -> u64 {
         self.journal.commit_of(&note.name())
     }
@@ -247,5 +269,6 @@ fn split(name: &[u8]) -> Option<(Position, &[u8])> {
 
 const POSITION_BYTES: usize = 6;
 const NOTES: u8 = 0xFF;
+const FRESH: [u8; 2] = [NOTES, b'n'];
 /// A page ends after looking at this many records, so that no turn takes long.
 const SEEN_MAX: usize = 4096;

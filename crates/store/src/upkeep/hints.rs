@@ -55,7 +55,7 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
     for ((key, scope), outcome) in keys.into_iter().zip(task.ask_all(reads, Time::NEVER).await) {
         match outcome {
             Ok(Answer::Record { record: Some(record), .. }) => {
-                let question = Question::Write { key, record };
+                let question = Question::Write { key, record, is_repair: true.into() };
                 writes.push(Ask { to, epoch: ring.epoch, scope: Some(scope), question });
             }
             Ok(_) => {}

@@ -25,6 +25,17 @@ use crate::slot::{Partition, Position};
 
 const PAGE: Size = Size { records: 1024, bytes: 1 << 20 };
 
+/// A partition in which other owners know of deletes that this node has missed.
+struct Case<'a> {
+    partition: Partition,
+    /// The owners whose records have followed those deletes.
+    witnesses: Vec<&'a Member>,
+    /// The latest mark for which one of them vouches.
+    mark: Mark,
+    /// No write that this node has acknowledged since its disk went back is stamped below the mark.
+    is_fenced: bool,
+}
+
 /// What other owners have of the keys of a span.
 struct Evidence {
     records: BTreeMap<Bytes, Encoded>,
@@ -59,7 +70,11 @@ pub(super) async fn review(task: &Task, ring: &Ring, group: &[Partition], progre
                 !is_hasty && heard.iter().any(|it| it.id == member.id && knows(it))
             };
             let witnesses: Vec<_> = ring.read_layout().owners(partition).filter(knows).collect();
-            if drop_deleted(task, ring, partition, &witnesses, latest, progress).await.is_err() {
+            // With so many whole owners, every acknowledged write has passed the fence.
+            let is_fenced =
+                heard.iter().filter(|it| it.is_whole()).count() >= ring.read_layout().cover();
+            let case = Case { partition, witnesses, mark: latest, is_fenced };
+            if drop_deleted(task, ring, case, progress).await.is_err() {
                 continue;
             }
         }
@@ -106,15 +121,13 @@ async fn ask_owners(
 async fn drop_deleted(
     task: &Task,
     ring: &Ring,
-    partition: Partition,
-    witnesses: &[&Member],
-    mark: Mark,
+    Case { partition, witnesses, mark, is_fenced }: Case<'_>,
     progress: &mut Progress,
 ) -> Result<(), Refusal> {
     let mut span = partition.positions();
     while !span.is_empty() {
         let own = task.node().with_shelf(|shelf| shelf.page(span.clone(), PAGE, |_| true))?;
-        let evidence = gather(task, ring, witnesses, span.start..own.end, &own.records).await?;
+        let evidence = gather(task, ring, &witnesses, span.start..own.end, &own.records).await?;
         let time = {
             let node = task.node();
             node.admit_commit()?;
@@ -127,6 +140,7 @@ async fn drop_deleted(
         };
         span.start = evidence.end;
         for Found { key, record, .. } in own.records.iter().filter(|it| it.position < span.start) {
+            let time = if is_fenced { time } else { task.node().covered(key, time)? };
             let rest = remainder(record, evidence.records.get(key), time);
             if rest.as_ref() != Some(record) {
                 let has_lost = rest.as_ref().is_none_or(|rest| rest.joined(record) != *rest);

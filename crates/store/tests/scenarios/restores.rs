@@ -70,6 +70,36 @@ fn a_record_that_the_owner_with_the_fence_had_missed_is_not_taken_for_deleted() 
 }
 
 #[test]
+fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_the_fence() {
+    // The clock of the guest is fast before the restore, or slow after it.
+    let run = |fault, errors_ms: [i64; 2]| {
+        let mut world = cluster(fault, 3);
+        let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
+        world.machines[3].clock_error_ms = errors_ms[0];
+        collect(&mut world, "{a}deleted");
+        [2, 3].into_iter().for_each(|node| world.crash(node));
+        snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
+        world.machines[3].clock_error_ms = errors_ms[1];
+        world.start(3);
+        world.run(ms(1000));
+        world.set(3, "{a}fresh", "value").unwrap();
+        for node in [0, 1] {
+            world.crash(node);
+            world.start(node);
+        }
+        world.start(2);
+        world.run(ms(5000));
+        assert_eq!(world.get(0, "{a}deleted"), Ok(None));
+        assert!(!world.snapshot(0).keys().any(|name| name.starts_with(b"\xFFn")));
+        world.get(0, "{a}fresh")
+    };
+    for errors_ms in [[86_400_000, 0], [0, -86_400_000]] {
+        assert_eq!(run(None, errors_ms), Ok(text("value")));
+        assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
+    }
+}
+
+#[test]
 fn after_a_rollback_and_a_lost_host_a_forced_change_finishes() {
     let run = |fault| {
         let mut world = cluster(fault, 3);

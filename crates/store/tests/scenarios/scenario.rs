@@ -230,7 +230,10 @@ impl Scenario {
 
     fn lose_disk(&mut self) {
         let Scenario { world, history, loss, victim, .. } = self;
-        if matches!(loss, Loss::None | Loss::Done) || !world.rng.chance(0.015) {
+        // An early snapshot and a late rollback leave time for tombstones to go in between.
+        let chance =
+            if matches!(loss, Loss::Rollback(None) | Loss::Damage(None)) { 0.05 } else { 0.012 };
+        if matches!(loss, Loss::None | Loss::Done) || !world.rng.chance(chance) {
             return;
         }
         let disk = world.machines[*victim].disk.clone().expect("a member has a disk");
