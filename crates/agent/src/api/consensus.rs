@@ -24,6 +24,8 @@ pub(crate) struct Status {
     pub(crate) sessions: u64,
     pub(crate) bytes: u64,
     pub(crate) withholds_locks: bool,
+    /// What to do without a quorum or after a rollback; otherwise `null`.
+    pub(crate) remedy: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -30,7 +30,6 @@ mod lock;
 mod manual;
 mod members;
 mod monitor;
-mod private_file;
 mod progress;
 mod publish;
 mod query;

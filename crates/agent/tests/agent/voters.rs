@@ -61,8 +61,12 @@ impl Voters {
         self.agents[at] = self.launch(at);
     }
 
+    pub(crate) fn data_dir(&self, at: usize) -> std::path::PathBuf {
+        self.dir.path().join(NAMES[at])
+    }
+
     fn launch(&self, at: usize) -> Agent {
-        let data = self.dir.path().join(NAMES[at]);
+        let data = self.data_dir(at);
         let data = data.to_str().unwrap();
         let mut flags = vec!["--voter", "--data-dir", data, "--bind", &self.addresses[at]];
         flags.extend((at > 0).then_some(["--join", &self.addresses[0]]).into_iter().flatten());

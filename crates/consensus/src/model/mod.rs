@@ -12,6 +12,6 @@ pub use command::{Command, DecidedRing, Outcome};
 pub use directory::{Directory, Founding, LogId, Prefix, Voter, VoterId};
 pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};
 pub use sessions::{Behavior, Session, SessionId, SessionSpec, Sessions};
-pub use status::{Recovered, Role, Status, VoterStatus};
+pub use status::{Loss, Recovered, Role, Status, VoterStatus};
 
 pub use tidings_proto::wire::record::Bytes;

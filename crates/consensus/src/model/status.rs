@@ -22,6 +22,8 @@ pub struct Status {
     pub bytes: u64,
     /// No lock is granted, because the log was recovered a short time ago.
     pub withholds_locks: bool,
+    /// What an operator has to do, if the log has no quorum or was rolled back.
+    pub remedy: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +47,15 @@ pub enum Role {
     Spare,
 }
 
+/// Why a voter has set its files aside and taken a new id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The reason names the file.
+    Damaged { reason: String },
+    /// The files are whole, but were copied from elsewhere.
+    Copied,
+}
+
 /// The report of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
@@ -66,7 +77,9 @@ record!(Status {
     keys,
     sessions,
     bytes,
-    withholds_locks
+    withholds_locks,
+    remedy
 });
 record!(VoterStatus { voter, role, last, applied, trouble });
 variants!(Role { 1 Leader, 2 Follower, 3 Learner, 4 Spare });
+variants!(Loss { 1 Damaged { reason }, 2 Copied });

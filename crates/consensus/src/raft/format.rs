@@ -18,7 +18,7 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
-use crate::model::{Command, Founding, VoterId};
+use crate::model::{Command, Founding, Loss, VoterId};
 use tidings_proto::wire::record::{
     self as wire, Bytes, DecodeError, Decoded, Reader, nested, put_nested, record, variants,
 };
@@ -123,7 +123,8 @@ macro_rules! as_on_the_wire {
     )*};
 }
 
-as_on_the_wire!(bool, u64, Bytes, Checksum, VoterId, Founding, Arc<Command>, BTreeMap<VoterId, String>);
+as_on_the_wire!(bool, u64, Bytes, Checksum, VoterId, Founding, Loss);
+as_on_the_wire!(Arc<Command>, BTreeMap<VoterId, String>);
 
 impl<T: Format> Format for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {

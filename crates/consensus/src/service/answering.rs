@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidings_proto::wire::record::Appended;
 use tokio::time::{Instant, timeout_at};
 
 use super::knowledge::Heard;
@@ -58,7 +59,9 @@ impl Shared {
     }
 
     async fn hello(&self) -> Reply {
-        let voter = self.seat.order(Order::Lend).await.map(|store| store.map(|store| store.id()));
+        let store = self.seat.order(Order::Lend).await;
+        let loss = Appended(store.iter().flatten().find_map(|store| store.loss().cloned()));
+        let voter = store.map(|store| store.map(|store| store.id()));
         let voter =
             voter.map(|id| if self.own.may(Right::Vote) { id } else { Err(Right::Vote.lacked()) });
         let mut copy = None;
@@ -72,6 +75,7 @@ impl Shared {
             configured: self.knowledge.configured.clone(),
             voter,
             copy,
+            loss,
         })))
     }
 

@@ -9,9 +9,9 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
-use super::knowledge::to_record;
+use super::knowledge::{shows_rollback, to_record};
 use super::member::Member;
-use super::messages::Task;
+use super::messages::{Answer, Task};
 use super::timers::Gossip;
 use super::times::{LEASE_BEATS, MEMBER_BEATS, VOTER_SILENCE_BEATS};
 use crate::Error;
@@ -151,10 +151,16 @@ impl Shared {
         loop {
             // A voter that was removed is not concerned any more.
             let directory = self.knowledge.directory();
-            if directory.is_some_and(|it| it.voters.iter().any(|voter| voter.id == member.id)) {
+            if let Some(known) =
+                directory.filter(|it| it.voters.iter().any(|it| it.id == member.id))
+            {
                 let checked = self.ask_leader(|| Task::Directory).await;
                 member.lacks_quorum.store(checked.is_err(), Ordering::Relaxed);
                 failures = if checked.is_ok() { 0 } else { failures + 1 };
+                if matches!(&checked, Ok(Answer::Directory(own)) if shows_rollback(&known, own)) {
+                    let name = self.cluster.name().to_owned();
+                    self.cluster.alarm(Trouble::VoterRolledBack { name });
+                }
                 if let (Err(Error::NoQuorum { silent }), 2..) = (checked, failures) {
                     self.cluster.alarm(Trouble::NoQuorum { silent });
                 }

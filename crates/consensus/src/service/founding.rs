@@ -141,7 +141,8 @@ fn exists(Directory { founding, prefixes, .. }: &Directory, names: &[String]) ->
     };
     let reason = format!(
         "the cluster has the log {} already, and nothing was changed: {done}see `tidings \
-         consensus status`",
+         consensus status`; if all voters have lost the log, `tidings consensus recover --empty` \
+         founds a new one",
         founding.log
     );
     Error::Conflict { reason }

@@ -115,6 +115,13 @@ fn compare(old: Option<&Directory>, new: &Directory) -> Heard {
     }
 }
 
+/// Whether the log has lost a change that a node knew of before the leader confirmed its directory.
+pub(super) fn shows_rollback(known: &Directory, confirmed: &Directory) -> bool {
+    known.founding.log == confirmed.founding.log
+        && known.position >= confirmed.position
+        && known != confirmed
+}
+
 /// A directory as gossip spreads it and nodes store it.
 pub(super) fn to_record(directory: &Directory) -> Vec<u8> {
     let mut record = vec![RECORD_VERSION];

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidings_proto::wire::record::Appended;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::forwarding::WAIT_MAX;
@@ -199,6 +200,7 @@ impl Member {
         let patience = self.heartbeat * VOTER_SILENCE_BEATS / 4;
         let leads = matches!(timeout(patience, confirmed).await, Ok(Some(_)));
         let ReplicaStatus { learners, term, last, applied, .. } = self.replica.status();
+        let directory = Appended(self.directory());
         self.state(|state| Copy {
             founding: self.founding.clone(),
             begun: self.has_begun(),
@@ -211,6 +213,7 @@ impl Member {
             sessions: state.sessions().len() as u64,
             bytes: state.bytes(),
             withholds_locks: state.withholds_locks(),
+            directory,
         })
     }
 

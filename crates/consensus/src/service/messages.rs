@@ -5,10 +5,12 @@ use std::sync::Arc;
 use super::{SessionScope, Wait};
 use crate::Error;
 use crate::model::{
-    Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Operation, Outcome,
-    Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
+    Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Loss, Operation,
+    Outcome, Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
 };
-use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire, record, variants};
+use tidings_proto::wire::record::{
+    Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
+};
 
 /// The newest kinds of commands that this release applies. A release that adds one raises this, and
 /// proposes the new kind only when the [`Hello`] of every voter has its version.
@@ -149,6 +151,7 @@ pub(super) struct Hello {
     /// The id of its file, or why it cannot use the file; `None` if it was not started as a voter.
     pub(super) voter: Option<Result<VoterId, String>>,
     pub(super) copy: Option<Copy>,
+    pub(super) loss: Appended<Loss>,
 }
 
 /// A voter's copy of a log.
@@ -167,6 +170,8 @@ pub(super) struct Copy {
     pub(super) sessions: u64,
     pub(super) bytes: u64,
     pub(super) withholds_locks: bool,
+    /// The directory as this copy has it, whatever gossip says.
+    pub(super) directory: Appended<Directory>,
 }
 
 /// A message on a stream is one byte for its kind, the number of its call, and its content.
@@ -253,7 +258,7 @@ variants!(Answer {
 });
 variants!(Found { 1 Keys(listing), 2 Sessions(sessions), 3 Browsed(browsed), 4 Locks(locks) });
 variants!(Refusal { 1 NotVoter, 2 NotLeader, 3 Unknown, 4 Error(error) });
-record!(Hello { version, directory, configured, voter, copy });
+record!(Hello { version, directory, configured, voter, copy, loss });
 record!(Copy {
     founding,
     begun,
@@ -265,5 +270,6 @@ record!(Copy {
     keys,
     sessions,
     bytes,
-    withholds_locks
+    withholds_locks,
+    directory
 });

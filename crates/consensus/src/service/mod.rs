@@ -5,7 +5,7 @@
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
 //! | both ends of a request | the `rights` of its sender |
 //! | a voter | its file (`seat`), its answers (`member`), its `duties`, `timers` and `voters` |
-//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, all by `survey` |
+//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, `remedy`, all by `survey` |
 
 mod answering;
 mod backup;
@@ -22,6 +22,7 @@ mod messages;
 mod options;
 mod prefixes;
 mod recovery;
+mod remedy;
 mod rights;
 mod seat;
 mod serving;
@@ -340,7 +341,18 @@ impl Consensus {
         force: bool,
     ) -> Result<Recovered, Error> {
         self.0.may_operate(rights::RECOVERY)?;
-        self.operation(self.0.recover(&voters, backup, force)).await.map_err(Error::midway)
+        self.operation(self.0.recover(&voters, Some(backup), force)).await.map_err(Error::midway)
+    }
+
+    /// Founds a successor log without keys. It fails with `Conflict` if a voter has a copy of the
+    /// present one, and without `force` also if a voter may have one.
+    pub async fn recover_empty(
+        &self,
+        voters: Vec<String>,
+        force: bool,
+    ) -> Result<Recovered, Error> {
+        self.0.may_operate(rights::RECOVERY)?;
+        self.operation(self.0.recover(&voters, None, force)).await.map_err(Error::midway)
     }
 
     fn request<'a, T: 'a>(

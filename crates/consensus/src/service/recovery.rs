@@ -1,19 +1,24 @@
-//! Replaces a log that has lost its quorum for good by a successor with the content of a backup.
+//! Replaces a log that has lost its quorum for good by a successor: empty, or with the content of a
+//! backup.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::answering::blocked;
 use super::founding::is_in_use;
-use super::messages::{Answer, Hello, Request};
+use super::messages::{Answer, Copy, Hello, Request};
 use super::prefixes::{is_open, outermost};
+use super::remedy::TAKE_BACK;
 use super::survey::{Absent, explain};
 use super::times::COPY_BEATS;
 use super::voters::checked_names;
 use super::{Shared, backup};
 use crate::Error;
+use crate::cluster::Health;
 use crate::limits::LOCK_DELAY_MAX;
-use crate::model::{Behavior, Bytes, Directory, Entry, Founding, LogId, Recovered, SessionSpec};
+use crate::model::{
+    Behavior, Bytes, Directory, Entry, Founding, LogId, Loss, Recovered, SessionSpec,
+};
 use crate::state::State;
 
 impl Shared {
@@ -41,22 +46,28 @@ impl Shared {
                 other => return Err(other.unexpected()),
             }
         }
-        let none = "no voter with a copy of the log answers: start one, or recover from a backup";
+        let none = "no voter with a copy of the log answers: start one, recover --from a \
+                    backup, or give up all strong keys with --empty";
         best.map(|(_, salvaged)| salvaged).ok_or_else(|| blocked(none.to_owned()))
     }
 
     pub(super) async fn recover(
         self: &Arc<Self>,
         names: &[String],
-        file: Vec<u8>,
+        file: Option<Vec<u8>>,
         force: bool,
     ) -> Result<Recovered, Error> {
         let names = checked_names(names)?;
-        let (origin, state) = self.tasks.compute(move || backup::decode(&file)).await??;
+        let backup = self.tasks.compute(move || file.as_deref().map(backup::decode)).await?;
+        let backup = backup.transpose()?;
         self.voters_named(&names).await?;
         let hellos = self.greet_all(Absent::Skip).await?;
         let directories = || hellos.iter().filter_map(|(_, hello)| hello.directory.as_ref());
         self.hear_all(directories());
+        let (origin, state) = match backup {
+            Some(backup) => backup,
+            None => (self.lost_log(&hellos, force)?, State::new(0)),
+        };
         // A successor without an open prefix is what an interrupted recovery leaves.
         if !force && self.latest_directory().await.is_ok_and(|latest| is_in_use(&latest)) {
             let reason = "the log has a quorum, so it needs no recovery: replace voters with \
@@ -98,6 +109,44 @@ impl Shared {
             locks_withheld,
         })
     }
+
+    /// The founding of the present log, unless an empty successor would discard a copy of it.
+    fn lost_log(&self, hellos: &[(String, Arc<Hello>)], force: bool) -> Result<Founding, Error> {
+        let directory = self.directory()?;
+        let refuse = |reason| Err(Error::Conflict { reason });
+        // What an interrupted recovery has left is worth nothing before it has keys.
+        let is_unfinished = check_recovered(&directory).is_err();
+        let is_worthless = |copy: &Copy| {
+            copy.last == 0
+                || is_unfinished && copy.founding.log == directory.founding.log && copy.keys == 0
+        };
+        for (name, hello) in hellos {
+            if !hello.copy.as_ref().is_none_or(is_worthless) {
+                return refuse(format!(
+                    "the voter {name:?} has a copy of the log, so nothing was changed: recover \
+                     without --empty"
+                ));
+            }
+            if !force && hello.copy.is_none() && hello.loss.0 == Some(Loss::Copied) {
+                return refuse(format!(
+                    "the voter {name:?} has set copied files aside, so nothing was changed: \
+                     {TAKE_BACK}; to give them up, pass --force"
+                ));
+            }
+        }
+        let may_have_copy = |name: &&String| {
+            let has_looked = |hello: &Hello| matches!(hello.voter, Some(Ok(_)));
+            !hellos.iter().any(|(other, hello)| other == *name && has_looked(hello))
+                && self.cluster.member(name).is_none_or(|member| member.health != Health::Left)
+        };
+        match directory.voters.iter().map(|voter| &voter.name).find(may_have_copy) {
+            Some(name) if !force => refuse(format!(
+                "the voter {name:?} may have a copy of the log, so nothing was changed: start it \
+                 with its files, or pass --force if they are lost"
+            )),
+            _ => Ok(directory.founding.clone()),
+        }
+    }
 }
 
 /// Until a recovery has opened all prefixes, they may lack keys and do not withhold locks. So nothing
@@ -107,7 +156,7 @@ pub(super) fn check_recovered(directory: &Directory) -> Result<(), Error> {
         return Ok(());
     }
     let reason = "a recovery is unfinished: if it is not running any more, repeat it with \
-                  `tidings consensus recover --from FILE`";
+                  `tidings consensus recover --from FILE`, or with --empty if it had that";
     Err(blocked(reason.to_owned()))
 }
 

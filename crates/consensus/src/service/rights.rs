@@ -117,6 +117,7 @@ pub(super) fn screen(reply: Reply, is_for_voters: bool, from: &dyn Party) -> Res
             configured: Vec::new(),
             voter: hello.voter.as_ref().map(|_| Err(Right::Vote.lacked())),
             copy: None,
+            loss: Default::default(),
         })))),
         _ => Ok(reply),
     }

@@ -1,5 +1,5 @@
 //! The task that owns the file of a voter. It starts and stops Raft as the voter joins and leaves
-//! logs, and opens the file again after an error.
+//! logs, and opens the file again after an error, under a new id if it is damaged.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use super::messages::{Answer, Refusal, Request};
 use crate::Error;
 use crate::cluster::{Lane, Later, Trouble};
 use crate::machine::locked;
-use crate::model::{Founding, LogId, Voter, VoterId};
+use crate::model::{Founding, LogId, Loss, Voter, VoterId};
 use crate::raft::{Location, Peers, Replica, Store, Timing};
 
 /// The side of the task that the rest of the node sees.
@@ -47,6 +47,8 @@ struct Keeper {
     location: Location,
     timing: Timing,
     store: Result<Store, String>,
+    /// Completes when the open files are gone or damaged.
+    fault: Option<Later<'static, String>>,
     duties: Option<AbortHandle>,
     /// The position of the last configuration in its own log in which the member was a voter.
     voted_at: Option<u64>,
@@ -102,28 +104,22 @@ pub(super) async fn keep(
     mut orders: mpsc::Receiver<Order>,
 ) {
     let store = Err(String::new());
-    let mut keeper = Keeper { shared, location, timing, store, duties: None, voted_at: None };
+    let mut keeper =
+        Keeper { shared, location, timing, store, fault: None, duties: None, voted_at: None };
     keeper.open().await;
-    let mut retry = Box::pin(sleep(timing.heartbeat * REOPEN_BEATS));
+    let pause = timing.heartbeat * REOPEN_BEATS;
+    let mut retry = Box::pin(sleep(pause));
     loop {
         let member = keeper.shared.seat.member();
         let raft = OptionFuture::from(member.as_ref().map(|member| member.replica.next_change()));
         let directory = keeper.shared.knowledge.next_change();
-        if let Some(member) = member {
-            if let Some(reason) = member.replica.status().failure {
-                keeper.fail(reason).await;
-                retry.set(sleep(timing.heartbeat * REOPEN_BEATS));
-            } else if keeper.shared.knowledge.is_replaced(member.founding.log) {
-                tracing::warn!(
-                    "the log {} was recovered elsewhere: leaving it",
-                    member.founding.log
-                );
-                keeper.reset().await;
-            } else if keeper.is_removed(&member) {
-                tracing::info!("this voter has been removed from the log: it is a spare now");
-                keeper.reset().await;
-            }
+        if let Some(reason) = member.as_ref().and_then(|member| member.replica.status().failure) {
+            keeper.fail(reason).await;
+            retry.set(sleep(pause));
+        } else if keeper.must_leave(member.as_deref()) {
+            keeper.reset().await;
         }
+        drop(member);
         tokio::select! {
             biased;
             order = orders.recv() => match order {
@@ -146,9 +142,16 @@ pub(super) async fn keep(
             },
             Some(()) = raft => {}
             () = directory => {}
-            () = &mut retry, if keeper.store.is_err() => {
-                keeper.open().await;
-                retry.set(sleep(timing.heartbeat * REOPEN_BEATS));
+            Some(reason) = OptionFuture::from(keeper.fault.as_mut()) => {
+                keeper.fail(reason).await;
+                retry.set(sleep(pause));
+            }
+            () = &mut retry, if keeper.store.is_err() || keeper.awaits_admission() => {
+                match keeper.store {
+                    Ok(_) => keeper.report_damage(),
+                    Err(_) => keeper.open().await,
+                }
+                retry.set(sleep(pause));
             }
         }
     }
@@ -156,11 +159,63 @@ pub(super) async fn keep(
 
 impl Keeper {
     async fn open(&mut self) {
-        let opened = match self.fresh_id() {
-            Ok(fresh) => Store::open(&self.location, fresh, &self.shared.tasks).await,
-            Err(reason) => Err(reason),
+        let fresh = match self.fresh_id() {
+            Ok(fresh) => fresh,
+            Err(reason) => return self.fail(reason).await,
         };
+        let opened = Store::open_or_renew(&self.location, fresh, &self.shared.tasks).await;
         self.take(opened).await;
+        if self.store.as_ref().is_ok_and(|store| store.id() == fresh) {
+            self.report_damage();
+        }
+    }
+
+    fn report_damage(&self) {
+        if let Ok(store) = &self.store
+            && let Some(Loss::Damaged { reason }) = store.loss()
+        {
+            let reason = format!(
+                "{reason}; its files are kept as *.old-{}, and it votes again when a quorum of \
+                 the others admits it (see `tidings consensus status`)",
+                store.id()
+            );
+            self.shared.cluster.alarm(Trouble::Storage { reason });
+        }
+    }
+
+    /// Whether the files were damaged, and the log still has their id among its voters.
+    fn awaits_admission(&self) -> bool {
+        let Ok(store) = &self.store else { return false };
+        let is_former = |it: &Voter| it.name == self.shared.cluster.name() && it.id != store.id();
+        matches!(store.loss(), Some(Loss::Damaged { .. }))
+            && self.shared.knowledge.directory().is_some_and(|it| it.voters.iter().any(is_former))
+    }
+
+    /// Whether the voter has to go on under a new id.
+    fn must_leave(&mut self, member: Option<&Member>) -> bool {
+        match member {
+            Some(member) if self.shared.knowledge.is_replaced(member.founding.log) => {
+                let log = member.founding.log;
+                tracing::warn!("the log {log} was recovered elsewhere: leaving it");
+            }
+            Some(member) if self.is_removed(member) => {
+                tracing::info!("this voter has been removed from the log: it is a spare now");
+            }
+            None if self.has_forgotten_its_log() => {
+                let name = self.shared.cluster.name().to_owned();
+                self.shared.cluster.alarm(Trouble::VoterRolledBack { name });
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// An id is listed only after it has accepted the founding, so the file is from before that.
+    fn has_forgotten_its_log(&self) -> bool {
+        let Ok(store) = &self.store else { return false };
+        let known = self.shared.knowledge.directory();
+        store.founding().is_none()
+            && known.is_some_and(|known| known.voters.iter().any(|voter| voter.id == store.id()))
     }
 
     /// Uses a file that was just opened or changed, and runs Raft if it belongs to a log.
@@ -170,6 +225,7 @@ impl Keeper {
             Err(reason) => return self.fail(reason).await,
         };
         self.store = Ok(store.clone());
+        self.fault = Some(store.next_fault(self.timing.heartbeat * REOPEN_BEATS));
         let (shared, id) = (self.shared.clone(), store.id());
         if let Some(founding) = store.founding() {
             let peers = Arc::new(RaftPeers { links: shared.links.clone(), log: founding.log });
@@ -248,6 +304,7 @@ impl Keeper {
     }
 
     async fn close(&mut self, reason: String) {
+        self.fault = None;
         self.stop_raft().await;
         if let Ok(store) = std::mem::replace(&mut self.store, Err(reason)) {
             store.close().await;
@@ -268,7 +325,7 @@ impl Keeper {
     }
 
     /// Spares the cluster an election timeout. If nobody takes over, the voter stops all the same.
-    async fn hand_over(&self) {
+    async fn hand_over(&mut self) {
         let Some(member) = self.shared.seat.member() else { return };
         if member.replica.leading().is_none() || member.replica.status().voters.len() < 2 {
             return;
@@ -289,7 +346,7 @@ impl Keeper {
         }
     }
 
-    async fn offer(&self, voter: Option<VoterId>) {
+    async fn offer(&mut self, voter: Option<VoterId>) {
         if let Err(reason) = self.shared.cluster.offer(voter).await {
             tracing::warn!("this voter cannot announce itself, so it is no spare: {reason}");
         }
@@ -337,6 +394,7 @@ impl Peers for RaftPeers {
 }
 
 /// A file that has failed is opened again after this time, because a full disk may have room again.
+/// An open one is looked at as often.
 const REOPEN_BEATS: u32 = 50;
 const HAND_OVER_BEATS: u32 = 10;
 const STOP_BEATS: u32 = 10;

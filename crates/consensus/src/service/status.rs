@@ -9,16 +9,17 @@ use futures_util::future::join_all;
 
 use super::messages::{Answer, Copy, Hello, Request};
 use super::times::{LEASE_BEATS, VOTER_SILENCE_BEATS};
-use super::{Counters, Shared, VoterCounters};
+use super::{Counters, Shared, VoterCounters, remedy};
 use crate::Error;
 use crate::cluster::Health;
-use crate::model::{Directory, Role, Status, Voter, VoterStatus};
+use crate::model::{Directory, Loss, Role, Status, Voter, VoterId, VoterStatus};
 
 /// `None` for a member that does not answer.
-type Greeted = (String, Option<Arc<Hello>>);
+pub(super) type Greeted = (String, Option<Arc<Hello>>);
 
 impl Shared {
     pub(super) async fn status(&self, patience: Duration) -> Result<Status, Error> {
+        let before = self.knowledge.directory();
         let hellos = self.greet_voters(patience).await?;
         let directory = self.directory()?;
         let copies = hellos.iter().filter_map(|(name, hello)| {
@@ -31,6 +32,10 @@ impl Shared {
         let mut voters: Vec<VoterStatus> =
             hellos.iter().flat_map(|greeted| rows(&directory, leader, greeted)).collect();
         voters.sort_by(|a, b| a.voter.name.cmp(&b.voter.name));
+        let remedy = match leader {
+            Some((_, copy)) => remedy::with_leader(before.as_deref(), copy),
+            None => Some(remedy::without_leader(&directory, &hellos)),
+        };
         Ok(Status {
             log: directory.founding.log,
             predecessors: directory.founding.predecessors.clone(),
@@ -43,6 +48,7 @@ impl Shared {
             sessions: of_best(|copy| copy.sessions),
             bytes: of_best(|copy| copy.bytes),
             withholds_locks: best.is_some_and(|(_, copy)| copy.withholds_locks),
+            remedy,
         })
     }
 
@@ -112,7 +118,8 @@ fn rows(
             None => Some("does not answer".to_owned()),
             Some(None) => Some("was started without --voter".to_owned()),
             Some(Some(Err(reason))) => Some(reason.clone()),
-            Some(Some(Ok(id))) => (*id != voter.id).then(|| "has lost its log".to_owned()),
+            Some(Some(Ok(id))) if *id == voter.id => None,
+            Some(Some(Ok(id))) => Some(lost(*id, hello.as_ref().and_then(|it| it.loss.0.as_ref()))),
         };
         let role = match leader {
             Some((leader, _)) if leader == name && trouble.is_none() => Role::Leader,
@@ -125,4 +132,15 @@ fn rows(
         VoterStatus { voter, role, last, applied, trouble }
     };
     voters.into_iter().enumerate().map(row).collect()
+}
+
+/// The files that were set aside are named after the new id.
+fn lost(new: VoterId, loss: Option<&Loss>) -> String {
+    match loss {
+        None => "has lost its log".to_owned(),
+        Some(Loss::Copied) => {
+            format!("has lost its log: it was a copy, and is kept as *.old-{new}")
+        }
+        Some(Loss::Damaged { reason }) => format!("has lost its log: {reason}"),
+    }
 }

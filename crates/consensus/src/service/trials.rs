@@ -62,6 +62,7 @@ mod tests {
             configured: vec![key.clone()],
             voter: Some(Ok(voter)),
             copy: None,
+            loss: crate::model::Loss::Damaged { reason: "consensus.redb".to_owned() }.into(),
         };
         let requests = [
             Request::Learn(directory.clone()),

@@ -30,13 +30,17 @@ pub fn open(path: &Path, cache_bytes: usize) -> Result<(Database, Guard), Databa
     drop_cache(path)?;
     let file = File::options().read(true).write(true).open(path)?;
     check_not_empty(&file)?;
-    let guard = Guard::new(file)?;
-    Ok((builder(cache_bytes).create_with_backend(guard.clone())?, guard))
+    guarded(file, cache_bytes)
 }
 
 /// Makes a database in an empty file.
-pub fn create(file: &File, cache_bytes: usize) -> Result<Database, DatabaseError> {
-    builder(cache_bytes).create_with_backend(Guard::new(file.try_clone()?)?)
+pub fn create(file: &File, cache_bytes: usize) -> Result<(Database, Guard), DatabaseError> {
+    guarded(file.try_clone()?, cache_bytes)
+}
+
+fn guarded(file: File, cache_bytes: usize) -> Result<(Database, Guard), DatabaseError> {
+    let guard = Guard::new(file)?;
+    Ok((builder(cache_bytes).create_with_backend(guard.clone())?, guard))
 }
 
 fn builder(cache_bytes: usize) -> Builder {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use tidings_consensus::cluster::{Cluster, Trouble};
 use tidings_consensus::raft::Location;
 use tidings_consensus::{Consensus, Settings};
 use tidings_proto::Config;
@@ -27,10 +28,11 @@ impl Options {
         known: Option<Vec<u8>>,
     ) -> Result<(Protocol, Handler), StartError> {
         let (shared, unreadable) = (node.shared(), |reason| unreadable(dir, reason));
+        let remembered = known.as_deref().map(known::decode).transpose();
         let mut settings = Settings {
             voter: dir.filter(|_| self.voter).and_then(|dir| location(&shared.host, dir)),
             prefixes: self.prefixes()?,
-            remembered: known.as_deref().map(known::decode).transpose().map_err(unreadable)?,
+            remembered: remembered.clone().unwrap_or_default(),
             ..Settings::default()
         };
         if is_wide(config) {
@@ -38,6 +40,11 @@ impl Options {
         }
         self.tunings.iter().for_each(|tune| tune(&mut settings));
         let (cluster, tasks) = (Arc::new(NodeCluster::new(shared)), shared.consensus.tasks());
+        if let Err(reason) = remembered {
+            // The file holds no vote, and gossip and the voters have its content too.
+            let reason = format!("{KNOWN_FILE}: {reason}, so the node learns it again from gossip");
+            cluster.alarm(Trouble::Storage { reason });
+        }
         let rejections = cluster.rejections.clone();
         let consensus = Consensus::start(cluster, tasks, settings).await.map_err(unreadable)?;
         shared.consensus.set(consensus.clone());

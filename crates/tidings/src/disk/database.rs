@@ -5,17 +5,18 @@
 //! applies, so that releases which cannot read those entries refuse the file.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use tidings_files::Replacement;
+use tidings_files::database::{create, inspect};
 use tidings_proto::NodeId;
 use tidings_proto::state::disk::{self, FORMAT_KEY};
 
-use super::overlay::Overlay;
-use super::private;
+use super::files::TEMP_FILE;
 use crate::errors::DataDirFault;
 
 pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -35,11 +36,7 @@ pub(crate) struct Stored {
 impl Stored {
     /// Verifies and reads a data file without changing it.
     pub(super) fn read(path: &Path) -> Result<Stored, DataDirFault> {
-        let file = File::open(path)?;
-        if file.metadata()?.len() == 0 {
-            return Err(DataDirFault::Corrupt("the file is empty".to_owned()));
-        }
-        let database = builder().create_with_backend(Overlay::new(file)?).map_err(engine)?;
+        let database = inspect(path, CACHE_BYTES).map_err(engine)?;
         let meta = database.begin_read().map_err(engine)?.open_table(META).map_err(engine)?;
         let get = |name: &str| -> Result<Option<Vec<u8>>, DataDirFault> {
             Ok(meta.get(name).map_err(engine)?.map(|v| v.value().to_vec()))
@@ -90,24 +87,22 @@ struct Closed {
 }
 
 impl DataFile {
-    /// Creates the file as `draft` first, so a crash leaves either no file or a complete one.
-    pub(super) fn create(
-        draft: &Path,
-        path: &Path,
-        cluster: &str,
-        id: NodeId,
-    ) -> Result<(), DataDirFault> {
-        let made = write_fresh(draft, cluster, id).and_then(|()| Ok(fs::rename(draft, path)?));
-        if made.is_err() {
-            let _ = fs::remove_file(draft); // otherwise the next start removes it
-        }
-        made
+    /// A crash leaves either no file or a complete one.
+    pub(super) fn create(path: &Path, cluster: &str, id: NodeId) -> Result<(), DataDirFault> {
+        let draft = Replacement::begin_as(path, TEMP_FILE)?;
+        let meta = [
+            ("format", FIRST_FORMAT.to_le_bytes().to_vec()),
+            ("cluster", cluster.into()),
+            ("id", id.0.to_vec()),
+        ];
+        write(&create(draft.file(), CACHE_BYTES).map_err(engine)?.0, &meta, &Changes::new())?;
+        Ok(draft.finish()?)
     }
 
     /// Opens the file from which `stored` was read, and gives unused space back to the system.
     pub(super) fn open(path: &Path, cluster: &str, stored: &Stored) -> Result<Self, DataDirFault> {
         let began = Instant::now();
-        let mut database = builder().open(path).map_err(engine)?;
+        let mut database = open(path)?;
         let opening = began.elapsed();
         let used: usize = stored.pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
         if fs::metadata(path)?.len() > used as u64 * SPACE_FACTOR + SPACE_SPARE
@@ -115,7 +110,7 @@ impl DataFile {
         {
             tracing::warn!("{}: unused space was not freed: {error}", path.display());
             drop(database);
-            database = builder().open(path).map_err(engine)?;
+            database = open(path)?;
         }
         Ok(DataFile {
             path: path.to_owned(),
@@ -166,7 +161,7 @@ impl DataFile {
             }
             Err(_) => {
                 let began = Instant::now();
-                let opened = builder().open(&self.path).map_err(engine);
+                let opened = open(&self.path);
                 self.opening = began.elapsed();
                 opened
                     .and_then(|database| work(&database).inspect(|_| self.database = Ok(database)))
@@ -215,30 +210,19 @@ fn write(
     transaction.commit().map_err(engine)
 }
 
-fn write_fresh(draft: &Path, cluster: &str, id: NodeId) -> Result<(), DataDirFault> {
-    private::file().truncate(true).open(draft)?;
-    let meta = [
-        ("format", FIRST_FORMAT.to_le_bytes().to_vec()),
-        ("cluster", cluster.into()),
-        ("id", id.0.to_vec()),
-    ];
-    write(&builder().create(draft).map_err(engine)?, &meta, &Changes::new())
-}
-
 fn sized<const N: usize>(what: &str, bytes: Vec<u8>) -> Result<[u8; N], DataDirFault> {
     bytes.try_into().map_err(|_| DataDirFault::Corrupt(format!("{what} has the wrong length")))
 }
 
-fn builder() -> redb::Builder {
-    let mut builder = Database::builder();
-    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-    builder
+/// After a failed flush, this sees what the disk has, and not what the cache has.
+fn open(path: &Path) -> Result<Database, DataDirFault> {
+    let (database, _) = tidings_files::database::open(path, CACHE_BYTES).map_err(engine)?;
+    Ok(database)
 }
 
 /// Converts an error of the storage engine to one that operators understand.
 fn engine(error: impl Into<redb::Error>) -> DataDirFault {
     match error.into() {
-        redb::Error::DatabaseAlreadyOpen => DataDirFault::InUse,
         redb::Error::Io(e) => e.into(),
         redb::Error::Corrupted(text) => DataDirFault::Corrupt(text),
         other @ (redb::Error::PreviousIo | redb::Error::DatabaseClosed) => {

@@ -17,13 +17,14 @@
 //!
 //! Only the owner can read any of this.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tidings_files::{DirectoryLock, Identity, drop_cache, sync_name};
 use tidings_proto::NodeId;
 use tidings_proto::io::Persist;
 use tokio::sync::{mpsc, oneshot};
@@ -289,29 +290,9 @@ struct Files {
     /// `None` if the disk was already full when it should have been created.
     sector: Option<Sector>,
     dir: PathBuf,
-    /// The device and the inode of the data file.
-    identity: (u64, u64),
+    /// Of the data file.
+    identity: Identity,
     _lock: DirectoryLock,
-}
-
-/// Closing the file is not enough to release the lock: a child process that another thread is
-/// starting shares the descriptor until it calls exec.
-struct DirectoryLock(File);
-
-impl DirectoryLock {
-    fn take(file: File) -> Result<DirectoryLock, DataDirFault> {
-        match file.try_lock() {
-            Ok(()) => Ok(DirectoryLock(file)),
-            Err(TryLockError::WouldBlock) => Err(DataDirFault::InUse),
-            Err(TryLockError::Error(e)) => Err(e.into()),
-        }
-    }
-}
-
-impl Drop for DirectoryLock {
-    fn drop(&mut self) {
-        let _ = self.0.unlock(); // if this fails, the last close releases it
-    }
 }
 
 impl Files {
@@ -321,16 +302,18 @@ impl Files {
         cluster: &str,
         fresh_id: NodeId,
     ) -> Result<(Files, Recovered), DataDirFault> {
-        fs::create_dir_all(dir)?;
+        if !dir.exists() {
+            fs::create_dir_all(dir).and_then(|()| sync_name(dir))?;
+        }
         if !dir.is_dir() {
             return Err(DataDirFault::NotADirectory);
         }
-        let lock = DirectoryLock::take(private::file().open(dir.join(LOCK_FILE))?)?;
+        let lock = DirectoryLock::take(&dir.join(LOCK_FILE)).map_err(unlockable)?;
         let path = dir.join(DATA_FILE);
         if !path.try_exists()? {
-            DataFile::create(&dir.join(TEMP_FILE), &path, cluster, fresh_id)?;
-            sync_directory(dir)?;
+            DataFile::create(&path, cluster, fresh_id)?;
         }
+        drop_cache(&path)?;
         let stored = Stored::read(&path)?;
         stored.check_cluster(cluster)?;
         private::tighten(dir);
@@ -343,9 +326,9 @@ impl Files {
         if let Some(sector) = &mut sector {
             pairs.extend(sector.pair()?);
         }
-        let (last_key, known) = (last_key::read(dir)?, known::read(dir)?);
+        let (last_key, known) = (last_key::read(dir)?, known::read(dir));
         let recovered = Recovered { id, replaces, pairs, last_key, known };
-        let identity = identity(&path)?;
+        let identity = Identity::of(&path)?;
         Ok((Files { data, sector, dir: dir.to_owned(), identity, _lock: lock }, recovered))
     }
 
@@ -368,11 +351,7 @@ impl Files {
     }
 
     fn check_in_place(&self) -> Result<(), DataDirFault> {
-        match identity(&self.dir.join(DATA_FILE)) {
-            Ok(found) if found == self.identity => Ok(()),
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e.into()),
-            _ => Err(DataDirFault::Gone),
-        }
+        self.identity.is_at(&self.dir.join(DATA_FILE))?.then_some(()).ok_or(DataDirFault::Gone)
     }
 
     /// Stores a transaction of one pair outside the database. Returns false if that is impossible.
@@ -396,31 +375,14 @@ impl Files {
 /// Reads the directory of a stopped node without changing it.
 pub(crate) fn read_only(dir: &Path) -> Result<Stored, StartError> {
     let read = || {
-        let _lock = match File::open(dir.join(LOCK_FILE)) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => None,
-            file => Some(DirectoryLock::take(file?)?),
-        };
+        let _lock = DirectoryLock::take_if_present(&dir.join(LOCK_FILE)).map_err(unlockable)?;
         Stored::read(&dir.join(DATA_FILE))
     };
     read().map_err(|reason| StartError::DataDir { path: dir.to_owned(), reason })
 }
 
-/// The device and the inode of a file.
-#[cfg(unix)]
-fn identity(path: &Path) -> io::Result<(u64, u64)> {
-    use std::os::unix::fs::MetadataExt;
-    fs::metadata(path).map(|found| (found.dev(), found.ino()))
-}
-
-/// Elsewhere, only a file that is missing is noticed.
-#[cfg(not(unix))]
-fn identity(path: &Path) -> io::Result<(u64, u64)> {
-    fs::metadata(path).map(|_| (0, 0))
-}
-
-/// A new file survives a power failure only if its directory is synced.
-pub(super) fn sync_directory(dir: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(dir)?.sync_all() } else { Ok(()) }
+fn unlockable(error: io::Error) -> DataDirFault {
+    if error.kind() == io::ErrorKind::ResourceBusy { DataDirFault::InUse } else { error.into() }
 }
 
 pub(super) const LOCK_FILE: &str = "lock";
@@ -570,15 +532,6 @@ mod tests {
         assert!(matches!(fault(dir.path()).await, DataDirFault::InUse));
         disk.close().await;
         open(dir.path()).await.0.close().await;
-    }
-
-    #[test]
-    fn a_descriptor_in_a_child_process_does_not_keep_the_lock() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let inherited = file.reopen().unwrap();
-        inherited.lock().unwrap();
-        drop(DirectoryLock(inherited.try_clone().unwrap()));
-        file.as_file().try_lock().unwrap();
     }
 
     #[tokio::test]

@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::files::sync_directory;
-use super::private;
+use tidings_files::{if_present, private, sync_folder};
+
 use crate::secure::LastKey;
 use crate::secure::keyring::KeyId;
 
@@ -13,25 +13,19 @@ pub(super) const FILE: &str = "encrypted";
 
 /// `None`: the node has never encrypted a packet.
 pub(super) fn read(dir: &Path) -> io::Result<Option<LastKey>> {
-    match fs::read(dir.join(FILE)) {
-        Ok(id) => Ok(Some(LastKey(str::from_utf8(&id).ok().and_then(KeyId::parse)))),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(e),
-    }
+    let id = if_present(fs::read(dir.join(FILE)))?;
+    Ok(id.map(|id| LastKey(str::from_utf8(&id).ok().and_then(KeyId::parse))))
 }
 
 /// Without a key, the node may send plaintext after a restart.
 pub(super) fn write(dir: &Path, key: Option<LastKey>) -> io::Result<()> {
     let path = dir.join(FILE);
     let Some(LastKey(key)) = key else {
-        return match fs::remove_file(path) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-            _ => Ok(()),
-        };
+        return if_present(fs::remove_file(path)).map(drop);
     };
     // An empty file, as on a full disk, says that the node encrypts.
-    let mut file = private::file().truncate(true).open(path)?;
-    sync_directory(dir)?;
+    let mut file = private::options().truncate(true).open(path)?;
+    sync_folder(dir)?;
     file.write_all(key.map(|id| id.to_string()).unwrap_or_default().as_bytes())?;
     file.sync_all()
 }

@@ -9,8 +9,6 @@ mod known;
 #[cfg(feature = "disk")]
 mod last_key;
 #[cfg(feature = "disk")]
-mod overlay;
-#[cfg(feature = "disk")]
 mod private;
 #[cfg(any(feature = "disk", feature = "testing"))]
 pub(crate) mod quota;

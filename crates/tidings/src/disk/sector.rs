@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use super::private;
+use tidings_files::{drop_cache, private, sync_folder};
 
 pub(super) const FILE: &str = "numbers";
 const BYTES: usize = 512;
@@ -18,9 +18,11 @@ pub(super) struct Sector(File);
 
 impl Sector {
     pub(super) fn open(dir: &Path) -> io::Result<Sector> {
-        let mut sector = Sector(private::file().open(dir.join(FILE))?);
+        let mut sector = Sector(private::options().open(dir.join(FILE))?);
+        drop_cache(&dir.join(FILE))?;
         if sector.0.metadata()?.len() < BYTES as u64 {
             sector.write([0; BYTES])?;
+            sync_folder(dir)?;
         }
         Ok(sector)
     }

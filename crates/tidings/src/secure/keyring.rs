@@ -181,13 +181,10 @@ fn write_key(path: &Path, note: &str) -> Result<usize, KeyringFault> {
     line.push_str("  ");
     line.extend(note.chars().filter(|c| !c.is_control()).take(64));
     line.push('\n');
-    let mut options = File::options();
-    options.create(true).append(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(path)?;
+    let mut file = tidings_files::private::options().append(true).open(path)?;
     file.write_all(&encoding.encode(&line))?;
     file.sync_all()?;
+    tidings_files::sync_name(path)?;
     Ok(keys + 1)
 }
 

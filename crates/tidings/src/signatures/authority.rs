@@ -164,10 +164,8 @@ impl Authority {
         let lines =
             [line(files::NODE_KEY, &*seed, ""), line(files::CERTIFICATE, certificate.bytes(), "")];
         // An agent that reloads meanwhile must find the old file or the new one.
-        let new = file.with_added_extension(format!("{:02x}{:02x}.new", key[0], key[1]));
-        files::create_secret(&new, &[&head, &lines[0], &lines[1]])
-            .and_then(|()| std::fs::rename(&new, file))
-            .map_err(unwritable(file))?;
+        let text = Zeroizing::new([head.as_str(), &lines[0], &lines[1]].concat());
+        tidings_files::replace(file, text.as_bytes()).map_err(unwritable(file))?;
         Ok(CertificateStatus::of(&certificate))
     }
 

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use tidings_files::{private, sync_name};
 use tidings_proto::trust::PublicKey;
 use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
 use tidings_proto::trust::revocation::Revocation;
@@ -240,18 +241,14 @@ pub(super) fn append(path: &Path, line: &str) -> io::Result<()> {
     let start = if before.is_empty() || before.ends_with(['\n', '\r']) { "" } else { "\n" };
     let mut file = File::options().create(true).append(true).open(path)?;
     file.write_all(&encoding.encode(&format!("{start}{line}")))?;
-    file.sync_all()
+    file.sync_all().and_then(|()| sync_name(path))
 }
 
 /// Writes a file that only its owner may read, and that does not exist yet.
 pub(super) fn create_secret(path: &Path, parts: &[&str]) -> io::Result<()> {
-    let mut options = File::options();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(path)?;
+    let mut file = private::options().create_new(true).open(path)?;
     parts.iter().try_for_each(|part| file.write_all(part.as_bytes()))?;
-    file.sync_all()
+    file.sync_all().and_then(|()| sync_name(path))
 }
 
 const AUTHORITIES_MAX: usize = 8;

@@ -31,6 +31,8 @@ pub struct Status {
     pub bytes: u64,
     /// No lock is granted, because the log was recovered a short time ago.
     pub withholds_locks: bool,
+    /// What an operator has to do, if the log has no quorum or was rolled back.
+    pub remedy: Option<String>,
 }
 
 /// A node that was started with [`Builder::voter`](crate::Builder::voter).
@@ -125,6 +127,20 @@ impl Strong {
         self.node.consensus().set_voters(voters).await.map(Status::of).map_err(Error::of)
     }
 
+    /// Replaces a log that all its voters have lost by an empty one with these voters and the same
+    /// prefixes. No lock is granted for a minute, so that former holders notice their loss first.
+    ///
+    /// This fails with [`Error::Conflict`] and changes nothing if a voter has a copy of the log, or
+    /// may have one because it neither answers nor has left.
+    pub async fn recover_empty(
+        &self,
+        voters: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Status, Error> {
+        let voters = voters.into_iter().map(Into::into).collect();
+        let recovered = self.node.consensus().recover_empty(voters, false).await;
+        recovered.map(|recovered| Status::of(recovered.status)).map_err(Error::of)
+    }
+
     /// Makes the keys under a prefix strong, for good. All members must confirm it. This fails if
     /// the keyspace `kv` has keys there: then use [`Strong::import_prefix`].
     pub async fn add_prefix(&self, prefix: &str) -> Result<(), Error> {
@@ -170,6 +186,7 @@ impl Status {
             sessions: status.sessions,
             bytes: status.bytes,
             withholds_locks: status.withholds_locks,
+            remedy: status.remedy,
         }
     }
 }

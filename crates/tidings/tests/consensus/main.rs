@@ -6,6 +6,7 @@ mod founding;
 mod node;
 mod prefixes;
 mod recovery;
+mod restores;
 mod ring;
 mod store;
 mod voters;

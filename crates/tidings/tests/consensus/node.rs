@@ -152,7 +152,7 @@ async fn a_voter_stops_while_its_disk_hangs() {
 }
 
 #[tokio::test]
-async fn the_files_are_free_after_a_stop_and_a_damaged_record_is_named() {
+async fn the_files_are_free_after_a_stop_and_a_damaged_record_is_learned_again() {
     let dir = tempfile::tempdir().unwrap();
     let builder = Node::builder("a").data_dir(dir.path()).voter();
     let mut log = None;
@@ -173,11 +173,14 @@ async fn the_files_are_free_after_a_stop_and_a_damaged_record_is_named() {
         until("it is stored", async || dir.path().join("consensus.known").exists()).await;
         node.stop().await;
     }
-    std::fs::write(dir.path().join("consensus.known"), b"\x01damaged").unwrap();
-    let refused = builder.clone().start().await.unwrap_err().to_string();
-    assert!(refused.contains("consensus.known: it is damaged: delete it"), "{refused}");
-    std::fs::remove_file(dir.path().join("consensus.known")).unwrap();
-    builder.start().await.unwrap().stop().await;
+    let path = dir.path().join("consensus.known");
+    let whole = std::fs::read(&path).unwrap();
+    for damaged in [&b"\x01damaged"[..], b"", b"\x03"] {
+        std::fs::write(&path, damaged).unwrap();
+        let node = builder.clone().start().await.unwrap();
+        until("it is stored again", async || std::fs::read(&path).unwrap() == whole).await;
+        node.stop().await;
+    }
 }
 
 fn is_slow(trouble: &str) -> bool {

@@ -9,12 +9,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use tidings_files::{Replacement, if_present, private, sync_folder};
 
 use super::shape::{self, Document};
 use super::{Record, Records};
@@ -149,17 +149,18 @@ impl Disk {
     }
 
     fn append(&mut self, mut journal: Journal, line: &[u8]) -> io::Result<()> {
-        let mut file = match journal.file.take() {
+        let file = match journal.file.take() {
             Some(file) => file,
             None => {
                 let continues = journal.continues.to_string();
-                let mut file = self.create(JOURNAL)?;
-                self.write(&mut file, &line_of(&Header { version: JOURNAL_VERSION, continues }))?;
-                File::open(&self.dir)?.sync_all()?;
+                // Headers of checks can be secret.
+                let file = private::options().truncate(true).open(self.dir.join(JOURNAL))?;
+                self.write(&file, &line_of(&Header { version: JOURNAL_VERSION, continues }))?;
+                sync_folder(&self.dir)?;
                 file
             }
         };
-        self.write(&mut file, line)?;
+        self.write(&file, line)?;
         self.journal =
             Some(Journal { file: Some(file), room: journal.room - line.len(), ..journal });
         Ok(())
@@ -167,31 +168,17 @@ impl Disk {
 
     fn rewrite(&mut self, at: Timestamp) -> io::Result<()> {
         let text = serde_json::to_vec_pretty(&Document::of(&self.records, at))?;
-        let mut draft = self.create(DRAFT)?;
-        self.write(&mut draft, &text)?;
-        fs::rename(self.dir.join(DRAFT), self.dir.join(FILE))?;
+        let draft = Replacement::begin_as(&self.dir.join(FILE), DRAFT)?;
+        self.write(draft.file(), &text)?;
         // The new file has to be durable before the journal goes.
-        File::open(&self.dir)?.sync_all()?;
-        match fs::remove_file(self.dir.join(JOURNAL)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        draft.finish()?;
+        if_present(fs::remove_file(self.dir.join(JOURNAL)))?;
         let room = if text.len() > SMALL_BYTES { text.len() } else { 0 };
         self.journal = Some(Journal { continues: at, file: None, room });
         Ok(())
     }
 
-    /// Only its owner can read the file, because headers of checks can be secret.
-    fn create(&self, name: &str) -> io::Result<File> {
-        File::options()
-            .create(true)
-            .write(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(self.dir.join(name))
-    }
-
-    fn write(&mut self, file: &mut File, bytes: &[u8]) -> io::Result<()> {
+    fn write(&mut self, mut file: &File, bytes: &[u8]) -> io::Result<()> {
         #[cfg(test)]
         {
             self.written_bytes += bytes.len();

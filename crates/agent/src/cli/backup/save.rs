@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use serde::Serializer;
 use serde::ser::SerializeSeq;
 use serde_json::ser::PrettyFormatter;
+use tidings_files::Replacement;
 
 use super::{Export, Records, Source};
 use crate::backup::consul::Exported;
 use crate::backup::file::Writer;
 use crate::backup::record::{PlainRecord, Record, Selection};
 use crate::cli::client::Client;
-use crate::cli::private_file::PrivateFile;
 use crate::cli::progress::Progress;
 use crate::cli::{confirm, counted, output_failure};
 use crate::failure::{Failure, print_error};
@@ -29,14 +29,14 @@ pub(super) fn save(
         return write(records, io::stdout().lock(), beside_output(), output_failure).map(|_| ());
     }
     let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
-    let partial = PrivateFile::create(file).map_err(failed)?;
+    let partial = Replacement::begin(file).map_err(failed)?;
     let is_its_folder = |dir: &PathBuf| dir.canonicalize().is_ok_and(|it| it == partial.folder());
     if source.data_dir.as_ref().is_some_and(is_its_folder) {
         return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
     }
     let records = source.records(agent, selection)?;
-    let keys = write(records, partial.as_file(), Progress::new(), failed)?;
-    partial.persist().map_err(failed)?;
+    let keys = write(records, partial.file(), Progress::new(), failed)?;
+    partial.finish().map_err(failed)?;
     confirm(&format!("saved {} to {}", counted(keys, "key"), file.display()))
 }
 

@@ -30,7 +30,7 @@ pub(crate) enum Consensus {
         #[command(flatten)]
         output: Json,
     },
-    /// Show the leader, the voters and the prefixes. Exits with 1 if there is no quorum.
+    /// Show the leader, the voters and the prefixes. Exits with 1 if the log needs help.
     Status(Json),
     /// List the sessions, and the keys that they hold.
     Locks {
@@ -130,7 +130,7 @@ fn status(agent: &Client, output: &Json) -> Result<(), Failure> {
     let json = block_on(agent.get(ROUTE))?;
     let printed = show(&json, output);
     // A reader that closes the output early must not hide a lost quorum.
-    screen::why_no_quorum(&read_json(&json)?).map_or(printed, |why| Err(Failure::Failed(why)))
+    screen::trouble(&read_json(&json)?).map_or(printed, |why| Err(Failure::Failed(why)))
 }
 
 fn locks(agent: &Client, search: &str, output: &Json) -> Result<(), Failure> {

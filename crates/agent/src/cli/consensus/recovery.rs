@@ -8,12 +8,12 @@ use std::time::Duration;
 use hyper::Method;
 use hyper::body::Bytes;
 use percent_encoding::percent_decode;
+use tidings_files::Replacement;
 
 use super::{Names, ROUTE, operate, screen};
 use crate::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
 use crate::cli::client::{Answer, Client, refused, segment};
 use crate::cli::flags::Json;
-use crate::cli::private_file::PrivateFile;
 use crate::cli::progress::Progress;
 use crate::cli::{block_on, confirm, counted, plain, print, print_json, print_line, read_json};
 use crate::failure::{Failure, print_error};
@@ -26,7 +26,10 @@ pub(crate) struct Flags {
     /// A backup; "-" reads standard input [default: the most advanced voter that answers].
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Replace the log even though it has a quorum.
+    /// Found a log without keys, because no voter has a copy and there is no backup.
+    #[arg(long, conflicts_with = "from")]
+    empty: bool,
+    /// Replace the log even though it has a quorum; with --empty, even though a voter is away.
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation.
@@ -43,23 +46,28 @@ pub(super) fn backup(agent: &Client, path: &Path) -> Result<(), Failure> {
         }
         return print(&download(agent, "backup")?.body);
     }
-    let file = PrivateFile::create(path).map_err(|error| file_failure(path, &error))?;
+    let file = Replacement::begin(path).map_err(|error| file_failure(path, &error))?;
     let backup = download(agent, "backup")?.body;
-    save(file, &backup).map_err(|error| file_failure(path, &error))?;
+    file.finish_with(&backup).map_err(|error| file_failure(path, &error))?;
     confirm(&format!("saved {} to {}", counted(backup.len(), "byte"), path.display()))
 }
 
 pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let given = flags.from.as_deref().map(read).transpose()?;
-    if !flags.force {
+    if !flags.force && !flags.empty {
         refuse_with_quorum(agent)?;
     }
     if !flags.yes {
         ask(flags)?;
     }
-    let backup = given.map_or_else(|| salvage(agent), Ok)?;
+    let backup = match given {
+        Some(backup) => backup,
+        None if flags.empty => Vec::new(),
+        None => salvage(agent)?,
+    };
     let voters = flags.voters.names.iter().map(|name| format!("&voter={}", segment(name)));
-    let path = format!("recover?force={}{}", flags.force, voters.collect::<String>());
+    let empty = if flags.empty { "&empty" } else { "" };
+    let path = format!("recover?force={}{empty}{}", flags.force, voters.collect::<String>());
     let json = operate(agent, "founding the new log", Method::PUT, &path, backup)?;
     if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
 }
@@ -84,6 +92,7 @@ fn refuse_with_quorum(agent: &Client) -> Result<(), Failure> {
 fn ask(flags: &Flags) -> Result<(), Failure> {
     let source = match &flags.from {
         Some(path) => format!("the backup {path:?}"),
+        None if flags.empty => "an empty one".to_owned(),
         None => "the copy of the most advanced voter that answers".to_owned(),
     };
     let effect = format!(
@@ -108,9 +117,9 @@ fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
     let name = format!("consensus-{now}.backup");
     let path = std::path::absolute(&name).map_err(|error| file_failure(name.as_ref(), &error))?;
     let failed = |error| file_failure(&path, &error).after("cannot save the survivor's copy");
-    let file = PrivateFile::create(&path).map_err(failed)?;
+    let file = Replacement::begin(&path).map_err(failed)?;
     let answer = download(agent, "backup?salvage")?;
-    save(file, &answer.body).map_err(failed)?;
+    file.finish_with(&answer.body).map_err(failed)?;
     let voter = answer.headers.get(SALVAGED_FROM).map_or(&[][..], |name| name.as_bytes());
     print_error(&format!(
         "saved the copy of {:?} to {path:?}; if the recovery fails, repeat it with --from and this file",
@@ -122,8 +131,12 @@ fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
 fn report(recovered: &Recovered) -> String {
     let Recovered { status, kept_until, sessions_ended, locks_withheld_ms } = recovered;
     let withheld = tidings_settings::duration::show(Duration::from_millis(*locks_withheld_ms));
+    let lost = match kept_until {
+        0 => "All strong keys of the old log are lost.".to_owned(),
+        _ => format!("Writes after index {kept_until} of the old log are lost, if there were any."),
+    };
     format!(
-        "{}\n\nWrites after index {kept_until} of the old log are lost, if there were any.\n\
+        "{}\n\n{lost}\n\
          The recovery has ended {}.\n\
          No lock is granted for {withheld}, so that former holders notice their loss first.",
         screen::status(status),
@@ -139,11 +152,6 @@ fn download(agent: &Client, path: &str) -> Result<Answer, Failure> {
         true => Ok(answer),
         false => Err(refused(answer.status, plain(String::from_utf8_lossy(&answer.body).trim()))),
     }
-}
-
-fn save(file: PrivateFile, backup: &[u8]) -> io::Result<()> {
-    file.as_file().write_all(backup)?;
-    file.persist()
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {

@@ -75,7 +75,13 @@ pub(super) fn locks(all: &Locks) -> String {
     format!("{locks}\n\n{sessions}")
 }
 
-pub(super) fn why_no_quorum(status: &Status) -> Option<String> {
+/// What is wrong with the log, and what ends that.
+pub(super) fn trouble(status: &Status) -> Option<String> {
+    let parts = why_no_quorum(status).into_iter().chain(status.remedy.as_deref().map(plain));
+    parts.reduce(|why, remedy| format!("{why}; {remedy}"))
+}
+
+fn why_no_quorum(status: &Status) -> Option<String> {
     if status.leader.is_some() {
         return None;
     }

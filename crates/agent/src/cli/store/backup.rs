@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
+use tidings_files::Replacement;
 use tidings_store::io::Error;
 use tidings_store::slot::Position;
 
@@ -15,7 +16,6 @@ use crate::api::snapshot::Outcome;
 use crate::api::store::NEXT;
 use crate::backup::store::{Item, Reader, Writer};
 use crate::cli::client::{Answer, Client};
-use crate::cli::private_file::PrivateFile;
 use crate::cli::progress::Progress;
 use crate::cli::{block_on, counted, output_failure, plain, print_line, read_json};
 use crate::failure::{Failure, print_error};
@@ -48,9 +48,9 @@ pub(super) fn save(agent: &Client, path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let failed = |error: io::Error| Failure::Failed(format!("{path:?}: {error}"));
-    let file = PrivateFile::create(path).map_err(failed)?;
-    let keys = download(agent, file.as_file(), failed)?;
-    file.persist().map_err(failed)?;
+    let file = Replacement::begin(path).map_err(failed)?;
+    let keys = download(agent, file.file(), failed)?;
+    file.finish().map_err(failed)?;
     print_line(&format!("saved {} to {}", counted(keys, "key"), path.display()))
 }
 

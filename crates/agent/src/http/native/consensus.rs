@@ -125,7 +125,16 @@ async fn recover(
     let _turn = app.restoring.lock().await;
     let file = body_until(body, BACKUP_BYTES_MAX, "backup", Instant::now() + UPLOAD_TIME_MAX);
     let file = Vec::from(file.await?);
-    let recover = |log: Consensus| async move { log.recover(voters, file, force).await };
+    let empty = switch(&query, "empty")?;
+    if empty && !file.is_empty() {
+        return Err(ApiError::bad("expected either a backup or `empty`".to_owned()));
+    }
+    let recover = |log: Consensus| async move {
+        match empty {
+            true => log.recover_empty(voters, force).await,
+            false => log.recover(voters, file, force).await,
+        }
+    };
     let done = detached(&app, "recover", recover).await?;
     let recovered = api::Recovered {
         status: shape(done.status),
@@ -239,6 +248,7 @@ fn shape(status: Status) -> api::Status {
         sessions: status.sessions,
         bytes: status.bytes,
         withholds_locks: status.withholds_locks,
+        remedy: status.remedy,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What operators do with consensus: settings, commands, and strong keys in `kv` and backups.
 
+mod damage;
 mod keys;
 mod log;
 mod settings;

@@ -66,6 +66,9 @@ pub(super) enum Reply {
         granted: bool,
         last: Option<EntryId>,
     },
+    /// The receiver has another history than the sender, so some disks were rolled back. Releases up
+    /// to 0.3 take this for no reply.
+    Diverged,
 }
 
 variants!(Format for Request {
@@ -78,7 +81,13 @@ variants!(Format for Request {
 record!(Format for Append { vote, previous, committed, entries });
 record!(Format for Candidacy { vote, last, invited });
 record!(Format for Part { vote, meta, checksum, length, offset, bytes });
-variants!(Format for Reply { 1 Accepted, 2 Conflict, 3 Superseded { vote }, 4 Voted { vote, granted, last } });
+variants!(Format for Reply {
+    1 Accepted,
+    2 Conflict,
+    3 Superseded { vote },
+    4 Voted { vote, granted, last },
+    5 Diverged,
+});
 
 impl Request {
     /// `None`: it is malformed, or no replica would send it to `receiver`. Openraft asserts much
@@ -100,12 +109,16 @@ impl Request {
 
     /// The voter that it claims to come from.
     pub(super) fn sender(&self) -> VoterId {
+        self.vote().leader_id.voted_for
+    }
+
+    pub(super) fn vote(&self) -> &Vote {
         let (Request::Append(Append { vote, .. })
         | Request::PreVote(Candidacy { vote, .. })
         | Request::Vote(Candidacy { vote, .. })
         | Request::Snapshot(Part { vote, .. })
         | Request::HandOver { vote, .. }) = self;
-        vote.leader_id.voted_for
+        vote
     }
 }
 

@@ -10,9 +10,10 @@ use openraft::raft::{
 };
 use tokio::time::Instant;
 
-use super::message::{Append, Candidacy, Part, Reply, Request, agree};
+use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request, agree};
 use crate::machine::locked;
 use crate::raft::format::{Checksum, EntryId, Format, Snapshot, SnapshotParts, Vote};
+use crate::raft::storage::Log;
 use crate::raft::{Raft, Types};
 
 #[derive(Default)]
@@ -43,6 +44,7 @@ impl Inbox {
     pub(crate) async fn answer(
         &self,
         raft: &Raft,
+        log: &Log,
         message: &[u8],
         is_sender: impl Fn(&str) -> bool,
     ) -> Option<Vec<u8>> {
@@ -53,7 +55,7 @@ impl Inbox {
             return None;
         }
         let reply = match request {
-            Request::Append(append) => take_entries(raft, append).await?,
+            Request::Append(append) => take_entries(raft, log, append).await?,
             Request::PreVote(candidacy) => voted(raft.pre_vote(candidacy.into()).await.ok()?),
             Request::Vote(candidacy) => voted(raft.vote(candidacy.into()).await.ok()?),
             Request::Snapshot(part) => Box::pin(self.take_part(raft, part)).await?,
@@ -81,7 +83,7 @@ impl Inbox {
             return Some(Reply::Superseded { vote: known.vote });
         }
         if !agree(part.meta.last_log_id, known.committed) {
-            return None;
+            return Some(Reply::Diverged);
         }
         let Some(parts) = self.collect(&part).ok()? else { return Some(Reply::Accepted) };
         let is_news = part.meta.last_log_id > known.committed;
@@ -113,13 +115,13 @@ impl Inbox {
     }
 }
 
-async fn take_entries(raft: &Raft, append: Append) -> Option<Reply> {
+async fn take_entries(raft: &Raft, log: &Log, append: Append) -> Option<Reply> {
     let known = Known::by(raft);
     if append.vote.leader_id.term < known.term {
         return Some(Reply::Superseded { vote: known.vote });
     }
-    if !append.agrees_with(known.committed) || !agree(append.committed, known.committed) {
-        return None;
+    if known.contradicts(&append) || has_other_entries(log, &append, known.last).await? {
+        return Some(Reply::Diverged);
     }
     // Openraft would apply up to any position, so it learns only of one that this log reaches.
     let reaches = append.previous.map(|entry| entry.index) <= known.last;
@@ -134,11 +136,31 @@ async fn take_entries(raft: &Raft, append: Append) -> Option<Reply> {
     }
 }
 
+/// Raft takes entries with the same term and position for the same. After a rollback, a term can be
+/// used twice.
+async fn has_other_entries(log: &Log, append: &Append, last: Option<u64>) -> Option<bool> {
+    let first = append.entries.first().map(|entry| entry.log_id.index);
+    let Some(first) = first.filter(|first| Some(*first) <= last) else { return Some(false) };
+    let own = log.read(first..first + append.entries.len() as u64, ENTRIES_BYTES_MAX).await.ok()?;
+    Some(own.iter().any(|own| {
+        let sent = &append.entries[(own.log_id.index - first) as usize];
+        sent.log_id == own.log_id && sent != own
+    }))
+}
+
 fn voted(response: VoteResponse<Types>) -> Reply {
     Reply::Voted { vote: response.vote, granted: response.vote_granted, last: response.last_log_id }
 }
 
 impl Known {
+    /// Whether the message denies a committed entry, or comes from a second leader of this term.
+    fn contradicts(&self, append: &Append) -> bool {
+        let (own, sent) = (self.vote.leader_id, append.vote.leader_id);
+        !append.agrees_with(self.committed)
+            || !agree(append.committed, self.committed)
+            || self.vote.committed && own.term == sent.term && own.voted_for != sent.voted_for
+    }
+
     fn by(raft: &Raft) -> Known {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -23,11 +23,13 @@ use crate::machine::locked;
 use crate::model::{Voter, VoterId};
 use crate::raft::Types;
 use crate::raft::format::{Entry, EntryId, Format, Snapshot, SnapshotData, Vote};
+use crate::raft::storage::Log;
 
 /// The ways from one replica to the others. Clones share what they know.
 #[derive(Clone)]
 pub(crate) struct Links {
     peers: Arc<dyn Peers>,
+    log: Log,
     heartbeat: Duration,
     acknowledged: Arc<Mutex<Acknowledged>>,
 }
@@ -58,11 +60,11 @@ struct Follower {
 type Sent<T> = Result<T, RPCError<Types>>;
 
 impl Links {
-    pub(crate) fn new(peers: Arc<dyn Peers>, heartbeat: Duration) -> Links {
-        Links { peers, heartbeat, acknowledged: Arc::default() }
+    pub(crate) fn new(peers: Arc<dyn Peers>, log: Log, heartbeat: Duration) -> Links {
+        Links { peers, log, heartbeat, acknowledged: Arc::default() }
     }
 
-    /// Whether the follower has lost entries that it had acknowledged in this term.
+    /// Whether the follower has lost entries that it had acknowledged in this term, or has others.
     pub(crate) fn is_rolled_back(&self, term: u64, id: VoterId) -> bool {
         self.follower(term, id, |follower| follower.rolled_back)
     }
@@ -190,12 +192,17 @@ impl Link {
     /// Waits `extra` heartbeats longer than for other messages of this size.
     async fn call(&mut self, lane: Lane, request: Request, extra: u32) -> Sent<Reply> {
         let message = request.encode();
+        let vote = *request.vote();
         drop(request);
         let heartbeats = PATIENCE + extra + (message.len() / BYTES_PER_HEARTBEAT_MIN) as u32;
         let limit = self.links.heartbeat * heartbeats;
         let reply = self.links.peers.call(&self.to, lane, message, limit).await;
         let reply = reply.and_then(|reply| Reply::decode(&reply).ok());
         self.is_silent = reply.is_none();
+        if reply == Some(Reply::Diverged) {
+            self.follower(&vote, |follower| follower.rolled_back = true);
+            return Err(unreachable("has another history"));
+        }
         reply.ok_or_else(|| unreachable("does not answer"))
     }
 
@@ -205,6 +212,8 @@ impl Link {
         if before.rolled_back {
             return Err(unreachable("has lost entries"));
         }
+        let is_unproven = previous > before.holds && self.lane == Lane::Replication;
+        let append = if is_unproven { self.with_overlap(append).await? } else { append };
         match self.call(self.lane, Request::Append(append), 0).await? {
             Reply::Accepted => {
                 self.acknowledge(&vote, last);
@@ -220,6 +229,21 @@ impl Link {
             }
             reply => superseding(&vote, reply).map(AppendEntriesResponse::HigherVote),
         }
+    }
+
+    /// Repeats some entries that the follower should have, so that it can compare their content.
+    async fn with_overlap(&self, append: Append) -> Sent<Append> {
+        let Some(previous) = append.previous else { return Ok(append) };
+        let range = previous.index.saturating_sub(OVERLAP)..previous.index + 1;
+        let read = self.links.log.read(range, PART_BYTES).await;
+        let mut entries = read.map_err(|reason| unreachable(&reason))?;
+        if entries.last().map(|entry| entry.log_id) != Some(previous) {
+            return Ok(append);
+        }
+        let previous = Some(entries.remove(0).log_id);
+        entries.extend(append.entries.iter().cloned());
+        let fits = fitting(&entries) >= entries.len();
+        Ok(if fits { Append { previous, entries, ..append } } else { append })
     }
 
     async fn canvass(
@@ -335,4 +359,6 @@ const PATIENCE: u32 = 20;
 const INSTALLING: usize = 30;
 /// The slowest network or disk for which deadlines leave time.
 const BYTES_PER_HEARTBEAT_MIN: usize = 32 * 1024;
+/// The entries that a follower compares before a leader builds on its log.
+const OVERLAP: u64 = 8;
 const LINGER: Duration = Duration::from_millis(1);

@@ -120,7 +120,11 @@ impl Peers for Stubborn {
 #[tokio::test]
 async fn an_impossible_reply_counts_as_none() {
     let response = async |reply: Vec<u8>| {
-        let mut links = Links::new(Arc::new(Stubborn(reply)), Duration::ZERO);
+        let mut links = Links::new(
+            Arc::new(Stubborn(reply)),
+            crate::raft::storage::tests::empty_log().await,
+            Duration::ZERO,
+        );
         let (vote, entries) = (append().vote, vec![]);
         let first = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
         let mut link = links.new_client(RECEIVER, &String::new()).await;

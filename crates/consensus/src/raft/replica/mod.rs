@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::network::{ENTRIES_BYTES_MAX, Inbox, Links, Peers};
+use super::storage::Log;
 use super::{Raft, Store, Tasks, Types};
 use crate::Error;
 use crate::machine::Machine;
@@ -60,6 +61,7 @@ struct Shared {
     metrics: WatchReceiverOf<Types, Metrics>,
     heartbeat: Duration,
     inbox: Inbox,
+    log: Log,
     changes: Arc<Notify>,
     /// This leader has long been without a majority, and sends no heartbeats for a while.
     is_resting: AtomicBool,
@@ -75,14 +77,16 @@ impl Replica {
     ) -> Result<Replica, String> {
         let config = Arc::new(config(timing).validate().map_err(|error| error.to_string())?);
         let (log, state_machine, machine) = store.parts().await?;
-        let links = Links::new(peers, timing.heartbeat);
-        let starting = Box::pin(Raft::new(store.id(), config, links.clone(), log, state_machine));
+        let links = Links::new(peers, log.clone(), timing.heartbeat);
+        let starting =
+            Box::pin(Raft::new(store.id(), config, links.clone(), log.clone(), state_machine));
         let raft = starting.await.map_err(|error| error.to_string())?;
         let shared = Arc::new(Shared {
             metrics: raft.metrics(),
             raft,
             heartbeat: timing.heartbeat,
             inbox: Inbox::default(),
+            log,
             changes: Arc::default(),
             is_resting: AtomicBool::new(false),
         });
@@ -115,7 +119,8 @@ impl Replica {
         message: &[u8],
         is_sender: impl Fn(&str) -> bool,
     ) -> Option<Vec<u8>> {
-        self.shared.call(self.shared.inbox.answer(&self.shared.raft, message, is_sender)).await?
+        let Shared { inbox, raft, log, .. } = &*self.shared;
+        self.shared.call(inbox.answer(raft, log, message, is_sender)).await?
     }
 
     pub(crate) async fn propose(

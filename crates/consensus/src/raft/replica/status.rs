@@ -38,7 +38,7 @@ pub(crate) struct Progress {
     pub(crate) matched: u64,
     /// The time since its last answer in this term.
     pub(crate) silence: Option<Duration>,
-    /// Its log has become shorter than it had acknowledged.
+    /// Its log has become shorter than it had acknowledged, or contradicts that of the leader.
     pub(crate) rolled_back: bool,
 }
 

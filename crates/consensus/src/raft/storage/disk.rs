@@ -2,11 +2,13 @@
 
 use std::fmt::Display;
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use crate::cluster::Later;
-use crate::model::{Founding, VoterId};
+use crate::model::{Founding, Loss, VoterId};
 use crate::raft::format::{Entry, EntryId, Format, Snapshot, Vote};
 
 /// No method blocks. Each queues its work when it is called, not when its future is polled.
@@ -21,6 +23,10 @@ pub(super) trait Disk: Send + Sync {
     fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), String>>;
     /// The last snapshot that is durable.
     fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>>;
+    /// Looks at the files after each pause, and completes when they are gone or damaged.
+    fn next_fault(self: Arc<Self>, _pause: Duration) -> Later<'static, String> {
+        Box::pin(std::future::pending())
+    }
     /// Runs long work where it delays neither the async thread nor the log.
     fn offload(&self, work: Box<dyn FnOnce() + Send>);
     /// Completes the queued writes and frees the disk.
@@ -74,6 +80,8 @@ pub(super) enum Slot {
     Committed,
     /// The last entry that was removed because a snapshot covers it.
     Purged,
+    /// Why this voter has set the files of its earlier id aside.
+    Loss,
 }
 
 #[cfg(feature = "disk")]
@@ -86,6 +94,7 @@ impl Slot {
             Slot::Vote => "vote",
             Slot::Committed => "committed",
             Slot::Purged => "purged",
+            Slot::Loss => "loss",
         }
     }
 }
@@ -101,6 +110,7 @@ pub(super) struct Opening {
 /// What a disk held when it was opened.
 pub(super) struct Opened {
     pub(super) id: VoterId,
+    pub(super) loss: Option<Loss>,
     pub(super) founding: Option<Founding>,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<EntryId>,
@@ -119,6 +129,7 @@ impl Opened {
         let purged = decoded(slot(Slot::Purged)?.as_deref())?;
         Ok(Opened {
             id: decoded(slot(Slot::Id)?.as_deref())?.ok_or_else(|| damaged("it has no id"))?,
+            loss: decoded(slot(Slot::Loss)?.as_deref())?,
             founding: decoded(slot(Slot::Founding)?.as_deref())?,
             vote: decoded(slot(Slot::Vote)?.as_deref())?,
             committed: decoded(slot(Slot::Committed)?.as_deref())?,
@@ -153,7 +164,7 @@ impl Batch {
         if !self.admits(bytes.len()) {
             return Ok(false);
         }
-        let entry = Entry::decode(bytes).map_err(damaged)?;
+        let entry = Entry::decode(bytes).map_err(unknown)?;
         if let Some(last) = self.entries.last()
             && last.log_id.index + 1 != entry.log_id.index
         {
@@ -165,11 +176,22 @@ impl Batch {
 }
 
 pub(super) fn damaged(reason: impl Display) -> String {
-    format!("the file is damaged ({reason}): move it away, and this voter starts as a new one")
+    format!("{DAMAGED}{reason})")
 }
 
-fn decoded<T: Format>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
-    bytes.map(T::decode).transpose().map_err(damaged)
+/// Whether an error comes from [`damaged`]. Errors are text, because they pass through openraft.
+pub(super) fn is_damage(error: &str) -> bool {
+    error.contains(DAMAGED)
 }
 
+pub(super) fn decoded<T: Format>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
+    bytes.map(T::decode).transpose().map_err(unknown)
+}
+
+/// The checksums are right, so this is what some release has written.
+fn unknown(reason: impl Display) -> String {
+    format!("it has a record that this release cannot read ({reason}): run the one that wrote it")
+}
+
+const DAMAGED: &str = "the file is damaged (";
 pub(super) const CLOSED: &str = "the file of this voter is closed";

@@ -72,7 +72,7 @@ impl Log {
     }
 
     /// The first entries of the range that exist and fit, as they are when this is first polled.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         range: Range<u64>,
         bytes_max: usize,

@@ -24,9 +24,10 @@ mod snapshots;
 mod state_machine;
 mod tail;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use openraft::LogIdOptionExt;
 
@@ -38,8 +39,9 @@ use self::snapshots::Snapshots;
 pub(crate) use self::state_machine::StateMachine;
 use super::Tasks;
 use super::format::SnapshotMeta;
+use crate::cluster::Later;
 use crate::machine::{Machine, locked};
-use crate::model::{Founding, VoterId};
+use crate::model::{Founding, Loss, VoterId};
 use crate::state::State;
 
 #[derive(Clone, Debug)]
@@ -58,6 +60,7 @@ pub struct Store {
     location: Location,
     tasks: Tasks,
     id: VoterId,
+    loss: Option<Loss>,
     founding: Arc<Mutex<Option<Founding>>>,
     disk: Arc<dyn Disk>,
     log: Log,
@@ -72,6 +75,38 @@ impl Store {
         tasks: &Tasks,
     ) -> Result<Store, String> {
         Store::start(location, Opening { fresh, anew: false }, tasks).await
+    }
+
+    /// Damaged files are set aside too, because the voter may have lost votes or entries with them.
+    pub(crate) async fn open_or_renew(
+        location: &Location,
+        fresh: VoterId,
+        tasks: &Tasks,
+    ) -> Result<Store, String> {
+        let reason = match Store::open_verified(location, fresh, tasks).await {
+            Err(reason) if disk::is_damage(&reason) => reason,
+            other => return other,
+        };
+        tracing::error!("{reason}: setting the files aside as *.old-{fresh}");
+        let renewed = Store::start(location, Opening { fresh, anew: true }, tasks).await;
+        let mut store = renewed.map_err(|error| format!("{reason}, and then {error}"))?;
+        let loss = Loss::Damaged { reason };
+        if let Err(error) = store.disk.store(vec![Change::set(Slot::Loss, &loss)]).await {
+            store.close().await;
+            return Err(error);
+        }
+        store.loss = Some(loss);
+        Ok(store)
+    }
+
+    /// Why the files of the earlier id were set aside, unless Raft has asked for that.
+    pub(crate) fn loss(&self) -> Option<&Loss> {
+        self.loss.as_ref()
+    }
+
+    /// Looks at the files after each pause, and completes when they are gone or damaged.
+    pub(crate) fn next_fault(&self, pause: Duration) -> Later<'static, String> {
+        self.disk.clone().next_fault(pause)
     }
 
     pub(crate) fn id(&self) -> VoterId {
@@ -149,6 +184,23 @@ impl Store {
         self.disk.close().await;
     }
 
+    /// Opening verifies the log, and this verifies the snapshot too.
+    async fn open_verified(
+        location: &Location,
+        fresh: VoterId,
+        tasks: &Tasks,
+    ) -> Result<Store, String> {
+        let store = Store::open(location, fresh, tasks).await?;
+        let covered = store.snapshots.load().await.map(|last| last?.meta.last_log_id);
+        let error = match covered {
+            Ok(last) if last.next_index() >= store.log.purged().next_index() => return Ok(store),
+            Ok(_) => store.gap(),
+            Err(error) => error,
+        };
+        store.close().await;
+        Err(error)
+    }
+
     async fn start(location: &Location, opening: Opening, tasks: &Tasks) -> Result<Store, String> {
         let (disk, opened): (Arc<dyn Disk>, Opened) = match *location {
             #[cfg(feature = "disk")]
@@ -160,6 +212,7 @@ impl Store {
             location: location.clone(),
             tasks: tasks.clone(),
             id: opened.id,
+            loss: opened.loss.clone(),
             founding: Arc::new(Mutex::new(opened.founding.clone())),
             log: Log::new(disk.clone(), &opened, tasks),
             snapshots: Arc::new(Snapshots::new(disk.clone(), tasks)),

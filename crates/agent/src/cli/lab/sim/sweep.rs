@@ -94,10 +94,8 @@ fn reopen(plan: &SweepPlan, out: &Path, rows: &mut [(usize, String)]) -> Result<
 
 /// Replaces a file in one step, so that nobody ever finds half of it.
 fn replace(out: &Path, text: &str) -> Result<(), Failure> {
-    let mut fresh = out.as_os_str().to_owned();
-    fresh.push(".new");
-    std::fs::write(&fresh, text)
-        .and_then(|()| std::fs::rename(&fresh, out))
+    tidings_files::Replacement::begin_public(out)
+        .and_then(|draft| draft.finish_with(text.as_bytes()))
         .map_err(|error| unwritable(out, &error))
 }
 

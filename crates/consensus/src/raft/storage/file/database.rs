@@ -1,7 +1,8 @@
 //! The file `consensus.redb`, a redb database with two tables.
 //!
 //! `entries` maps positions to entries. `meta` has `format` (four bytes, little-endian), `place`,
-//! and the values that [`Slot`] names. All but `format` are encoded as in [`tidings_proto::wire::record`].
+//! `commits` (see `mark`) and the values that `Slot` names.
+//! All but `format` are encoded as in [`tidings_proto::wire::record`].
 
 use std::fs::File;
 use std::io;
@@ -9,42 +10,39 @@ use std::ops::Range;
 use std::path::Path;
 
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
+use tidings_files::database::{self as file, Guard};
 
 use super::directory::text;
+use super::mark::Mark;
 use super::place::Place;
-use super::scratch::Scratch;
-use crate::model::VoterId;
-use crate::raft::storage::disk::{Batch, Change, Opened, Slot, damaged};
+use crate::raft::storage::disk::{Batch, Change, Opened, damaged, decoded};
 use tidings_proto::wire::record::Wire;
 
-pub(super) struct Database(redb::Database);
+pub(super) struct Database {
+    engine: redb::Database,
+    guard: Guard,
+    commits: u64,
+}
 
 /// Fills an empty file.
-pub(super) fn create(file: File, id: VoterId) -> Result<(), String> {
-    let place = Place::from(&file.metadata().map_err(text)?);
-    let file = redb::backends::FileBackend::new(file).map_err(engine)?;
-    let database = Database(builder().create_with_backend(file).map_err(engine)?);
+pub(super) fn create(file: &File, first: &[Change]) -> Result<(), String> {
+    let (created, guard) = file::create(file, CACHE_BYTES).map_err(engine)?;
+    let mut database = Database { engine: created, guard, commits: 0 };
     database.set("format", &FORMAT.to_le_bytes())?;
-    database.settle(place)?;
-    database.commit(&[Change::set(Slot::Id, &id)])
+    database.settle(Place::from(&file.metadata().map_err(text)?))?;
+    database.commit(first)
 }
 
-/// Verifies all of a file without changing it, and returns where it says that it is.
-pub(super) fn inspect(path: &Path) -> Result<Place, String> {
-    let file = File::open(path).map_err(text)?;
-    if file.metadata().map_err(text)?.len() == 0 {
-        return Err(damaged("it is empty"));
-    }
-    let view = Scratch::new(file).map_err(text)?;
-    let checked = builder().set_check_integrity_on_open(true).create_with_backend(view);
-    let database = Database(checked.map_err(engine)?);
-    let format = database.get("format")?.and_then(|bytes| bytes.try_into().ok());
+/// Verifies all of a file without changing it. Returns where it says that it is, and how far.
+pub(super) fn inspect(path: &Path) -> Result<(Place, Mark), String> {
+    let view = file::inspect(path, CACHE_BYTES).map_err(engine)?;
+    let format = get(&view, "format")?.and_then(|bytes| bytes.try_into().ok());
     check_format(u32::from_le_bytes(format.ok_or_else(|| damaged("it has no format"))?))?;
-    database.opened()?;
-    Place::decode(&database.get("place")?.unwrap_or_default()).map_err(damaged)
+    let mark = Mark { voter: opened(&view)?.id, commits: commits(&view)? };
+    Ok((Place::decode(&get(&view, "place")?.unwrap_or_default()).map_err(damaged)?, mark))
 }
 
-pub(super) fn check_format(found: u32) -> Result<(), String> {
+fn check_format(found: u32) -> Result<(), String> {
     if found == FORMAT {
         return Ok(());
     }
@@ -54,7 +52,16 @@ pub(super) fn check_format(found: u32) -> Result<(), String> {
 impl Database {
     /// The file is new, or has been inspected.
     pub(super) fn open(path: &Path) -> Result<Database, String> {
-        builder().open(path).map(Database).map_err(engine)
+        let (opened, guard) = file::open(path, CACHE_BYTES).map_err(engine)?;
+        Ok(Database { commits: commits(&opened)?, engine: opened, guard })
+    }
+
+    pub(super) fn guard(&self) -> Guard {
+        self.guard.clone()
+    }
+
+    pub(super) fn commits(&self) -> u64 {
+        self.commits
     }
 
     /// Records where the file is.
@@ -63,14 +70,12 @@ impl Database {
     }
 
     pub(super) fn opened(&self) -> Result<Opened, String> {
-        let entries = self.0.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
-        let last = entries.last().map_err(engine)?;
-        let bytes = entries.stats().map_err(engine)?.stored_bytes();
-        Opened::decode(|slot| self.get(slot.name()), last.as_ref().map(|(_, e)| e.value()), bytes)
+        opened(&self.engine)
     }
 
     pub(super) fn read(&self, range: Range<u64>, mut batch: Batch) -> Result<Batch, String> {
-        let entries = self.0.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
+        let entries =
+            self.engine.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
         for row in entries.range(range).map_err(engine)? {
             if !batch.decode(row.map_err(engine)?.1.value())? {
                 break;
@@ -79,11 +84,10 @@ impl Database {
         Ok(batch)
     }
 
-    /// Commits with one flush. After a crash, the engine then takes a damaged last commit for an
-    /// unfinished one, as every write-ahead log does. A second flush would double the time of a write.
-    pub(super) fn commit(&self, changes: &[Change]) -> Result<(), String> {
+    /// Commits with one flush, because a second would double the time of a write.
+    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), String> {
         let commit = || -> Result<(), redb::Error> {
-            let transaction = self.0.begin_write()?;
+            let transaction = self.engine.begin_write()?;
             let mut entries = transaction.open_table(ENTRIES)?;
             for change in changes {
                 match change {
@@ -95,34 +99,42 @@ impl Database {
                 }
             }
             drop(entries);
+            transaction.open_table(META)?.insert(COMMITS, &(self.commits + 1).encode()[..])?;
             Ok(transaction.commit()?)
         };
-        commit().map_err(engine)
-    }
-
-    fn get(&self, key: &str) -> Result<Option<Vec<u8>>, String> {
-        let meta = self.0.begin_read().map_err(engine)?.open_table(META).map_err(engine)?;
-        Ok(meta.get(key).map_err(engine)?.map(|value| value.value().to_vec()))
+        commit().map_err(engine)?;
+        self.commits += 1;
+        Ok(())
     }
 
     fn set(&self, key: &str, value: &[u8]) -> Result<(), String> {
-        let transaction = self.0.begin_write().map_err(engine)?;
+        let transaction = self.engine.begin_write().map_err(engine)?;
         transaction.open_table(META).map_err(engine)?.insert(key, value).map_err(engine)?;
         transaction.commit().map_err(engine)
     }
 }
 
-fn builder() -> redb::Builder {
-    let mut builder = redb::Builder::new();
-    builder.set_cache_size(CACHE_BYTES);
-    builder
+fn opened(database: &redb::Database) -> Result<Opened, String> {
+    let entries = database.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
+    let last = entries.last().map_err(engine)?;
+    let bytes = entries.stats().map_err(engine)?.stored_bytes();
+    Opened::decode(|slot| get(database, slot.name()), last.as_ref().map(|(_, e)| e.value()), bytes)
+}
+
+/// Releases up to 0.3 do not count theirs.
+fn commits(database: &redb::Database) -> Result<u64, String> {
+    Ok(decoded(get(database, COMMITS)?.as_deref())?.unwrap_or(0))
+}
+
+fn get(database: &redb::Database, key: &str) -> Result<Option<Vec<u8>>, String> {
+    let meta = database.begin_read().map_err(engine)?.open_table(META).map_err(engine)?;
+    Ok(meta.get(key).map_err(engine)?.map(|value| value.value().to_vec()))
 }
 
 /// Converts an error of the storage engine to one that operators understand.
-fn engine(error: impl Into<redb::Error>) -> String {
+pub(super) fn engine(error: impl Into<redb::Error>) -> String {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error.into() {
-        redb::Error::DatabaseAlreadyOpen => "another process uses it".to_owned(),
         redb::Error::Io(error) if !matches!(error.kind(), InvalidData | UnexpectedEof) => {
             text(error)
         }
@@ -131,8 +143,9 @@ fn engine(error: impl Into<redb::Error>) -> String {
     }
 }
 
-/// Of this file and of the snapshot.
+/// Of this file and of the snapshot. A release that changes either raises it in this file first.
 pub(super) const FORMAT: u32 = 1;
+const COMMITS: &str = "commits";
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
 /// Enough for the pages that appending touches. Recent entries are in memory anyway.

@@ -4,20 +4,27 @@
 //! consensus.lock      locked while a voter runs
 //! consensus.redb      the id, the founding, the vote and the entries (see `database`)
 //! consensus.snapshot  the state before those entries (see `snapshot`)
+//! consensus.mark      how many commits the database has completed (see `mark`)
 //! consensus.moved     made by an operator: the files were moved here, and are no copy
 //! *.old-ID            the files that the voter with this id has found here and set aside
 //! ```
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use tidings_files::database::Guard;
+use tidings_files::{
+    DirectoryLock, Identity, Replacement, drop_cache, if_present, private, sync_folder,
+};
+
 use super::database::{self, Database};
+use super::mark::{MARK, Mark, Marker};
 use super::named;
 use super::place::Place;
-use crate::model::VoterId;
-use crate::raft::storage::disk::{Batch, Change, Opened, Opening};
+use crate::model::{Loss, VoterId};
+use crate::raft::storage::disk::{Batch, Change, Opened, Opening, Slot, damaged};
 
 pub(super) const DATABASE: &str = "consensus.redb";
 pub(super) const SNAPSHOT: &str = "consensus.snapshot";
@@ -26,167 +33,158 @@ const MOVED: &str = "consensus.moved";
 
 pub(super) struct Files {
     directory: PathBuf,
-    path: PathBuf,
     database: Database,
-    place: Place,
+    identity: Identity,
+    voter: VoterId,
+    marker: Marker,
     /// After a failed flush, nobody knows what the file holds, so nothing more is written.
     failure: Option<String>,
 }
 
-/// Closing the file would not release the lock while a child process that is being started shares it.
-pub(super) struct Lock(File);
-
 /// A file that is refused stays as it is.
-pub(super) fn open(directory: &Path, opening: Opening) -> Result<(Files, Lock, Opened), String> {
-    let lock = Lock::take(directory).map_err(|reason| named(directory, LOCK, &reason))?;
+pub(super) fn open(
+    directory: &Path,
+    opening: Opening,
+) -> Result<(Files, DirectoryLock, Opened), String> {
+    let lock = DirectoryLock::take(&directory.join(LOCK));
+    let lock = lock.map_err(|error| named(directory, LOCK, &text(error)))?;
     let (files, opened) =
         Files::open(directory, opening).map_err(|reason| named(directory, DATABASE, &reason))?;
     Ok((files, lock, opened))
 }
 
 impl Files {
-    pub(super) fn read(&self, range: Range<u64>, batch: Batch) -> Result<Batch, String> {
-        self.database.read(range, batch).map_err(|reason| named(&self.directory, DATABASE, &reason))
+    pub(super) fn guard(&self) -> Guard {
+        self.database.guard()
     }
 
+    pub(super) fn read(&mut self, range: Range<u64>, batch: Batch) -> Result<Batch, String> {
+        self.database.read(range, batch).map_err(|reason| self.fail(&reason))
+    }
+
+    /// Without changes, this checks that the file is still usable.
     pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), String> {
-        if self.failure.is_none() && !changes.is_empty() {
-            let result = self.database.commit(changes).and_then(|()| self.check_in_place());
-            self.failure = result.err().map(|reason| named(&self.directory, DATABASE, &reason));
-            self.failure.iter().for_each(|failure| tracing::error!("{failure}"));
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
         }
-        self.failure.clone().map_or(Ok(()), Err)
+        self.commit_in_place(changes).map_err(|reason| self.fail(&reason))
     }
 
     fn open(directory: &Path, opening: Opening) -> Result<(Files, Opened), String> {
-        let (path, marker) = (directory.join(DATABASE), directory.join(MOVED));
-        let was_moved = marker.try_exists().map_err(text)?;
-        let mut is_usable = path.try_exists().map_err(text)? && !opening.anew;
-        if is_usable && !database::inspect(&path)?.is(Place::of(&path).map_err(text)?) && !was_moved
-        {
+        let path = directory.join(DATABASE);
+        let was_moved = directory.join(MOVED).try_exists().map_err(text)?;
+        let found = if opening.anew { Found::Nothing } else { examine(directory, was_moved)? };
+        if found == Found::Copy {
             tracing::warn!(
                 "{}: this is a copy, so the voter starts as a new one; the file stays as {}; \
                  if the voter has only moved, see docs/operating/consensus.md",
                 path.display(),
                 aside(DATABASE, opening.fresh)
             );
-            is_usable = false;
         }
-        if !is_usable {
-            begin(directory, opening.fresh)?;
+        if found != Found::Own {
+            begin(directory, opening.fresh, (found == Found::Copy).then_some(Loss::Copied))?;
         }
-        remove(&draft(directory, SNAPSHOT)).map_err(text)?;
-        for file in [DATABASE, SNAPSHOT] {
-            tighten(&directory.join(file));
+        if_present(fs::remove_file(directory.join(draft(SNAPSHOT)))).map_err(text)?;
+        for file in [DATABASE, SNAPSHOT, MARK].map(|name| directory.join(name)) {
+            if let Err(error) = private::restrict(&file) {
+                tracing::warn!("{}: other users may read it: {error}", file.display());
+            }
         }
-        let (database, place) = (Database::open(&path)?, Place::of(&path).map_err(text)?);
-        if was_moved {
-            database.settle(place)?;
-            remove(&marker).and_then(|()| sync(directory)).map_err(text)?;
-        }
+        let database = Database::open(&path)?;
         let opened = database.opened()?;
-        Ok((
-            Files { directory: directory.to_owned(), path, database, place, failure: None },
-            opened,
-        ))
+        let marker =
+            Marker::open(directory, Mark { voter: opened.id, commits: database.commits() });
+        if was_moved {
+            database.settle(Place::of(&path).map_err(text)?)?;
+            fs::remove_file(directory.join(MOVED)).map_err(text)?;
+        }
+        // The last process may have died between a rename and this.
+        sync_folder(directory).map_err(text)?;
+        let files = Files {
+            directory: directory.to_owned(),
+            database,
+            identity: Identity::of(&path).map_err(text)?,
+            voter: opened.id,
+            marker,
+            failure: None,
+        };
+        Ok((files, opened))
     }
 
-    /// What is written to a deleted file would be lost with the process.
-    fn check_in_place(&self) -> Result<(), String> {
-        match Place::of(&self.path) {
-            Ok(found) if found == self.place => Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(text(error)),
-            _ => Err("the file was deleted or replaced while the voter ran".to_owned()),
+    fn commit_in_place(&mut self, changes: &[Change]) -> Result<(), String> {
+        if !changes.is_empty() {
+            self.database.commit(changes)?;
+            self.marker.write(Mark { voter: self.voter, commits: self.database.commits() });
+        }
+        match self.identity.is_at(&self.directory.join(DATABASE)).map_err(text)? {
+            true => Ok(()),
+            false => Err("the file was deleted or replaced while the voter ran".to_owned()),
         }
     }
-}
 
-impl Lock {
-    fn take(directory: &Path) -> Result<Lock, String> {
-        let file = private().open(directory.join(LOCK)).map_err(text)?;
-        match file.try_lock() {
-            Ok(()) => Ok(Lock(file)),
-            Err(TryLockError::WouldBlock) => Err("another process uses this voter".to_owned()),
-            Err(TryLockError::Error(error)) => Err(text(error)),
-        }
+    fn fail(&mut self, reason: &str) -> String {
+        let failure = named(&self.directory, DATABASE, reason);
+        tracing::error!("{failure}");
+        self.failure.get_or_insert(failure).clone()
     }
 }
 
-impl Drop for Lock {
-    fn drop(&mut self) {
-        let _ = self.0.unlock(); // if this fails, the last close releases it
-    }
-}
-
-/// Writes a file under another name first, so a crash leaves either the old file or the new one.
-pub(super) fn replace(
-    directory: &Path,
-    name: &str,
-    write: impl FnOnce(File) -> Result<(), String>,
-) -> Result<(), String> {
-    let draft = draft(directory, name);
-    let written = private().truncate(true).open(&draft).map_err(text).and_then(write);
-    if written.is_err() {
-        let _ = fs::remove_file(&draft); // otherwise the next start removes it
-    }
-    written?;
-    fs::rename(&draft, directory.join(name)).and_then(|()| sync(directory)).map_err(text)
+/// A draft of one of the files. The next start removes it if a crash leaves it.
+pub(super) fn replacement(directory: &Path, name: &str) -> io::Result<Replacement> {
+    Replacement::begin_as(&directory.join(name), &draft(name))
 }
 
 pub(super) fn text(error: io::Error) -> String {
     error.to_string()
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Found {
+    Nothing,
+    Own,
+    Copy,
+}
+
+/// Fails if the database is damaged, or lacks a commit that it has completed.
+fn examine(directory: &Path, was_moved: bool) -> Result<Found, String> {
+    let path = directory.join(DATABASE);
+    // A file backup can copy the mark later than the database.
+    let mark = Mark::read(directory).filter(|_| !was_moved);
+    if if_present(drop_cache(&path)).map_err(text)?.is_none() {
+        return mark.map_or(Ok(Found::Nothing), |_| Err(damaged("it is missing")));
+    }
+    let (place, own) = database::inspect(&path)?;
+    if !was_moved && !place.is(Place::of(&path).map_err(text)?) {
+        return Ok(Found::Copy);
+    }
+    match mark.filter(|mark| mark.voter == own.voter && mark.commits > own.commits) {
+        Some(Mark { commits, .. }) => {
+            Err(damaged(format_args!("it has {} commits, expected {commits}", own.commits)))
+        }
+        None => Ok(Found::Own),
+    }
+}
+
 /// The database goes first, because a snapshot without it is set aside at the next start too.
-fn begin(directory: &Path, id: VoterId) -> Result<(), String> {
+fn begin(directory: &Path, id: VoterId, loss: Option<Loss>) -> Result<(), String> {
     for name in [DATABASE, SNAPSHOT] {
-        match fs::rename(directory.join(name), directory.join(aside(name, id))) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed.and_then(|()| sync(directory)).map_err(text)?,
+        let renamed = fs::rename(directory.join(name), directory.join(aside(name, id)));
+        if if_present(renamed).map_err(text)?.is_some() {
+            sync_folder(directory).map_err(text)?;
         }
     }
-    replace(directory, DATABASE, |file| database::create(file, id))
+    let mut first = vec![Change::set(Slot::Id, &id)];
+    first.extend(loss.map(|loss| Change::set(Slot::Loss, &loss)));
+    let new = replacement(directory, DATABASE).map_err(text)?;
+    database::create(new.file(), &first)?;
+    new.finish().map_err(text)
 }
 
 fn aside(name: &str, successor: VoterId) -> String {
     format!("{name}.old-{successor}")
 }
 
-fn draft(directory: &Path, name: &str) -> PathBuf {
-    directory.join(format!("{name}.new"))
+fn draft(name: &str) -> String {
+    format!("{name}.new")
 }
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
-}
-
-/// A new name survives a power failure only if its directory is synced.
-fn sync(directory: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
-}
-
-fn private() -> OpenOptions {
-    let mut options = File::options();
-    options.create(true).read(true).write(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options
-}
-
-/// Moving a file, or mounting its volume, can widen its mode.
-#[cfg(unix)]
-fn tighten(path: &Path) {
-    use std::os::unix::fs::PermissionsExt;
-    if fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
-        && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(0o600))
-    {
-        tracing::warn!("{}: other users may read it: {error}", path.display());
-    }
-}
-
-/// Systems without such modes: a file has the permissions of its directory.
-#[cfg(not(unix))]
-fn tighten(_: &Path) {}

@@ -3,27 +3,30 @@
 
 mod database;
 mod directory;
+mod mark;
 mod place;
-mod scratch;
 mod snapshot;
+mod watch;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
+use tidings_files::DirectoryLock;
 use tokio::sync::oneshot;
 
-use self::directory::{DATABASE, Files, Lock, SNAPSHOT};
+use self::directory::{DATABASE, Files};
+use self::watch::Watched;
 use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening};
 use crate::cluster::Later;
-use crate::model::VoterId;
 use crate::raft::format::Snapshot;
 
 /// The async side of the two threads. Dropping it ends them.
 struct FileDisk {
     directory: PathBuf,
-    id: VoterId,
+    watched: Arc<Watched>,
     jobs: mpsc::Sender<Job>,
     /// `None` ends the thread.
     long_work: mpsc::Sender<Option<Work>>,
@@ -50,15 +53,16 @@ pub(super) async fn open(
     spawn("tidings-log", move || match directory::open(&at, opening) {
         Err(reason) => drop(done.send(Err(reason))),
         Ok((files, lock, opened)) => {
-            let _ = done.send(Ok(opened)); // if nobody waits, no job comes either
+            let _ = done.send(Ok((opened, files.guard()))); // if nobody waits, no job comes either
             let closed = serve(files, &inbox);
             end(helper, &end_helper, lock);
             drop((inbox, closed));
         }
     })?;
     let gave_up = || named(directory, DATABASE, "the storage engine gave up on it");
-    let opened = result.await.unwrap_or_else(|_| Err(gave_up()))?;
-    let disk = FileDisk { directory: directory.to_owned(), id: opened.id, jobs, long_work };
+    let (opened, guard) = result.await.unwrap_or_else(|_| Err(gave_up()))?;
+    let watched = Arc::new(Watched::new(directory, opened.id, guard));
+    let disk = FileDisk { directory: directory.to_owned(), watched, jobs, long_work };
     Ok((Arc::new(disk), opened))
 }
 
@@ -86,7 +90,7 @@ fn serve(mut files: Files, inbox: &mpsc::Receiver<Job>) -> Vec<oneshot::Sender<(
 }
 
 /// A snapshot that is being written must not outlive the lock.
-fn end(helper: JoinHandle<()>, long_work: &mpsc::Sender<Option<Work>>, lock: Lock) {
+fn end(helper: JoinHandle<()>, long_work: &mpsc::Sender<Option<Work>>, lock: DirectoryLock) {
     if long_work.send(None).is_err() | helper.join().is_err() {
         tracing::error!("the thread for snapshots has ended too early");
     }
@@ -113,11 +117,26 @@ impl Disk for FileDisk {
     }
 
     fn save_snapshot(&self, new: Snapshot) -> Later<'static, Result<(), String>> {
-        self.on_snapshot(move |directory, id| snapshot::save(directory, id, &new))
+        self.on_helper(move |files| files.save_snapshot(&new))
     }
 
     fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>> {
-        self.on_snapshot(snapshot::load)
+        self.on_helper(Watched::load_snapshot)
+    }
+
+    fn next_fault(self: Arc<Self>, pause: Duration) -> Later<'static, String> {
+        Box::pin(async move {
+            let mut looks = 0;
+            loop {
+                tokio::time::sleep(pause).await;
+                looks = (looks + 1) % LOOKS_PER_READING;
+                let look = if looks == 0 { Watched::verify } else { Watched::glance };
+                let in_place = (&*self as &dyn Disk).store(Vec::new()).await;
+                if let Err(reason) = in_place.and(self.on_helper(look).await) {
+                    return reason;
+                }
+            }
+        })
     }
 
     fn offload(&self, work: Work) {
@@ -132,14 +151,12 @@ impl Disk for FileDisk {
 }
 
 impl FileDisk {
-    fn on_snapshot<T: Send + 'static>(
+    fn on_helper<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Path, VoterId) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&Watched) -> Result<T, String> + Send + 'static,
     ) -> Later<'static, Result<T, String>> {
-        let (directory, id) = (self.directory.clone(), self.id);
-        let result = (self as &dyn Disk).compute(move || {
-            work(&directory, id).map_err(|reason| named(&directory, SNAPSHOT, &reason))
-        });
+        let watched = self.watched.clone();
+        let result = (self as &dyn Disk).compute(move || work(&watched));
         Box::pin(async { result.await? })
     }
 }
@@ -155,3 +172,5 @@ fn named(directory: &Path, file: &str, reason: &str) -> String {
 
 /// So that a steady stream of reads cannot delay a commit for long.
 const JOBS_PER_COMMIT_MAX: usize = 1024;
+/// With a look every five seconds, the files are read in full once an hour.
+const LOOKS_PER_READING: u32 = 720;

@@ -14,10 +14,11 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use super::database::{FORMAT, check_format};
+use super::database::FORMAT;
 use super::directory::{self, SNAPSHOT, text};
 use crate::model::VoterId;
 use crate::raft::format::{Checksum, Format, Snapshot, SnapshotData, SnapshotMeta};
+use crate::raft::storage::disk::damaged;
 use tidings_proto::wire::record::record;
 
 struct Head {
@@ -28,22 +29,21 @@ struct Head {
 
 record!(Format for Head { voter, meta, checksum });
 
-pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> Result<(), String> {
+pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> io::Result<()> {
     let data = &snapshot.snapshot;
     let head = Head { voter, meta: snapshot.meta.clone(), checksum: data.checksum() }.encode();
     let (format, length) = (FORMAT.to_le_bytes(), (head.len() as u32).to_le_bytes());
     let front = [&MAGIC[..], &format, &length, &head, blake3::hash(&head).as_bytes()].concat();
-    let write = |mut file: File| {
-        file.write_all(&front)?;
-        for (number, part) in data.bytes().chunks(FLUSH_BYTES).enumerate() {
-            if number > 0 {
-                file.sync_data()?;
-            }
-            file.write_all(part)?;
+    let draft = directory::replacement(directory, SNAPSHOT)?;
+    let mut file = draft.file();
+    file.write_all(&front)?;
+    for (number, part) in data.bytes().chunks(FLUSH_BYTES).enumerate() {
+        if number > 0 {
+            file.sync_data()?;
         }
-        file.sync_all()
-    };
-    directory::replace(directory, SNAPSHOT, |file| write(file).map_err(text))
+        file.write_all(part)?;
+    }
+    draft.finish()
 }
 
 pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>, String> {
@@ -54,15 +54,19 @@ pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>,
     if take(&mut file)? != *MAGIC {
         return Err(damaged("it is no snapshot"));
     }
-    check_format(u32::from_le_bytes(take(&mut file)?))?;
+    // The database has been opened, and it has the same format.
+    let format = u32::from_le_bytes(take(&mut file)?);
+    if format != FORMAT {
+        return Err(damaged(format_args!("it has format {format}, expected {FORMAT}")));
+    }
     let (length, mut head) = (u32::from_le_bytes(take(&mut file)?), Vec::new());
     (&file).take(length.into()).read_to_end(&mut head).map_err(text)?;
     if blake3::hash(&head) != take::<32>(&mut file)? {
         return Err(damaged("its head has the wrong checksum"));
     }
-    let head = Head::decode(&head).map_err(|error| damaged(&error.to_string()))?;
+    let head = Head::decode(&head).map_err(damaged)?;
     if head.voter != voter {
-        return Err(damaged(&format!("it is of the voter {}, expected {voter}", head.voter)));
+        return Err(damaged(format_args!("it is of the voter {}, expected {voter}", head.voter)));
     }
     let mut state = Vec::new();
     file.read_to_end(&mut state).map_err(text)?;
@@ -79,12 +83,6 @@ fn take<const N: usize>(file: &mut File) -> Result<[u8; N], String> {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(damaged("it ends early")),
         read => read.map(|()| bytes).map_err(text),
     }
-}
-
-fn damaged(reason: &str) -> String {
-    format!(
-        "the file is damaged ({reason}): move consensus.redb away, and this voter starts as a new one"
-    )
 }
 
 const MAGIC: &[u8; 16] = b"tidings snapshot";

@@ -119,6 +119,7 @@ async fn files_that_were_never_closed_have_all_that_was_acknowledged() {
 async fn a_wiped_voter_does_not_use_the_snapshot_that_was_left() {
     let directory = stopped().await;
     fs::remove_file(directory.path().join(DATABASE)).unwrap();
+    fs::remove_file(directory.path().join("consensus.mark")).unwrap();
     let voter = Running::start(&at(&directory), 2).await;
     assert_eq!((voter.store.id(), voter.machine.read(keys)), (VoterId(2), vec![]));
 }
@@ -179,7 +180,7 @@ async fn an_unknown_format_is_refused_and_left_unchanged() {
     snapshot[16] = 3;
     fs::write(directory.path().join(SNAPSHOT), snapshot).unwrap();
     let refused = refusal(&directory, SNAPSHOT).await.unwrap();
-    assert!(refused.contains("consensus.snapshot: it has format 3, expected 1"), "{refused}");
+    assert!(refused.contains("is damaged (it has format 3, expected 1)"), "{refused}");
 
     let database = redb::Database::open(directory.path().join(DATABASE)).unwrap();
     let transaction = database.begin_write().unwrap();

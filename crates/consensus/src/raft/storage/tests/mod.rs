@@ -1,5 +1,6 @@
 //! Tests of the store, and what they share.
 
+mod damage;
 mod decoders;
 mod file;
 mod log;
@@ -66,6 +67,10 @@ impl Running {
 
 async fn open(location: &Location, fresh: u64) -> Result<Store, String> {
     Store::open(location, VoterId(fresh), &Tasks::new([0; 32], None)).await
+}
+
+pub(crate) async fn empty_log() -> Log {
+    open(&Location::Memory(MemoryDisk::default()), 1).await.unwrap().log
 }
 
 /// Runs a test on the real disk, and on the one in memory.

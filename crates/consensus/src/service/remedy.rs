@@ -1,0 +1,59 @@
+//! Names the command that ends a state from which the log does not come back by itself.
+
+use super::knowledge::shows_rollback;
+use super::messages::{Copy, Hello};
+use super::status::Greeted;
+use crate::model::{Directory, Loss, Voter};
+
+/// `known` is what the node knew before it asked the leader.
+pub(super) fn with_leader(known: Option<&Directory>, leader: &Copy) -> Option<String> {
+    let own = leader.directory.0.as_ref()?;
+    shows_rollback(known?, own).then(|| {
+        format!(
+            "the voters were rolled back, and have lost a change of the voters or prefixes: run \
+             `tidings consensus recover --force {}`",
+            joined(own.voters.iter().map(|voter| &voter.name))
+        )
+    })
+}
+
+pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> String {
+    let answers = || greeted.iter().filter_map(|(name, hello)| Some((name, hello.as_deref()?)));
+    let is_lost = |voter: &&Voter| {
+        let is_other = |hello: &Hello| matches!(hello.voter, Some(Ok(id)) if id != voter.id);
+        answers().any(|(name, hello)| *name == voter.name && is_other(hello))
+    };
+    if 2 * directory.voters.iter().filter(is_lost).count() < directory.voters.len() {
+        return "a majority of the voters has to run; if it is lost for good, or runs and still \
+                elects no leader, run `tidings consensus recover VOTER...`"
+            .to_owned();
+    }
+    let usable = answers().filter(|(_, hello)| matches!(hello.voter, Some(Ok(_))));
+    let names = joined(usable.map(|(name, _)| name).take(directory.voters.len()));
+    let has_copy = |hello: &Hello| {
+        hello
+            .copy
+            .as_ref()
+            .is_some_and(|it| it.founding.log == directory.founding.log && it.last > 0)
+    };
+    if answers().any(|(_, hello)| has_copy(hello)) {
+        format!(
+            "too few voters have the log to admit the others: run `tidings consensus recover \
+             {names}`"
+        )
+    } else if answers().any(|(_, hello)| hello.loss.0 == Some(Loss::Copied)) {
+        format!("the voters have set their copied files aside: {TAKE_BACK}")
+    } else {
+        format!(
+            "no voter that answers has the log: run `tidings consensus recover --from BACKUP \
+             {names}`, or without a backup `tidings consensus recover --empty {names}`"
+        )
+    }
+}
+
+fn joined<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    names.map(String::as_str).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) const TAKE_BACK: &str = "to use them, stop the voter, remove `.old-ID` from their \
+    names, create the empty file consensus.moved beside them, and start it";
