@@ -69,7 +69,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 	./clients/redis
 	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
 	./clients/kubernetes
-	$(TEST) --lib -- --ignored commits_resume_after_a_full_disk # mounts a tmpfs
+	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
 	./packaging/test-names
 	./packaging/test-build
 	./release/upgrade

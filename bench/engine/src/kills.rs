@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use tidings_store::io::notes::DAMAGE_FOUND;
 use tidings_store::{Disk, disk};
 
 use crate::load::{Model, mix};
@@ -39,6 +40,11 @@ pub fn run(dir: &Path, batches: u64, kills: u64) -> io::Result<Outcome> {
         eprintln!("kill {kill} of {kills}, after {} batches", outcome.batches);
     }
     let (mut reader, _writer) = disk::open(dir)?;
+    // Nothing here removes the note, so it would be left from any start.
+    if let Some(text) = reader.get(&DAMAGE_FOUND)? {
+        let text = String::from_utf8_lossy(&text);
+        return Err(io::Error::other(format!("a kill was taken for damage: {text}")));
+    }
     let mut model = Model::after(outcome.batches);
     outcome.arrived += u64::from(model.recover(&mut reader)?);
     outcome.records = model.check_all(&mut reader)?;

@@ -1,45 +1,108 @@
-//! Keeps the records in a directory, with the storage engine fjall.
+//! Keeps the records in a directory, in the files of the storage engine fjall.
 //!
-//! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block. The
-//! directory stays locked until both are dropped.
+//! The [`Reader`] belongs to the thread of the store, and the [`Writer`] to one that may block.
+//! `docs/internals/store-files.md` explains the files. Every error begins with the path.
 
-mod cache;
+// The formats of the files.
+mod blocks;
 mod directory;
+mod journal;
+mod manifest;
+mod sidecars;
+
+// What happens before fjall opens them.
+mod check;
+mod merge;
+mod progress;
+mod salvage;
+
+// What uses them.
+mod cache;
+mod engine;
+mod log;
+mod patrol;
+mod reclaim;
+mod space;
+mod tree;
+mod worker;
+mod writer;
+
 #[cfg(test)]
 mod tests;
-mod tree;
 
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use tidings_files::{private, sync_folder};
+
 use self::cache::Cache;
 use self::directory::Directory;
+use self::engine::Engine;
+use self::progress::Meter;
+pub use self::progress::Observer;
+use self::space::Space;
 use self::tree::Tree;
+pub use self::writer::Writer;
 use crate::{Bytes, Disk};
 
-/// Creates the directory if it is missing. Fails with [`io::ErrorKind::ResourceBusy`] if it is open
-/// already, in this process or another. Every error of this module begins with the path.
+/// Locks a directory and opens its files; see [`Files`].
 pub fn open(path: &Path) -> io::Result<(Reader, Writer)> {
-    let opened = Directory::lock(path).and_then(|directory| {
-        directory.prepare(Tree::create)?;
-        let tree = Some(Arc::new(Tree::open(&directory.records())?));
-        let view = Mutex::new(View { tree: tree.clone(), recent: Cache::new(RECENT_BYTES) });
-        let shared = Arc::new(Shared { view, directory });
-        Ok((Reader { shared: Arc::clone(&shared) }, Writer { tree, shared }))
-    });
-    opened.map_err(|error| named(path, &error))
+    Files::lock(path)?.open(&mut ())
 }
 
-/// It also works while commits fail, except for the moment in which the writer reopens the files.
+/// Gives any bytes to the parsers that meet damaged files. None may panic or hang.
+#[cfg(any(test, feature = "_trials"))]
+pub fn parse_as_any_file(bytes: &[u8]) {
+    use self::sidecars::{Head, Papers, Sidecar};
+    let mut end = 0;
+    for batch in journal::batches(bytes) {
+        assert!(
+            batch.span.start >= end && batch.span.end <= bytes.len() && batch.items().count() > 0
+        );
+        end = batch.span.end;
+    }
+    assert!(blocks::find(bytes).data.iter().all(|block| block.end <= bytes.len()));
+    assert!(!matches!((Head::parse(bytes), Papers::parse(bytes)), (Ok(Some(_)), Ok(Some(_)))));
+}
+
+/// A directory. It stays locked until this, its reader and its writer are dropped.
+pub struct Files(Arc<Directory>);
+
+/// It also works while commits fail.
 pub struct Reader {
     shared: Arc<Shared>,
 }
 
-pub struct Writer {
-    /// `None` after a failed write, because fjall refuses further ones until it is opened again.
-    tree: Option<Arc<Tree>>,
-    shared: Arc<Shared>,
+impl Files {
+    /// Creates the directory if it is missing. Fails with [`io::ErrorKind::ResourceBusy`] if it is
+    /// locked already, in this process or another.
+    pub fn lock(path: &Path) -> io::Result<Files> {
+        Directory::lock(path).map(Arc::new).map(Files).map_err(|error| named(path, &error))
+    }
+
+    /// Reads and checks all files. If one is damaged, it salvages them and adds
+    /// [`DAMAGE_FOUND`](crate::io::notes::DAMAGE_FOUND). Fails with [`io::ErrorKind::Unsupported`]
+    /// if they have a later format. An earlier writer has to be closed.
+    pub fn open(&self, observer: &mut dyn Observer) -> io::Result<(Reader, Writer)> {
+        let mut opened = self.try_open(observer);
+        if opened.as_ref().is_err_and(space::is_full) {
+            let released = Space::new(self.0.path()).release(u64::from(u32::MAX));
+            opened = released.and_then(|()| self.try_open(observer));
+        }
+        opened.map_err(|error| named(self.0.path(), &error))
+    }
+
+    fn try_open(&self, observer: &mut dyn Observer) -> io::Result<(Reader, Writer)> {
+        let mark = prepare(&self.0, &mut Meter::new(observer))?;
+        let engine = Arc::new(Engine::new(Tree::open(&self.0.records(), mark)?, self.0.clone()));
+        let view = View { engine: Some(engine.clone()), recent: Cache::new(RECENT_BYTES) };
+        let shared = Arc::new(Shared(Mutex::new(view)));
+        let writer = Writer::start(engine, shared.clone(), mark)?;
+        Ok((Reader { shared }, writer))
+    }
 }
 
 impl Disk for Reader {
@@ -49,7 +112,7 @@ impl Disk for Reader {
         if let Some(value) = view.recent.get(key) {
             return Ok(Some(value));
         }
-        let value = self.shared.named(view.tree().and_then(|tree| tree.get(key)))?;
+        let value = view.read(|tree| tree.get(key))?;
         if let Some(value) = &value {
             view.recent.set(key, Some(value));
         }
@@ -62,71 +125,60 @@ impl Disk for Reader {
         end: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
-        self.shared.named(self.shared.view().tree().and_then(|tree| tree.scan(start, end, visit)))
+        self.shared.view().read(|tree| tree.scan(start, end, visit))
     }
 }
 
-impl Writer {
-    /// Writes all changes or none, with one fsync; `None` deletes. After an error, they may or may
-    /// not be there. A later call succeeds once the disk works and has room.
-    pub fn commit(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
-        let result = tree::check(changes).and_then(|()| self.write(changes));
-        self.shared.named(result)
-    }
-
-    fn write(&mut self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<()> {
-        let tree = self.tree.take().map_or_else(|| self.reopen(changes), Ok)?;
-        tree.commit(changes)?;
-        self.tree = Some(tree);
-        let recent = &mut self.shared.view().recent;
-        changes.iter().for_each(|(key, value)| recent.set(key, value.as_deref()));
-        Ok(())
-    }
-
-    /// It interrupts reads, so it happens only once the disk has room for the changes.
-    fn reopen(&self, changes: &[(Bytes, Option<Bytes>)]) -> io::Result<Arc<Tree>> {
-        let sizes =
-            changes.iter().map(|(key, it)| key.len() + it.as_deref().map_or(0, <[u8]>::len));
-        self.shared.directory.try_room(sizes.sum::<usize>() + SPARE_BYTES)?;
-        // Closing waits for fjall's thread, so it happens outside of the lock.
-        let old = self.shared.view().tree.take();
-        drop(old);
-        let tree = Arc::new(Tree::open(&self.shared.directory.records())?);
-        let mut view = self.shared.view();
-        // The commit that has failed may have reached the disk.
-        view.recent.clear();
-        view.tree = Some(Arc::clone(&tree));
-        Ok(tree)
-    }
-}
-
-struct Shared {
-    view: Mutex<View>,
-    /// It comes last, so that the files are closed before it is unlocked.
-    directory: Directory,
-}
+struct Shared(Mutex<View>);
 
 struct View {
-    tree: Option<Arc<Tree>>,
+    /// `None` once the writer has closed the files.
+    engine: Option<Arc<Engine>>,
     recent: Cache,
 }
 
 impl Shared {
     fn view(&self) -> MutexGuard<'_, View> {
-        self.view.lock().expect("no reader or writer has panicked")
-    }
-
-    fn named<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.map_err(|error| named(self.directory.path(), &error))
+        self.0.lock().expect("no reader or writer has panicked")
     }
 }
 
 impl View {
-    fn tree(&self) -> io::Result<&Tree> {
-        self.tree
-            .as_deref()
-            .ok_or_else(|| io::Error::other("not yet reopened after a failed write"))
+    fn read<T>(&self, action: impl FnOnce(&Tree) -> io::Result<T>) -> io::Result<T> {
+        let Some(engine) = &self.engine else {
+            return Err(io::Error::other("the files of the store are being opened again"));
+        };
+        engine.check_trusted().and_then(|()| action(&engine.tree)).map_err(|error| {
+            engine.note(&error);
+            named(engine.directory.path(), &error)
+        })
     }
+}
+
+/// Leaves files that fjall can be trusted with. Returns the mark of the store.
+fn prepare(directory: &Directory, meter: &mut Meter<'_>) -> io::Result<u64> {
+    directory.check_in_place()?;
+    if check::is_new(directory)? {
+        fs::rename(tree::create_draft(directory)?, directory.records())?;
+        sync_folder(directory.path())?;
+    }
+    let findings = check::run(directory, meter)?;
+    check::strays(directory)?.iter().try_for_each(|stray| directory.move_stray(stray))?;
+    let mark = findings.mark.unwrap_or_else(|| RandomState::new().hash_one(directory.path()));
+    if findings.damage.is_empty() {
+        for (journal, length) in &findings.lengths {
+            let file = File::options().write(true).open(journal)?;
+            if file.metadata()?.len() > *length {
+                file.set_len(*length)?;
+                file.sync_all()?;
+            }
+        }
+    } else {
+        salvage::run(directory, &findings, mark, meter)?;
+    }
+    // fjall chooses the modes of its files, so this folder is what keeps them private.
+    private::restrict(&directory.records())?;
+    Ok(mark)
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {
@@ -135,5 +187,3 @@ fn named(path: &Path, error: &io::Error) -> io::Error {
 
 /// Enough for about 400,000 records with values of 100 bytes.
 const RECENT_BYTES: usize = 64 << 20;
-/// The room that the disk must have beyond a commit before the files are reopened.
-const SPARE_BYTES: usize = 1 << 20;

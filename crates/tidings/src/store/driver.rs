@@ -11,13 +11,13 @@ use std::time::Duration;
 use tidings_consensus::Consensus;
 use tidings_consensus::raft::Gate;
 use tidings_proto::{Now, Time};
-use tidings_store::Store;
-use tidings_store::io::{Input, Output};
+use tidings_store::io::{Error, Input, Output, Refusal, Silent, Trouble};
+use tidings_store::{Disk, Store};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Attached;
 use super::deciding::{Decider, Proposals};
-use super::files::{self, Commits};
+use super::files::{self, Commits, Opened, Thread};
 use super::gossip::Gossip;
 use super::inbox::{Arrival, Replier};
 use super::links::{Links, Network};
@@ -40,8 +40,14 @@ pub(super) struct Parts {
 }
 
 pub(super) struct Driver {
+    name: String,
     store: Store,
+    /// `None` while the store has no disk.
     commits: Option<Commits>,
+    /// It is dropped after the store and its commits, so that the files are free afterwards.
+    _thread: Option<Thread>,
+    /// That of the present store.
+    seed: [u8; 32],
     attached: Arc<Attached>,
     links: Links,
     gossip: Gossip,
@@ -83,18 +89,26 @@ impl Driver {
     pub(super) fn open(parts: Parts) -> io::Result<Driver> {
         let Parts { name, offer, attached, consensus, link, network, gate } = parts;
         let (host, (dir, weight)) = (network.streams.host.clone(), offer.unzip());
-        let (disk, commits) =
+        let (thread, opened) =
             dir.map(|dir| files::open(&host, &dir, &attached)).transpose()?.unzip();
+        let (disk, commits, no_files) = match opened {
+            Some(Ok(Opened { disk, commits })) => (Some(disk), Some(commits), None),
+            Some(Err(reason)) => (None, None, Some(Arrival::Files(Err(reason)))),
+            None => (None, None, None),
+        };
         let (clock, config) =
             (Clock::new(host), attached.config.get().cloned().unwrap_or_default());
         let store = Store::open(config, &name, attached.seed, disk, clock.now())?;
         *locked(&attached.shown) = Some((store.stats(), store.report()));
-        let arrivals = attached.ring().map(Arrival::Ring).into_iter().collect();
+        let arrivals = attached.ring().map(Arrival::Ring).into_iter().chain(no_files).collect();
         store.ring().inspect(|ring| attached.follow(ring));
         let rejections = network.rejections.clone();
         Ok(Driver {
+            name,
             store,
             commits,
+            _thread: thread.flatten(),
+            seed: attached.seed,
             links: Links::new(network),
             gossip: Gossip::start(consensus.clone(), link, attached.clone(), rejections, weight),
             proposals: Decider { consensus, attached: attached.clone() }.start(),
@@ -150,6 +164,17 @@ impl Driver {
                 self.store.handle(now, Input::Restricted(&packet, rights));
             }
             Arrival::Persisted(result) => self.store.handle(now, Input::Persisted(result)),
+            Arrival::Room(room) => self.store.handle(now, Input::Room(room)),
+            Arrival::Files(Ok(Opened { disk, commits })) => {
+                match self.replace_store(now, Some(disk)) {
+                    Ok(()) => {
+                        self.commits = Some(commits);
+                        self.gossip.report(Trouble::DiskRecovered);
+                    }
+                    Err(error) => self.lose_files(now, error.to_string()),
+                }
+            }
+            Arrival::Files(Err(reason)) => self.lose_files(now, reason),
             Arrival::Ring(ring) => self.store.handle(now, Input::Ring(ring)),
             Arrival::Members => self.review_peers(now),
             Arrival::RoundTrips(times) => {
@@ -163,6 +188,31 @@ impl Driver {
                 self.store.handle(now, Input::Broken { peer: &peer });
             }
         }
+    }
+
+    /// The node goes on coordinating requests, with a store that has no disk.
+    fn lose_files(&mut self, now: Now, reason: String) {
+        if self.commits.take().is_some() {
+            self.replace_store(now, None).expect("a store without a disk reads nothing");
+        }
+        self.store.handle(now, Input::NoFiles(reason));
+    }
+
+    /// For the other nodes, this looks like a restart.
+    fn replace_store(&mut self, now: Now, disk: Option<Box<dyn Disk>>) -> io::Result<()> {
+        self.seed = blake3::derive_key("tidings 2026 next store seed", &self.seed);
+        let config = self.attached.config.get().cloned().unwrap_or_default();
+        self.store = Store::open(config, &self.name, self.seed, disk, now)?;
+        let silent = vec![Silent { name: self.name.as_str().into(), why: Refusal::Disk }];
+        for replier in self.repliers.drain(..).flatten() {
+            let _ = replier.send(Err(Error::Unknown(silent.clone()))); // the caller gave up
+        }
+        self.free_ids.clear();
+        let known = self.attached.ring();
+        self.store.ring().inspect(|ring| self.attached.follow(ring));
+        known.into_iter().for_each(|ring| self.store.handle(now, Input::Ring(ring)));
+        self.review_peers(now);
+        Ok(())
     }
 
     fn review_peers(&mut self, now: Now) {

@@ -6,71 +6,62 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tidings_store::{Bytes, Disk};
-use tokio::sync::mpsc;
 
 use super::Attached;
-use super::inbox::Arrival;
+#[cfg(feature = "disk")]
+pub(super) use super::keeper::Thread;
 use crate::host::Host;
 
-type Changes = Vec<(Bytes, Option<Bytes>)>;
+pub(super) type Changes = Vec<(Bytes, Option<Bytes>)>;
 
-/// The result of each commit arrives in the inbox. The store asks for one at a time.
-pub(super) struct Commits {
-    queue: mpsc::UnboundedSender<Changes>,
-    /// It is dropped after the queue, whose end the thread waits for.
-    _thread: Joined,
+/// Files that are open, until the inbox says otherwise or `commits` is dropped.
+pub(super) struct Opened {
+    pub(super) disk: Box<dyn Disk>,
+    pub(super) commits: Commits,
 }
 
-/// Waits for the thread when it is dropped, so that the files are free afterwards.
-struct Joined(Option<std::thread::JoinHandle<()>>);
+/// The result of each commit arrives in the inbox. The store asks for one at a time.
+pub(super) struct Commits(pub(super) Box<dyn Fn(Changes) + Send>);
 
+#[cfg(not(feature = "disk"))]
+pub(super) enum Thread {}
+
+/// The inner error says why the files cannot be used for now; the inbox gets them later. The outer
+/// one refuses the start.
 pub(super) fn open(
     host: &Host,
     data_dir: &Path,
     attached: &Arc<Attached>,
-) -> io::Result<(Box<dyn Disk>, Commits)> {
-    let ((queue, mut queued), attached) = (mpsc::unbounded_channel::<Changes>(), attached.clone());
-    let report = move |result: io::Result<()>| {
-        attached.inbox.push(Arrival::Persisted(result.map_err(|error| error.to_string())));
-    };
+) -> io::Result<(Option<Thread>, Result<Opened, String>)> {
     match host {
         #[cfg(feature = "disk")]
         Host::Real { .. } => {
-            let (reader, mut writer) = tidings_store::disk::open(&data_dir.join("store"))?;
-            let thread =
-                std::thread::Builder::new().name("tidings-commits".into()).spawn(move || {
-                    while let Some(changes) = queued.blocking_recv() {
-                        report(writer.commit(&changes));
-                    }
-                })?;
-            Ok((Box::new(reader), Commits { queue, _thread: Joined(Some(thread)) }))
+            let (thread, opened) = Thread::start(data_dir.join("store"), attached.clone())?;
+            Ok((Some(thread), opened))
         }
         // The start has refused the directory before.
         #[cfg(not(feature = "disk"))]
         Host::Real { .. } => Err(io::ErrorKind::Unsupported.into()),
         #[cfg(feature = "testing")]
         Host::Virtual(machine) => {
-            let (reader, writer) = machine.store_disk(data_dir);
+            let ((reader, writer), attached) = (machine.store_disk(data_dir), attached.clone());
+            let (queue, mut queued) = tokio::sync::mpsc::unbounded_channel();
             tokio::spawn(async move {
                 while let Some(changes) = queued.recv().await {
-                    report(writer.commit(changes).await);
+                    let result = writer.commit(changes).await.map_err(|error| error.to_string());
+                    attached.inbox.push(super::inbox::Arrival::Persisted(result));
                 }
             });
-            Ok((Box::new(reader), Commits { queue, _thread: Joined(None) }))
+            let commits = Commits(Box::new(move |changes| {
+                assert!(queue.send(changes).is_ok(), "the commits of the store outlast its driver");
+            }));
+            Ok((None, Ok(Opened { disk: Box::new(reader), commits })))
         }
     }
 }
 
 impl Commits {
     pub(super) fn begin(&self, changes: Changes) {
-        assert!(self.queue.send(changes).is_ok(), "the commits of the store outlast its driver");
-    }
-}
-
-impl Drop for Joined {
-    fn drop(&mut self) {
-        if self.0.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("a commit of the store has panicked");
-        }
+        (self.0)(changes);
     }
 }

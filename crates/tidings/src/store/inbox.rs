@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tidings_store::io::{Command, Error, Reply, Rights};
+use tidings_store::io::{Command, Error, Reply, Rights, Room};
 use tidings_store::ring::Ring;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::files::Opened;
 use super::links::Link;
 use crate::net::lasting::{Receiver, Sender};
 use crate::watch::locked;
@@ -21,6 +22,10 @@ pub(super) enum Arrival {
     /// With the rights of its sender, and its share of the bytes that may wait here.
     Packet(Vec<u8>, Rights, OwnedSemaphorePermit),
     Persisted(Result<(), String>),
+    #[cfg_attr(not(feature = "disk"), expect(dead_code))]
+    Room(Room),
+    /// The files were opened, or were closed for this reason.
+    Files(Result<Opened, String>),
     Ring(Arc<Ring>),
     /// Gossip has changed something about the members.
     Members,

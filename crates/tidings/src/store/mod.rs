@@ -53,6 +53,8 @@ mod driver;
 mod files;
 mod gossip;
 mod inbox;
+#[cfg(feature = "disk")]
+mod keeper;
 mod links;
 mod start;
 

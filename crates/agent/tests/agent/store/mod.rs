@@ -1,6 +1,7 @@
 //! The partitioned store with real agents: its ring, its keys over HTTP, and its backups.
 
 mod backup;
+mod files;
 mod keys;
 mod members;
 #[cfg(target_os = "linux")]

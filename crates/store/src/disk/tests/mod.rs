@@ -1,9 +1,15 @@
 //! Tests with real files. `bench/engine` kills a writer.
 
+mod damage;
+mod earlier;
+mod faults;
+mod room;
+
 use std::collections::BTreeMap;
-use std::fs;
+use std::time::{Duration, Instant};
 
 use super::*;
+use crate::io::notes::{DAMAGE_FOUND, DAMAGE_UNDER_REPAIR, IDENTITY};
 
 type Model = BTreeMap<Bytes, Bytes>;
 
@@ -40,6 +46,49 @@ fn assert_holds(reader: &mut Reader, model: &Model) {
     assert!(scanned(reader, &[], &[0xFF], usize::MAX) == *model);
     for key in (0..3001_u64).map(u64::to_be_bytes) {
         assert_eq!(reader.get(&key).unwrap().as_ref(), model.get(&key[..]));
+    }
+}
+
+/// Commits these batches of [`batch`].
+fn fill(writer: &mut Writer, model: &mut Model, numbers: std::ops::Range<u64>) {
+    for changes in numbers.map(|number| batch(number, 100, 104)) {
+        writer.commit(&changes).unwrap();
+        apply(model, changes);
+    }
+}
+
+fn identity(id: u8) -> Vec<(Bytes, Option<Bytes>)> {
+    IDENTITY.iter().map(|key| (Bytes::from(*key), Some(Bytes::from([id])))).collect()
+}
+
+fn damage_of(reader: &mut Reader) -> Option<String> {
+    reader.get(&DAMAGE_FOUND).unwrap().map(|text| String::from_utf8(text.to_vec()).unwrap())
+}
+
+fn files_below(folder: &Path) -> Vec<std::path::PathBuf> {
+    let paths = directory::entries(folder).unwrap().into_iter().map(|entry| entry.path());
+    let mut files: Vec<_> = paths
+        .flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] })
+        .collect();
+    files.sort();
+    files
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in directory::entries(from).unwrap() {
+        match entry.path() {
+            path if path.is_dir() => copy_folder(&path, &to.join(entry.file_name())),
+            path => drop(fs::copy(path, to.join(entry.file_name())).unwrap()),
+        }
+    }
+}
+
+fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !is_done() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -127,15 +176,11 @@ fn a_directory_is_refused_until_both_halves_are_dropped() {
 }
 
 #[test]
-fn an_interrupted_creation_starts_again_but_lost_files_are_an_error() {
+fn an_interrupted_creation_starts_again() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("records.new")).unwrap();
     fs::write(dir.path().join("records.new/0.jnl"), "").unwrap();
-    drop(open(dir.path()).unwrap());
-    fs::remove_dir_all(dir.path().join("records/keyspaces/1")).unwrap();
-    assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::InvalidData);
-    fs::remove_file(dir.path().join("records/version")).unwrap();
-    assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::InvalidData);
+    assert_eq!(damage_of(&mut open(dir.path()).unwrap().0), None);
 }
 
 #[cfg(unix)]
@@ -144,47 +189,8 @@ fn other_users_cannot_reach_the_files() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
-    let _open = open(&path).unwrap();
+    open(&path).unwrap().1.look().unwrap();
     let mode = |name| fs::metadata(path.join(name)).unwrap().permissions().mode() & 0o777;
-    assert_eq!([".", "lock", "records"].map(mode), [0o700, 0o600, 0o700]);
-}
-
-/// Runs itself again in a namespace of its own, where it can mount a small disk.
-#[cfg(target_os = "linux")]
-#[test]
-#[ignore = "needs the right to mount a tmpfs"]
-fn commits_resume_after_a_full_disk_and_reads_go_on_meanwhile() {
-    let Some(disk) = std::env::var_os("SMALL_DISK") else {
-        let dir = tempfile::tempdir().unwrap();
-        let script = r#"mount -t tmpfs -o size=16m tmpfs "$SMALL_DISK" && exec "$@""#;
-        let mut again = std::process::Command::new("unshare");
-        again.args(["--mount", "sh", "-c", script, "sh"]).arg(std::env::current_exe().unwrap());
-        again.args(["--ignored", "commits_resume_after_a_full_disk"]).env("SMALL_DISK", dir.path());
-        return assert!(again.status().unwrap().success());
-    };
-    let (path, ballast) = (Path::new(&disk).join("store"), Path::new(&disk).join("ballast"));
-    let (mut reader, mut writer) = open(&path).unwrap();
-    let (mut model, mut batches) = (Model::new(), (0..).map(|number| batch(number, 100, 104)));
-    // The room that is left decides whether the journal, a flush or a compaction meets the end.
-    for room in (0..12).map(|step| step * 50_000) {
-        let mut file = fs::File::create(&ballast).unwrap();
-        io::copy(&mut io::repeat(1), &mut file).unwrap_err();
-        file.set_len(file.metadata().unwrap().len() - room).unwrap();
-        drop(file);
-        let refused = loop {
-            let changes = batches.next().unwrap();
-            match writer.commit(&changes) {
-                Ok(()) => apply(&mut model, changes),
-                Err(_) => break changes,
-            }
-        };
-        assert_eq!(writer.commit(&refused).unwrap_err().kind(), io::ErrorKind::StorageFull);
-        assert_holds(&mut reader, &model);
-        fs::remove_file(&ballast).unwrap();
-        writer.commit(&refused).unwrap();
-        apply(&mut model, refused);
-        assert_holds(&mut reader, &model);
-    }
-    drop((reader, writer));
-    assert_holds(&mut open(&path).unwrap().0, &model);
+    assert_eq!([".", "records"].map(mode), [0o700; 2]);
+    assert_eq!(["lock", "identity", "head", "ballast"].map(mode), [0o600; 4]);
 }

@@ -1,0 +1,214 @@
+//! Gives back the space of deleted and overwritten records, without waiting for new writes.
+//!
+//! Some time after a write, a survey adds up the live records. If much of the store is dead, a
+//! small one is compacted at once, and a large one table by table, which needs little room.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Bound;
+use std::time::{Duration, Instant};
+
+use fjall::AbstractTree;
+use lsm_tree::{InternalValue, Slice, Table};
+
+use super::engine::Engine;
+use super::space::COMPACTION_BYTES;
+use super::tree::{ALL_VERSIONS, MEMTABLE_BYTES, TABLE_BYTES, storage};
+
+pub(super) struct Reclaim {
+    phase: Phase,
+    /// The committed bytes at the start of the last survey, if its result still stands.
+    surveyed: Option<u64>,
+}
+
+enum Phase {
+    Resting {
+        since: Instant,
+    },
+    Surveying(Survey),
+    /// The tables of the last level up to this key are done.
+    Thinning {
+        after: Slice,
+    },
+}
+
+struct Survey {
+    next: Vec<u8>,
+    live_bytes: u64,
+    stored_at_start: u64,
+}
+
+impl Reclaim {
+    pub(super) fn new() -> Reclaim {
+        Reclaim { phase: Phase::Resting { since: Instant::now() }, surveyed: None }
+    }
+
+    pub(super) fn is_resting(&self) -> bool {
+        matches!(self.phase, Phase::Resting { .. })
+    }
+
+    /// Does a piece of work that holds up the next flush only briefly.
+    pub(super) fn step(&mut self, engine: &Engine) -> io::Result<()> {
+        let resting = Phase::Resting { since: Instant::now() };
+        let next = match std::mem::replace(&mut self.phase, resting) {
+            Phase::Resting { since } => Ok(Some(self.rest(engine, since))),
+            Phase::Surveying(survey) => self.survey(engine, survey),
+            Phase::Thinning { after } => self.thin_next(engine, &after),
+        };
+        if let Some(next) = next.inspect_err(|_| self.surveyed = None)? {
+            self.phase = next;
+        }
+        Ok(())
+    }
+
+    fn rest(&mut self, engine: &Engine, since: Instant) -> Phase {
+        let (stored, committed) = (engine.tree.stored_bytes(), engine.tree.committed_bytes());
+        let pause = REST + Duration::from_secs(stored / SURVEYED_BYTES_PER_SECOND);
+        let pause = if engine.space().is_low() { pause / 10 } else { pause };
+        if stored < DEAD_BYTES_MIN || self.surveyed == Some(committed) || since.elapsed() < pause {
+            return Phase::Resting { since };
+        }
+        self.surveyed = Some(committed);
+        Phase::Surveying(Survey { next: Vec::new(), live_bytes: 0, stored_at_start: stored })
+    }
+
+    fn survey(&mut self, engine: &Engine, mut survey: Survey) -> io::Result<Option<Phase>> {
+        let (tree, start) = (&engine.tree, std::mem::take(&mut survey.next));
+        let (mut bytes, mut entries) = (0, 0);
+        tree.scan(&start, &[0xFF], &mut |key, value| {
+            if bytes >= TABLE_BYTES || entries >= SLICE_ENTRIES {
+                survey.next = key.to_vec();
+                return false;
+            }
+            (bytes, entries) = (bytes + size_on_disk(key, value), entries + 1);
+            true
+        })?;
+        survey.live_bytes += bytes;
+        if !survey.next.is_empty() {
+            return Ok(Some(Phase::Surveying(survey)));
+        }
+        let live = survey.live_bytes;
+        let dead = tree.stored_bytes().min(survey.stored_at_start).saturating_sub(live);
+        // Under a stream of writes, the ordinary compactions do most of this work.
+        let is_busy = tree.committed_bytes() - self.surveyed.unwrap_or(0) > MEMTABLE_BYTES / 8;
+        let tolerated = if is_busy && !engine.space().is_low() { live } else { live / 16 };
+        if dead < tolerated.max(DEAD_BYTES_MIN) {
+            return Ok(None);
+        }
+        tree.seal()?;
+        engine.flush()?;
+        let is_small = tree.stored_bytes() <= COMPACTION_BYTES || live <= TABLE_BYTES;
+        if !is_small || !engine.space().has_room_for(live)? {
+            return Ok(Some(Phase::Thinning { after: Slice::empty() }));
+        }
+        let compact = || tree.inner().major_compact(TABLE_BYTES, ALL_VERSIONS).map_err(storage);
+        engine.with_room(live, compact).map(|()| None)
+    }
+
+    fn thin_next(&mut self, engine: &Engine, after: &Slice) -> io::Result<Option<Phase>> {
+        let version = engine.tree.inner().current_version();
+        let last_level = version.iter_levels().last().into_iter().flat_map(|level| level.iter());
+        let ranges = last_level.flat_map(|run| run.iter()).map(|table| &table.metadata.key_range);
+        let Some(range) = ranges.filter(|range| range.min() > after).min_by_key(|it| it.min())
+        else {
+            return Ok(None);
+        };
+        let (first, last) = (range.min().clone(), range.max().clone());
+        // The files of the tables go only when nobody holds them.
+        drop(version);
+        if !engine.has_many_runs() && thin(engine, &first, &last)? {
+            self.surveyed = None;
+        }
+        Ok(Some(Phase::Thinning { after: last }))
+    }
+}
+
+/// Replaces the tables that lie within these keys by their live entries, if that is worthwhile.
+///
+/// fjall can only add a table on top of all others, and drop all tables within a range. So the new
+/// one has the latest entries of its keys, and one beyond the range.
+fn thin(engine: &Engine, first: &Slice, last: &Slice) -> io::Result<bool> {
+    let tree = engine.tree.inner();
+    let is_within =
+        |it: &Table| it.metadata.key_range.min() >= first && it.metadata.key_range.max() <= last;
+    let (doomed, others): (Vec<Table>, Vec<Table>) =
+        tree.current_version().iter_tables().cloned().partition(is_within);
+    let before: u64 = doomed.iter().map(|table| table.metadata.file_size).sum();
+    if before > COMPACTION_BYTES / 2 {
+        return Ok(false);
+    }
+    let Some(entries) = survivors(&doomed, &others, first, last).map_err(storage)? else {
+        return Ok(false);
+    };
+    drop((doomed, others));
+    let after: u64 = entries.iter().map(|it| size_on_disk(&it.key.user_key, &it.value)).sum();
+    if after > before - before / 32 {
+        return Ok(false);
+    }
+    if !engine.space().has_room_for(after)? {
+        return Err(io::Error::new(io::ErrorKind::StorageFull, "no room to rewrite a table"));
+    }
+    let replace = || {
+        if let Some((tables, _)) = tree.flush_to_tables(entries.into_iter().map(Ok))? {
+            tree.register_tables(&tables, None, None, &[], ALL_VERSIONS)?;
+            tree.drop_range(first.clone()..=last.clone())?;
+        }
+        tree.get_version_history_lock().maintenance(&tree.tree_config().path, ALL_VERSIONS)
+    };
+    engine.with_room(after, || replace().map_err(storage)).map(|()| true)
+}
+
+/// What the tree would miss without `doomed`, and the entry after `last`. `None` if there is none.
+fn survivors(
+    doomed: &[Table],
+    others: &[Table],
+    first: &Slice,
+    last: &Slice,
+) -> lsm_tree::Result<Option<Vec<InternalValue>>> {
+    // With each entry, whether it is needed: a value, or a tombstone that hides one elsewhere.
+    let mut latest = BTreeMap::<Slice, (InternalValue, bool)>::new();
+    for entry in doomed.iter().flat_map(Table::iter) {
+        let entry = entry?;
+        if latest.get(&entry.key.user_key).is_none_or(|(it, _)| it.key.seqno < entry.key.seqno) {
+            let is_needed = !entry.is_tombstone();
+            latest.insert(entry.key.user_key.clone(), (entry, is_needed));
+        }
+    }
+    let mut beyond: Option<InternalValue> = None;
+    let mut others: Vec<&Table> =
+        others.iter().filter(|it| it.metadata.key_range.max() >= first).collect();
+    others.sort_by_key(|table| table.metadata.key_range.min());
+    for table in others {
+        if beyond.as_ref().is_some_and(|it| it.key.user_key < *table.metadata.key_range.min()) {
+            break;
+        }
+        for entry in table.range((Bound::Included(first.clone()), Bound::Unbounded)) {
+            let entry = entry?;
+            if entry.key.user_key > *last {
+                // Entries are ordered by their keys, and those of one key from the latest on.
+                beyond = beyond.take().into_iter().chain([entry]).min_by(|a, b| a.key.cmp(&b.key));
+                break;
+            }
+            match latest.get_mut(&entry.key.user_key) {
+                Some((own, is_needed)) if own.key.seqno > entry.key.seqno => *is_needed = true,
+                Some(_) => drop(latest.remove(&entry.key.user_key)),
+                None => {}
+            }
+        }
+    }
+    let needed = latest.into_values().filter_map(|(entry, is_needed)| is_needed.then_some(entry));
+    Ok(beyond.map(|beyond| needed.chain([beyond]).collect()))
+}
+
+/// With the lengths and the sequence number, and a share of the headers of blocks.
+fn size_on_disk(key: &[u8], value: &[u8]) -> u64 {
+    let bytes = (key.len() + value.len() + 12) as u64;
+    bytes + bytes / 50
+}
+
+/// Less is not worth a compaction.
+const DEAD_BYTES_MIN: u64 = MEMTABLE_BYTES / 4;
+/// The pause between two surveys is this, and a second for each so many bytes of the store.
+const REST: Duration = Duration::from_millis(if cfg!(test) { 300 } else { 20_000 });
+const SURVEYED_BYTES_PER_SECOND: u64 = 4 << 20;
+const SLICE_ENTRIES: usize = 50_000;

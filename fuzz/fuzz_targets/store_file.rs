@@ -1,0 +1,4 @@
+//! Fuzzes the parsers that check the journals, tables and sidecars of a store.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| tidings_store::disk::parse_as_any_file(data));
