@@ -21,11 +21,12 @@ def build(commit: str) -> Path:
     source.mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
     subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
-    copy_dependencies(source)
+    copy_dependencies(commit, source)
     # With these targets and this profile, the dependencies are the same as those of `make test`.
     command = ["cargo", "build", "--locked", "--target-dir", "target", "--profile", "test"]
     command += ["--workspace", "--bin", "tidings", "--example", "membership"]
-    features = ["tidings/default", *(f"tidings-agent/{it}" for it in FEATURES)]
+    # Only the simulator uses indicatif, but without it other dependencies would lose features.
+    features = ["tidings/default", "indicatif/unicode-width", *(f"tidings-agent/{it}" for it in FEATURES)]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
     subprocess.run(command, cwd=source, check=True)
@@ -34,11 +35,13 @@ def build(commit: str) -> Path:
     return binary
 
 
-def copy_dependencies(source: Path) -> None:
+def copy_dependencies(commit: str, source: Path) -> None:
     """A shared target folder would not do: the crates of both releases have the same names in it.
     Cargo builds whatever is missing here, or was built in another way."""
     packages = tomllib.loads((source / "Cargo.lock").read_text())["package"]
-    from_registry = {package["name"] for package in packages if "source" in package}
+    reusable = {package["name"] for package in packages if "source" in package}
+    if not subprocess.check_output(["git", "diff", commit, "--", "patches"], cwd=CHECKOUT):
+        reusable |= {folder.name for folder in source.glob("patches/*")}
     ours, theirs = CHECKOUT / "target/debug", source / "target/debug"
     outputs = defaultdict(list)
     for file in ours.glob("deps/*"):
@@ -48,7 +51,7 @@ def copy_dependencies(source: Path) -> None:
         name, _, unit = fingerprint.name.rpartition("-")
         script = ours / "build" / fingerprint.name
         is_library = any(file.suffix in (".rlib", ".so") for file in outputs[unit])
-        if name in from_registry and (is_library or script.exists()):
+        if name in reusable and (is_library or script.exists()):
             for folder in filter(Path.exists, [fingerprint, script]):
                 shutil.copytree(folder, theirs / folder.relative_to(ours), symlinks=True)
             for file in outputs[unit]:

@@ -4,12 +4,12 @@ import re
 import time
 from collections.abc import Callable
 
-from locking.hosts import PATIENCE, require
+from locking.hosts import PATIENCE, Host, require, wait
 from support import TIDINGS
 
 from .agents import Agents
 
-HESITATION = 8  # seconds for which advice must stand; members that have just started need some
+HESITATION = 12  # seconds for which advice must stand; members that have just started need some
 REMEDY = r"`tidings ((?:ring commit|consensus (?:recover|voters set))[^`]*)`"
 
 
@@ -17,13 +17,18 @@ class Operator:
     def __init__(self, agents: Agents, report: Callable[[str], None]) -> None:
         self.agents, self.report = agents, report
 
-    def attempt(self, words: str) -> tuple[bool, str]:
-        return self.agents.hosts[0].attempt(f"{TIDINGS} {words}")
+    def attempt(self, words: str, host: Host | None = None) -> tuple[bool, str]:
+        return (host or self.agents.hosts[0]).attempt(f"{TIDINGS} {words}")
 
-    def run(self, words: str) -> bool:
-        succeeded, printed = self.attempt(words)
+    def run(self, words: str, host: Host | None = None) -> bool:
+        succeeded, printed = self.attempt(words, host)
         self.report(f"  $ tidings {words}" + ("" if succeeded else f"\n{printed}"))
         return succeeded
+
+    def insist(self, words: str, host: Host | None = None) -> None:
+        """For a step of the manual, which fails while agents start or have yet to meet."""
+        time.sleep(2)
+        wait(f"`{words}` succeeds", lambda: self.run(words, host), pause=3)
 
     def voters(self) -> str:
         return " ".join(host.name for host in self.agents.voters if host in self.agents.running)
@@ -45,6 +50,8 @@ class Operator:
             shown = f"{log[1]}\n{ring[1]}"
             require(time.monotonic() < deadline, f"the status shows no way out of:\n{shown}")
             latest = next(iter(re.findall(REMEDY, shown)), unless_advised)
+            if any(f"--remove {host}" in latest for host in self.agents.running):
+                latest = ""  # That is for a host that cannot be started.
             if latest != advice:
                 advice, since = latest, time.monotonic()
             elif advice and time.monotonic() > since + HESITATION:

@@ -10,7 +10,6 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 
 from locking.hosts import Host, network_of, require, wait
@@ -40,7 +39,8 @@ TRIALS = [
     "expiry",
 ]
 OPEN_FILES = 256
-LITTLE_ROOM = 12 << 20  # less than a member's reserve
+FILLER_BYTES = 128 << 20  # of another program
+LITTLE_ROOM = 8 << 20  # less than a member's reserve on a disk of that size
 
 
 def install_faketime() -> Path:
@@ -111,8 +111,7 @@ class Trials:
         shutil.rmtree(data_of(lost))
         self.agents.start(lost)
         if lost in self.agents.voters:
-            words = f"consensus voters set {self.operator.voters()}"
-            wait("the new host votes", lambda: self.operator.run(words), pause=3)
+            self.operator.insist(f"consensus voters set {self.operator.voters()}")
 
     def restore(self, hosts: list[Host], lost: Host | None = None) -> None:
         """Takes snapshots at different moments, before and after a collection, and restores them
@@ -140,21 +139,33 @@ class Trials:
             self.destructions.append(Destruction(began, self.load.now(), since, owners))
             for host in hosts:
                 disks.roll_back(data_of(host), Path(folder, host.name))
-        voters = [host for host in filter(None, [*hosts, lost]) if host in self.agents.voters]
-        if len(voters) == 1 and voters[0] is not lost:
-            (data_of(voters[0]) / "consensus.redb").unlink()
-        for host in reversed(hosts):
-            self.agents.start(host)
-            wait(f"{host} runs", partial(host.ask_agent, "/v1/tidings/status"))
-        if len(voters) > 1:
-            if lost:
-                wait("it has left", lambda: self.operator.run(f"force-leave {lost}"), pause=3)
-            words = f"consensus recover --force --yes {self.operator.voters()}"
-            wait("there is a new log", lambda: self.operator.run(words), pause=3)
+        self.start_restored(hosts, lost)
+
+    def start_restored(self, hosts: list[Host], lost: Host | None) -> None:
+        """The hosts are in the order of their snapshots."""
+        restored = [host for host in hosts if host in self.agents.voters]
+        running = [host for host in self.agents.voters if host in self.agents.running]
+        has_quorum = len(running) > 1
+        if has_quorum:
+            for host in restored:
+                (data_of(host) / "consensus.redb").unlink()
+        else:
+            latest = [*restored, *running][-1]
+            if not running:
+                self.agents.start(latest)
+            self.operator.insist(f"consensus recover --yes {latest}", latest)
+        for host in hosts:
+            if host not in self.agents.running:
+                self.agents.start(host)
+        if lost:
+            self.operator.insist(f"force-leave {lost}")
+        if not has_quorum:
+            self.operator.insist(f"consensus voters set {self.operator.voters()}")
 
     def damage(self, host: Host, patterns: list[str]) -> None:
         found = (file for it in patterns for file in sorted(data_of(host).glob(it)))
-        files = [file for file in found if file.is_file() and file.stat().st_size]
+        in_use = (file for file in found if not re.search("ballast|damaged|old-", str(file)))
+        files = [file for file in in_use if file.is_file() and file.stat().st_size]
         # Most files are small ones of the engine, and most data is in the few large ones.
         weights = [math.log(2 + file.stat().st_size) ** 2 for file in files]
         file, kind = self.chance.choices(files, weights)[0], self.chance.choice(disks.DAMAGES)
@@ -207,12 +218,13 @@ class Trials:
         self.report(f"  {hosts} have {room} bytes free")
         resize = "mount --no-mtab --options remount,size={} /var/lib"
         for host in hosts:
+            host.run(f"fallocate --length {FILLER_BYTES} /var/lib/filler")
             with self.agents.suffering("SIGSTOP", [host]):
                 time.sleep(0.1)  # for the writes that are under way
                 host.run(resize.format(shutil.disk_usage(data_of(host)).used + room))
         stack.callback(wait, "writes work again", self.takes_writes, 1)
         for host in hosts:
-            stack.callback(host.run, resize.format(DISK_BYTES))
+            stack.callback(host.run, f"rm /var/lib/filler && {resize.format(DISK_BYTES)}")
         return hosts
 
     def takes_writes(self) -> bool:
