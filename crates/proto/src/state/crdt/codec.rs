@@ -1,9 +1,9 @@
 //! The encoding of mergeable values: the causal context once, and each surviving write as a
 //! reference into it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::events::Events;
 use super::survivors::Survivors;
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::Kind;
@@ -36,7 +36,7 @@ pub(super) fn put_survivors(out: &mut Vec<u8>, survivors: &Survivors, context: &
         Survivors::Events(events) => {
             out.push(EVENTS);
             put_varint(out, events.len() as u64);
-            for (&dot, bytes) in events {
+            for (&dot, bytes) in events.iter() {
                 let place = context.place_of(dot.writer);
                 let (place, upto) = place.expect("a context covers the writes of its value");
                 put_varint(out, place as u64);
@@ -70,10 +70,10 @@ pub(super) fn read_survivors(
     }
     match r.u8("value shape")? {
         EVENTS => {
-            let mut events = BTreeMap::new();
+            let mut events = Events::default();
             for _ in 0..r.count(VALUE_BYTES_MAX, 3, "events")? {
                 let dot = read_dot(r, context)?;
-                if events.last_key_value().is_some_and(|(last, _)| *last >= dot) {
+                if events.last().is_some_and(|last| last >= dot) {
                     return Err(DecodeError::Invalid("events"));
                 }
                 events.insert(dot, r.bytes(VALUE_BYTES_MAX, "event value")?.into());
@@ -81,17 +81,18 @@ pub(super) fn read_survivors(
             Ok(Survivors::Events(events))
         }
         NAMED => {
-            let mut named: BTreeMap<Arc<[u8]>, Survivors> = BTreeMap::new();
+            // A tree is built from a sorted list without a search for each name.
+            let mut named: Vec<(Arc<[u8]>, Survivors)> = Vec::new();
             for _ in 0..r.count(VALUE_BYTES_MAX, 3, "elements")? {
                 let name = r.bytes(VALUE_BYTES_MAX, "element")?;
                 let inner = read_survivors(r, context, depth + 1)?;
-                let ascends = named.last_key_value().is_none_or(|(last, _)| **last < *name);
+                let ascends = named.last().is_none_or(|(last, _)| **last < *name);
                 if inner.is_empty() || !ascends {
                     return Err(DecodeError::Invalid("elements"));
                 }
-                named.insert(name.into(), inner);
+                named.push((name.into(), inner));
             }
-            Ok(Survivors::Named(named))
+            Ok(Survivors::Named(named.into_iter().collect()))
         }
         _ => Err(DecodeError::Invalid("value shape")),
     }

@@ -5,9 +5,10 @@
 //! so that it merges correctly with copies from before. A copy that has missed two folds has also
 //! missed a garbage collection, and the version vector shows which of its parts are outdated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::events::Events;
 use super::survivors::Survivors;
 use super::{Merged, codec, number};
 use crate::base::context::{Context, ShortDot};
@@ -146,8 +147,10 @@ impl Fold {
 
 /// Adds the part `dot`, which stands for the folded ones. `None` if it overflows.
 fn add_total(kind: Kind, holds: &mut Survivors, folded: &Context, dot: ShortDot) -> Option<()> {
-    let parts = holds.events().filter(|(event, _)| folded.covers(**event));
-    let parts: BTreeMap<_, _> = parts.map(|(&event, part)| (event, Arc::clone(part))).collect();
+    let mut parts = Events::default();
+    for (&event, part) in holds.events().filter(|(event, _)| folded.covers(**event)) {
+        parts.insert(event, Arc::clone(part));
+    }
     if !parts.is_empty() {
         let total = i64::try_from(number(kind, &Survivors::Events(parts))?).ok()?;
         holds.put_event(dot, &total.to_le_bytes());

@@ -5,6 +5,7 @@
 
 mod codec;
 mod delta;
+mod events;
 mod fold;
 mod survivors;
 
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use delta::{Delta, DeltaResult};
+use events::Events;
 use fold::Fold;
 use survivors::Survivors;
 
@@ -100,6 +102,14 @@ impl Merged {
         }
     }
 
+    /// Whether it is plain to see, without a copy, that merging `other` would change nothing.
+    #[doc(hidden)]
+    pub fn absorbs(&self, other: &Merged) -> bool {
+        (self.kind, &self.fold) == (other.kind, &other.fold)
+            && self.context.includes(&other.context)
+            && !self.survivors.is_cut_by(Some(&other.survivors), &other.context)
+    }
+
     /// This value without the parts that the `removed` writes added; `None` if it has none of them.
     pub(crate) fn without(&self, removed: impl Fn(ShortDot) -> bool) -> Option<Merged> {
         let mut found = false;
@@ -164,6 +174,35 @@ impl Merged {
             let kind = Kind::from_code(code)?;
             let context = self.context.clone();
             Some((kind, name, Merged { kind, context, survivors: inner.clone(), fold: None }))
+        })
+    }
+
+    /// How many elements or fields it has.
+    #[doc(hidden)]
+    pub fn parts(&self) -> usize {
+        match &self.survivors {
+            Survivors::Named(named) => named.len(),
+            Survivors::Events(_) => 0,
+        }
+    }
+
+    /// Whether a set has this element.
+    #[doc(hidden)]
+    pub fn has_element(&self, element: &[u8]) -> bool {
+        self.survivors.get(element).is_some()
+    }
+
+    /// The last sibling of a register in a map.
+    #[doc(hidden)]
+    pub fn register(&self, name: &[u8]) -> Option<&Arc<[u8]>> {
+        Some(self.survivors.get(&field(Kind::Register, name))?.events().last()?.1)
+    }
+
+    /// The name and the last sibling of each register in a map, sorted.
+    #[doc(hidden)]
+    pub fn registers(&self) -> impl Iterator<Item = (&[u8], &Arc<[u8]>)> {
+        self.survivors.named().filter_map(|(name, inner)| {
+            Some((name.strip_prefix(&[Kind::Register.code()])?, inner.events().last()?.1))
         })
     }
 
@@ -242,7 +281,7 @@ fn operate(
         (Kind::Counter, Op::Add(by), Survivors::Events(events)) => {
             let share = share_of(events, event.writer).unwrap_or(0);
             let share = share.checked_add(*by).ok_or(OperationError::Overflow)?;
-            events.retain(|e, _| e.writer != event.writer);
+            events.retain(|e| e.writer != event.writer);
             holds.put_event(event, &share.to_le_bytes());
         }
         (Kind::Max | Kind::Min, Op::Offer(offered), Survivors::Events(events)) => {
@@ -250,7 +289,7 @@ fn operate(
                 Kind::Max => share.max(*offered),
                 _ => share.min(*offered),
             });
-            events.retain(|e, _| e.writer != event.writer);
+            events.retain(|e| e.writer != event.writer);
             holds.put_event(event, &best.to_le_bytes());
         }
         (Kind::Flag, Op::Enable, Survivors::Events(_)) => {
@@ -298,7 +337,7 @@ fn remove_seen_in(named: &mut BTreeMap<Arc<[u8]>, Survivors>, name: &[u8], seen:
     }
 }
 
-fn share_of(events: &BTreeMap<ShortDot, Arc<[u8]>>, writer: u64) -> Option<i64> {
+fn share_of(events: &Events, writer: u64) -> Option<i64> {
     events.iter().find(|(e, _)| e.writer == writer).map(|(_, share)| integer(share))
 }
 

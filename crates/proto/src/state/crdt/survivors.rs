@@ -4,9 +4,12 @@
 //! seen it. If one side has seen a write and no longer has it, it was removed there (Almeida,
 //! Shoker and Baquero 2018, "Delta state replicated data types", figure 3).
 
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, btree_map};
+use std::iter::Peekable;
 use std::sync::Arc;
 
+use super::events::Events;
 use crate::base::context::{Context, ShortDot};
 use crate::base::operation::Kind;
 
@@ -33,7 +36,7 @@ impl<F: Fn(ShortDot) -> bool> Seen for F {
 pub(super) enum Survivors {
     /// Bytes by event: siblings of a register, or the parts of a counter or bound by writer. They
     /// are empty for an enabled flag and an element of a set.
-    Events(BTreeMap<ShortDot, Arc<[u8]>>),
+    Events(Events),
     /// Elements of a set or fields of a map, none of them empty.
     Named(BTreeMap<Arc<[u8]>, Survivors>),
 }
@@ -47,7 +50,7 @@ impl Survivors {
     }
 
     pub(super) fn no_events() -> Survivors {
-        Survivors::Events(BTreeMap::new())
+        Survivors::Events(Events::default())
     }
 
     /// The contents under a name, or all contents without one.
@@ -71,7 +74,7 @@ impl Survivors {
     pub(super) fn only(self, event: ShortDot) -> Survivors {
         match self {
             Survivors::Events(mut events) => {
-                events.retain(|&held, _| held == event);
+                events.retain(|held| held == event);
                 Survivors::Events(events)
             }
             Survivors::Named(named) => {
@@ -114,7 +117,7 @@ impl Survivors {
     /// Visits all events at any depth.
     pub(super) fn each_event(&self, visit: &mut dyn FnMut(ShortDot)) {
         match self {
-            Survivors::Events(events) => events.keys().for_each(|&event| visit(event)),
+            Survivors::Events(events) => events.iter().for_each(|(&event, _)| visit(event)),
             Survivors::Named(named) => named.values().for_each(|inner| inner.each_event(visit)),
         }
     }
@@ -124,21 +127,13 @@ impl Survivors {
     pub(super) fn join(&mut self, ours: &dyn Seen, other: &Survivors, theirs: &dyn Seen) {
         match (&mut *self, other) {
             (Survivors::Events(mine), Survivors::Events(other)) => {
-                mine.retain(|event, _| other.contains_key(event) || !theirs.has_seen(*event));
+                mine.retain(|event| other.contains(event) || !theirs.has_seen(event));
                 for (event, bytes) in other.iter().filter(|(event, _)| !ours.has_seen(**event)) {
                     mine.insert(*event, Arc::clone(bytes));
                 }
             }
             (Survivors::Named(mine), Survivors::Named(other)) => {
-                mine.retain(|name, inner| {
-                    if !other.contains_key(name) {
-                        inner.remove_seen(theirs);
-                    }
-                    !inner.is_empty()
-                });
-                for (name, inner) in other {
-                    join_named(mine, ours, name, inner, theirs);
-                }
+                join_named(mine, ours, other, theirs);
             }
             (Survivors::Events(_), Survivors::Named(_)) => {
                 let mut kept = other.clone();
@@ -149,10 +144,28 @@ impl Survivors {
         }
     }
 
+    /// Whether it has an event that `other` has removed, or differs from it in shape.
+    pub(super) fn is_cut_by(&self, other: Option<&Survivors>, theirs: &Context) -> bool {
+        match (self, other) {
+            (Survivors::Events(mine), None) => mine.iter().any(|(&it, _)| theirs.covers(it)),
+            (Survivors::Events(mine), Some(Survivors::Events(other))) => {
+                mine.iter().any(|(&it, _)| !other.contains(it) && theirs.covers(it))
+            }
+            (Survivors::Named(mine), None) => mine.values().any(|it| it.is_cut_by(None, theirs)),
+            (Survivors::Named(mine), Some(Survivors::Named(other))) => {
+                let mut other = other.iter().peekable();
+                mine.iter().any(|(name, inner)| {
+                    inner.is_cut_by(advance_to(name, &mut other, drop), theirs)
+                })
+            }
+            _ => true,
+        }
+    }
+
     /// Removes every event that was seen.
     pub(super) fn remove_seen(&mut self, seen: &dyn Seen) {
         match self {
-            Survivors::Events(events) => events.retain(|event, _| !seen.has_seen(*event)),
+            Survivors::Events(events) => events.retain(|event| !seen.has_seen(event)),
             Survivors::Named(named) => named.retain(|_, inner| {
                 inner.remove_seen(seen);
                 !inner.is_empty()
@@ -167,7 +180,7 @@ impl Survivors {
         is_removed: &dyn Fn(ShortDot, Option<&Survivors>) -> bool,
     ) {
         match self {
-            Survivors::Events(events) => events.retain(|&event, _| !is_removed(event, other)),
+            Survivors::Events(events) => events.retain(|event| !is_removed(event, other)),
             Survivors::Named(named) => named.retain(|name, inner| {
                 inner.remove_beside(other.and_then(|other| other.get(name)), is_removed);
                 !inner.is_empty()
@@ -183,23 +196,41 @@ impl Survivors {
     }
 }
 
+/// Walks through both sides once, in the order of their names.
 fn join_named(
     mine: &mut BTreeMap<Arc<[u8]>, Survivors>,
     ours: &dyn Seen,
-    name: &Arc<[u8]>,
-    other: &Survivors,
+    other: &BTreeMap<Arc<[u8]>, Survivors>,
     theirs: &dyn Seen,
 ) {
-    if let Some(inner) = mine.get_mut(name) {
-        inner.join(ours, other, theirs);
-        if inner.is_empty() {
-            mine.remove(name);
+    let (mut other, mut only_theirs) = (other.iter().peekable(), Vec::new());
+    mine.retain(|name, inner| {
+        match advance_to(name, &mut other, |passed| only_theirs.push(passed)) {
+            Some(same) => inner.join(ours, same, theirs),
+            None => inner.remove_seen(theirs),
         }
-        return;
+        !inner.is_empty()
+    });
+    for (name, inner) in only_theirs.into_iter().chain(other) {
+        let mut fresh = inner.clone();
+        fresh.remove_seen(ours);
+        if !fresh.is_empty() {
+            mine.insert(Arc::clone(name), fresh);
+        }
     }
-    let mut fresh = other.clone();
-    fresh.remove_seen(ours);
-    if !fresh.is_empty() {
-        mine.insert(Arc::clone(name), fresh);
+}
+
+/// Takes the entries up to a name. Returns the contents under it, and gives the others to `pass`.
+fn advance_to<'a>(
+    name: &[u8],
+    entries: &mut Peekable<btree_map::Iter<'a, Arc<[u8]>, Survivors>>,
+    mut pass: impl FnMut((&'a Arc<[u8]>, &'a Survivors)),
+) -> Option<&'a Survivors> {
+    loop {
+        match entries.peek()?.0[..].cmp(name) {
+            Ordering::Less => pass(entries.next()?),
+            Ordering::Equal => return entries.next().map(|(_, inner)| inner),
+            Ordering::Greater => return None,
+        }
     }
 }
