@@ -8,6 +8,7 @@ mod collecting;
 mod damage;
 mod fresh;
 mod hints;
+mod lanes;
 mod peers;
 mod rights;
 mod standing;
@@ -27,6 +28,8 @@ pub(crate) use self::calls::{Ask, Caller, Scope};
 use self::calls::{Calls, Waiting};
 use self::clocks::Clocks;
 use self::hints::Hints;
+use self::lanes::Lanes;
+pub(crate) use self::lanes::{LaneId, Place, Turn, Weight};
 use self::peers::Peers;
 pub(crate) use self::standing::Standing;
 use self::tasks::Tasks;
@@ -76,6 +79,7 @@ pub(crate) struct Node {
     clocks: Clocks,
     standings: Vec<Standing>,
     calls: Calls,
+    lanes: Lanes,
     waiting: Waiting,
     /// After a failed commit: when to try again.
     retry_commit: Option<Time>,
@@ -129,6 +133,7 @@ impl Node {
             clocks: Clocks::default(),
             standings,
             calls: Calls::new(rng.u64() >> 16),
+            lanes: Lanes::default(),
             waiting: Waiting::default(),
             retry_commit: None,
             last_stamp: 0,

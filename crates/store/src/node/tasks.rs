@@ -135,6 +135,16 @@ impl Task {
         self.next(self.now() + duration).await;
     }
 
+    /// Pauses until that time at most. Anything may wake it, so the caller has to look again.
+    pub(crate) async fn wait(&self, until: Time) {
+        let mut has_waited = false;
+        poll_fn(|_| match std::mem::replace(&mut has_waited, true) {
+            true => Poll::Ready(()),
+            false => self.node().tasks.suspend(self.id, until),
+        })
+        .await;
+    }
+
     /// Pauses, but only until the ring changes, a node returns, or something is left to repair.
     pub(crate) async fn rest(&self, duration: Duration) {
         let until = self.now() + duration;
@@ -195,7 +205,7 @@ impl Tasks {
         Poll::Pending
     }
 
-    fn wake(&mut self, task: TaskId) {
+    pub(super) fn wake(&mut self, task: TaskId) {
         if let Some(until) = self.mailbox(task).timer.take() {
             self.timers.remove(&(until, task));
             self.ready.push_back(task);

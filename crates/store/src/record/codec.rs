@@ -1,7 +1,7 @@
 //! The encoding of a record, which is the same on disk and on the wire.
 
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tidings_proto::wire::record::record;
 use tidings_proto::wire::record::{Bytes, DecodeError, Decoded, Reader, Wire};
@@ -13,32 +13,51 @@ use crate::slot::hash;
 
 /// A record with its encoding. Equal records have equal encodings, and clones share both.
 #[derive(Clone, Debug)]
-pub struct Encoded(Arc<(Record, Bytes)>);
+pub struct Encoded(Arc<Forms>);
+
+#[derive(Debug)]
+struct Forms {
+    record: Record,
+    bytes: Bytes,
+    /// Of a large record, with the key for which it was computed.
+    digest: OnceLock<Box<(Bytes, u128)>>,
+}
 
 impl Encoded {
     pub fn new(record: Record) -> Encoded {
         let mut bytes =
             Vec::with_capacity(64 + record.plain.as_ref().map_or(0, |it| it.bytes.len()));
         record.put(&mut bytes);
-        Encoded(Arc::new((record, bytes.into())))
+        Encoded::of(record, bytes.into())
     }
 
     /// Reads what [`Encoded::bytes`] has returned.
     pub fn stored(bytes: Bytes) -> Decoded<Encoded> {
-        Ok(Encoded(Arc::new((Record::decode(&bytes)?, bytes))))
+        Ok(Encoded::of(Record::decode(&bytes)?, bytes))
     }
 
     pub fn bytes(&self) -> &Bytes {
-        &self.0.1
+        &self.0.bytes
+    }
+
+    /// Whether it pays to remember what was computed from it.
+    pub(crate) fn is_large(&self) -> bool {
+        self.bytes().len() >= LARGE_BYTES
     }
 
     /// The hash by which owners compare their copies.
     pub(crate) fn digest(&self, key: &[u8]) -> u128 {
-        hash(&[key, self.bytes()])
+        let compute = || hash(&[key, self.bytes()]);
+        if !self.is_large() {
+            return compute();
+        }
+        let (known, digest) = &**self.0.digest.get_or_init(|| Box::new((key.into(), compute())));
+        if **known == *key { *digest } else { compute() }
     }
 
     pub fn joined(&self, other: &Encoded) -> Encoded {
-        let replaces = |new: &Record, old: &Record| new.generation > old.newest();
+        let replaces =
+            |new: &Record, old: &Record| new.generation > old.newest() || new.absorbs(old);
         if self == other || replaces(self, other) {
             return self.clone();
         }
@@ -49,19 +68,33 @@ impl Encoded {
         record.join(other);
         Encoded::new(record)
     }
+
+    fn of(record: Record, bytes: Bytes) -> Encoded {
+        Encoded(Arc::new(Forms { record, bytes, digest: OnceLock::new() }))
+    }
+}
+
+impl Record {
+    /// Whether it is `other` after further edits, so that the two need no merge.
+    fn absorbs(&self, other: &Record) -> bool {
+        let both = self.merging.as_ref().zip(other.merging.as_ref());
+        (self.generation, &self.plain) == (other.generation, &other.plain)
+            && self.lease >= other.lease
+            && both.is_some_and(|(ours, theirs)| ours.absorbs(theirs))
+    }
 }
 
 impl Deref for Encoded {
     type Target = Record;
 
     fn deref(&self) -> &Record {
-        &self.0.0
+        &self.0.record
     }
 }
 
 impl PartialEq for Encoded {
     fn eq(&self, other: &Encoded) -> bool {
-        self.bytes() == other.bytes()
+        Arc::ptr_eq(&self.0, &other.0) || self.bytes() == other.bytes()
     }
 }
 
@@ -114,6 +147,7 @@ impl Wire for Record {
 }
 
 const VERSION: u8 = 1;
+const LARGE_BYTES: usize = 2 << 10;
 
 record!(Plain { bytes, deadline_ms });
 record!(Lease { stamp, deadline_ms });

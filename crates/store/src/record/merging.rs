@@ -65,6 +65,10 @@ impl Merging {
         self.values.iter().all(Merged::is_empty)
     }
 
+    pub(super) fn parts(&self) -> usize {
+        self.values.iter().map(Merged::parts).sum()
+    }
+
     pub(super) fn first_birth(&self) -> Option<Stamp> {
         self.births.iter().map(|(&tie, &time)| Stamp { time, tie }).min()
     }
@@ -103,6 +107,12 @@ impl Merging {
             *known = time.max(*known);
         }
         self.values.iter_mut().zip(&other.values).for_each(|(ours, theirs)| ours.join(theirs));
+    }
+
+    /// If true, `join` would change nothing.
+    pub(super) fn absorbs(&self, other: &Merging) -> bool {
+        other.births.iter().all(|(writer, time)| self.births.get(writer) >= Some(time))
+            && self.values.iter().zip(&other.values).all(|(ours, theirs)| ours.absorbs(theirs))
     }
 
     /// Without the writers up to `stamp` and all that they wrote; `None` if no writer is left.

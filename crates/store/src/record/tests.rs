@@ -18,6 +18,12 @@ fn joined(a: &Record, b: &Record) -> Record {
     Record::clone(&Encoded::new(a.clone()).joined(&Encoded::new(b.clone())))
 }
 
+impl Record {
+    fn edit(&mut self, edit: &Edit, writer: Writer, wall_ms: u64) -> Result<(), EditError> {
+        self.apply(&self.plan(edit, wall_ms)?, writer, wall_ms)
+    }
+}
+
 fn edited(record: &Record, secret: u64, time: u64, edit: Edit) -> Record {
     let mut record = record.clone();
     record.edit(&edit, Writer { secret, stamp: stamp(time) }, time).unwrap();
@@ -72,6 +78,34 @@ proptest! {
     }
 
     #[test]
+    fn the_short_cuts_of_a_merge_give_what_the_whole_one_gives(seed: u64) {
+        let [a, b, c] = copies(seed);
+        for (ours, theirs) in [(&a, &b), (&joined(&a, &b), &b), (&c, &joined(&b, &c))] {
+            let mut whole = ours.clone();
+            whole.join(theirs);
+            prop_assert_eq!(joined(ours, theirs), whole);
+        }
+    }
+
+    #[test]
+    fn a_plan_knows_how_much_the_value_grows(seed: u64) {
+        let (mut rng, mut record) = (Rng::from_u64(seed), Record::default());
+        let size = |record: &Record| record.value().map_or(0, |it| it.bytes().cast_signed());
+        for time in 1..20 {
+            let mut word = || bytes(&"x".repeat(rng.index(4)));
+            let edit = match (seed.is_multiple_of(2), time % 3) {
+                (true, 0) => Edit::Remove(vec![word(), word()]),
+                (true, _) => Edit::Insert(vec![word(), word()]),
+                (false, 0) => Edit::RemoveFields(vec![word(), word()]),
+                (false, _) => Edit::SetFields(vec![(word(), word()), (word(), word())]),
+            };
+            let expected = size(&record) + record.plan(&edit, time).unwrap().growth;
+            record = edited(&record, 1, time, edit);
+            prop_assert_eq!(size(&record), expected);
+        }
+    }
+
+    #[test]
     fn a_tombstone_has_no_effect_on_later_writes(seed: u64) {
         for old in copies(seed).iter().filter(|record| record.is_tombstone()) {
             let time = old.newest().time + 1;
@@ -94,6 +128,15 @@ proptest! {
             let both = damaged.joined(&Encoded::new(other));
             prop_assert_eq!(Encoded::decode(&both.encode()).unwrap().value(), both.value());
         }
+    }
+}
+
+#[test]
+fn a_remembered_digest_belongs_to_its_key() {
+    let large = || Encoded::new(set(1, &"x".repeat(10_000), None));
+    let record = large();
+    for key in [b"a", b"b", b"a"] {
+        assert_eq!(record.digest(key), large().digest(key));
     }
 }
 

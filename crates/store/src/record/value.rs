@@ -1,6 +1,6 @@
 //! What clients see in a record, and their edits of counters, sets and hashes.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use tidings_proto::base::operation::{Kind, Operation, OperationError};
 use tidings_proto::state::crdt::Merged;
@@ -48,109 +48,173 @@ pub fn integer(bytes: &[u8]) -> Option<i64> {
     (number.to_string().as_bytes() == bytes).then_some(number)
 }
 
+/// What an edit will do to a record.
+pub(crate) struct Plan {
+    kind: Kind,
+    operations: Vec<Operation>,
+    pub(crate) yielded: i64,
+    /// How much the value will grow or shrink, in the bytes of [`Value::bytes`].
+    pub(crate) growth: isize,
+}
+
+/// The value of a record, without a copy of its elements.
+enum Shown<'a> {
+    Bytes(Bytes),
+    Set(&'a Merged),
+    Hash(&'a Merged),
+}
+
 impl Record {
     /// The value, whether or not it has expired. Of concurrent values of different kinds, bytes and
     /// counters hide a hash, which hides a set.
     pub fn value(&self) -> Option<Value> {
-        let plain = self.plain.as_ref().map(|plain| &plain.bytes);
-        let Some(merging) = &self.merging else { return plain.cloned().map(Value::Bytes) };
-        let start = plain.map_or(Some(0), |bytes| integer(bytes));
-        if let Some((start, added)) = start.zip(merging.get(Kind::Counter).number())
-            && !merging.get(Kind::Counter).is_empty()
-        {
-            return Some(Value::Bytes((i128::from(start) + added).to_string().into_bytes().into()));
-        }
-        let fields: Vec<_> = fields(merging.get(Kind::Map)).collect();
-        let elements: Vec<_> = merging.get(Kind::Set).elements().cloned().collect();
-        match plain {
-            Some(bytes) => Some(Value::Bytes(bytes.clone())),
-            None if !fields.is_empty() => Some(Value::Hash(fields)),
-            None => (!elements.is_empty()).then_some(Value::Set(elements)),
-        }
+        Some(match self.shown()? {
+            Shown::Bytes(bytes) => Value::Bytes(bytes),
+            Shown::Set(set) => Value::Set(set.elements().cloned().collect()),
+            // Of concurrent values of one field, every node shows the same.
+            Shown::Hash(hash) => {
+                Value::Hash(hash.registers().map(|(name, it)| (name.into(), it.clone())).collect())
+            }
+        })
     }
 
-    /// Applies an edit to the record as it is at `wall_ms`. After an error, discard the record.
-    pub(crate) fn edit(
+    /// How many elements and fields it has.
+    pub(crate) fn parts(&self) -> usize {
+        self.merging.as_ref().map_or(0, |merging| merging.parts())
+    }
+
+    /// Plans an edit of the record as it is at `wall_ms`.
+    pub(crate) fn plan(&self, edit: &Edit, wall_ms: u64) -> Result<Plan, EditError> {
+        let shown = self.shown().filter(|_| !self.has_expired(wall_ms));
+        let collection = match (edit, shown) {
+            (Edit::Add(step), None) => return Plan::addition(0, *step),
+            (Edit::Add(step), Some(Shown::Bytes(bytes))) => {
+                return Plan::addition(integer(&bytes).ok_or(EditError::NotInteger)?, *step);
+            }
+            (Edit::Insert(_) | Edit::Remove(_), Some(Shown::Set(it)))
+            | (Edit::SetFields(_) | Edit::RemoveFields(_), Some(Shown::Hash(it))) => Some(it),
+            (_, None) => None,
+            _ => return Err(EditError::WrongKind),
+        };
+        // The length of the value under a name, if there is one.
+        let element = |name: &[u8]| collection?.has_element(name).then_some(0);
+        let field = |name: &[u8]| collection?.register(name).map(|value| value.len());
+        Ok(match edit {
+            Edit::Add(_) => unreachable!("an addition is planned above"),
+            Edit::Insert(all) => {
+                let lengths = all.iter().map(|name| (name, 0)).collect();
+                Plan::writing(Kind::Set, all.iter().map(insertion).collect(), &lengths, element)
+            }
+            Edit::SetFields(all) => {
+                let lengths = all.iter().map(|(name, value)| (name, value.len())).collect();
+                Plan::writing(Kind::Map, all.iter().map(assignment).collect(), &lengths, field)
+            }
+            Edit::Remove(all) => Plan::removing(Kind::Set, all, element, Operation::Remove),
+            Edit::RemoveFields(all) => Plan::removing(Kind::Map, all, field, |name| {
+                Operation::RemoveField { name, kind: Kind::Register }
+            }),
+        })
+    }
+
+    /// Carries out what was planned for the same record and time. It fails only on what a faulty
+    /// node has written; discard the record then.
+    pub(crate) fn apply(
         &mut self,
-        edit: &Edit,
+        Plan { kind, operations, .. }: &Plan,
         writer: Writer,
         wall_ms: u64,
-    ) -> Result<i64, EditError> {
-        let value = self.value().filter(|_| !self.has_expired(wall_ms));
-        let (kind, operations, yielded) = plan(edit, value.as_ref())?;
+    ) -> Result<(), EditError> {
         if operations.is_empty() {
-            return Ok(yielded);
+            return Ok(());
         }
         if self.has_expired(wall_ms) {
             *self = self.buried();
-        } else if value.is_none() && self.deadline_ms().is_some() {
+        } else if self.deadline_ms().is_some() && self.shown().is_none() {
             self.set_deadline(writer.stamp, None); // the deadline belonged to what was removed
         }
         let merging = self.merging.get_or_insert_default();
         let id = merging.id_of(writer);
-        if kind == Kind::Map && !merging.get(Kind::Set).is_empty() {
+        if *kind == Kind::Map && !merging.get(Kind::Set).is_empty() {
             // Otherwise the hidden set would appear when the hash is empty.
             merging.write(id, Kind::Set, &Operation::Clear).map_err(refusal)?;
         }
-        for operation in &operations {
-            let written = match merging.write(id, kind, operation) {
+        for operation in operations {
+            let written = match merging.write(id, *kind, operation) {
                 // Only the share of this writer is too large, not the count.
                 Err(OperationError::Overflow) => {
                     let next = merging.add(writer);
-                    merging.write(next, kind, operation)
+                    merging.write(next, *kind, operation)
                 }
                 written => written,
             };
             written.map_err(refusal)?;
         }
-        Ok(yielded)
+        Ok(())
+    }
+
+    fn shown(&self) -> Option<Shown<'_>> {
+        let plain = self.plain.as_ref().map(|plain| &plain.bytes);
+        let Some(merging) = &self.merging else { return plain.cloned().map(Shown::Bytes) };
+        let start = plain.map_or(Some(0), |bytes| integer(bytes));
+        if let Some((start, added)) = start.zip(merging.get(Kind::Counter).number())
+            && !merging.get(Kind::Counter).is_empty()
+        {
+            return Some(Shown::Bytes((i128::from(start) + added).to_string().into_bytes().into()));
+        }
+        let (hash, set) = (merging.get(Kind::Map), merging.get(Kind::Set));
+        match plain {
+            Some(bytes) => Some(Shown::Bytes(bytes.clone())),
+            None if hash.registers().next().is_some() => Some(Shown::Hash(hash)),
+            None => (!set.is_empty()).then_some(Shown::Set(set)),
+        }
     }
 }
 
-/// The operations of an edit, and what it yields.
-fn plan(edit: &Edit, value: Option<&Value>) -> Result<(Kind, Vec<Operation>, i64), EditError> {
-    let names: BTreeSet<&Bytes> = match (edit, value) {
-        (Edit::Insert(_) | Edit::Remove(_), Some(Value::Set(elements))) => {
-            elements.iter().collect()
+impl Plan {
+    pub(crate) fn changes_nothing(&self) -> bool {
+        self.operations.is_empty()
+    }
+
+    fn addition(count: i64, step: i64) -> Result<Plan, EditError> {
+        let yielded = count.checked_add(step).ok_or(EditError::Overflow)?;
+        Ok(Plan { kind: Kind::Counter, operations: vec![Operation::Add(step)], yielded, growth: 0 })
+    }
+
+    /// `lengths` are those of the new values, by name.
+    fn writing(
+        kind: Kind,
+        operations: Vec<Operation>,
+        lengths: &BTreeMap<&Bytes, usize>,
+        old_length: impl Fn(&[u8]) -> Option<usize>,
+    ) -> Plan {
+        let mut plan = Plan { kind, operations, yielded: 0, growth: 0 };
+        for (name, &length) in lengths {
+            let old = old_length(name);
+            plan.yielded += i64::from(old.is_none());
+            plan.growth += part_bytes(name, length) - old.map_or(0, |old| part_bytes(name, old));
         }
-        (Edit::SetFields(_) | Edit::RemoveFields(_), Some(Value::Hash(fields))) => {
-            fields.iter().map(|(name, _)| name).collect()
+        plan
+    }
+
+    fn removing(
+        kind: Kind,
+        names: &[Bytes],
+        old_length: impl Fn(&[u8]) -> Option<usize>,
+        removal: fn(Vec<u8>) -> Operation,
+    ) -> Plan {
+        let present: BTreeMap<_, _> =
+            names.iter().filter_map(|name| Some((name, old_length(name)?))).collect();
+        Plan {
+            kind,
+            operations: present.keys().map(|name| removal(name.to_vec())).collect(),
+            yielded: present.len() as i64,
+            growth: -present.iter().map(|(name, &old)| part_bytes(name, old)).sum::<isize>(),
         }
-        (Edit::Add(_), Some(Value::Bytes(_))) | (_, None) => BTreeSet::new(),
-        _ => return Err(EditError::WrongKind),
-    };
-    let new = |given: BTreeSet<&Bytes>| given.difference(&names).count() as i64;
-    let removals = |kind, given: &[Bytes], removal: fn(Vec<u8>) -> Operation| {
-        let present: BTreeSet<_> = given.iter().filter(|name| names.contains(name)).collect();
-        (kind, present.iter().map(|name| removal(name.to_vec())).collect(), present.len() as i64)
-    };
-    Ok(match edit {
-        Edit::Add(step) => {
-            let count = match value {
-                Some(Value::Bytes(bytes)) => integer(bytes).ok_or(EditError::NotInteger)?,
-                _ => 0,
-            };
-            let count = count.checked_add(*step).ok_or(EditError::Overflow)?;
-            (Kind::Counter, vec![Operation::Add(*step)], count)
-        }
-        Edit::Insert(all) => {
-            (Kind::Set, all.iter().map(insertion).collect(), new(all.iter().collect()))
-        }
-        Edit::SetFields(all) => {
-            let added = new(all.iter().map(|(name, _)| name).collect());
-            (Kind::Map, all.iter().map(assignment).collect(), added)
-        }
-        Edit::Remove(all) => removals(Kind::Set, all, Operation::Remove),
-        Edit::RemoveFields(all) => {
-            removals(Kind::Map, all, |name| Operation::RemoveField { name, kind: Kind::Register })
-        }
-    })
+    }
 }
 
-/// Of concurrent values of one field, every node shows the same.
-fn fields(hash: &Merged) -> impl Iterator<Item = (Bytes, Bytes)> {
-    hash.fields()
-        .filter_map(|(_, name, field)| Some((name.into(), field.siblings().last()?.clone())))
+fn part_bytes(name: &[u8], value_bytes: usize) -> isize {
+    (name.len() + value_bytes + ELEMENT_BYTES).cast_signed()
 }
 
 fn refusal(error: OperationError) -> EditError {

@@ -3,6 +3,7 @@
 //! An edit is applied once, to the copy of the node that coordinates it. From then on only the
 //! resulting record is sent, however often. A node that owns no copy passes the edit to an owner.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use tidings_proto::wire::record::Bytes;
@@ -26,48 +27,58 @@ pub(crate) async fn serve_edit(
     edit: Edit,
     level: Level,
 ) -> Result<(i64, Copies), Error> {
-    check(&key, &Operation::Edit(edit.clone()), 0)?;
+    let operation = Operation::Edit(edit);
+    check(&key, &operation, 0)?;
     let mut request = Request::new(task, Partition::of(&key), level)?;
     // The other node should get the reason for a failure before it gives up.
     request.deadline = request.deadline - task.node().config.timeout / 4;
-    request.edit(&key, &edit, false).await.map(|done| (done.number, done.copies))
+    request.in_turn(&key, &operation, false).await.map(|done| (done.number, done.copies))
 }
 
-/// An edit that this node's copy includes.
+/// Edits that this node's copy includes.
 struct Applied {
     record: Option<Encoded>,
-    number: i64,
-    /// That of the partition at the time. While it stays, the copy has not lost the edit.
+    /// What each yields, or why it was left out.
+    numbers: Vec<Result<i64, EditError>>,
+    /// That of the partition at the time. While it stays, the copy has not lost the edits.
     secret: u64,
 }
 
 impl Request<'_> {
-    pub(super) async fn edit(
-        &mut self,
-        key: &Bytes,
-        edit: &Edit,
-        may_pass: bool,
-    ) -> Result<Done, Error> {
-        loop {
-            let attempt = match may_pass && !self.can_apply() {
-                true => self.pass_on(key, edit).await,
-                false => match self.edit_here(key, edit).await {
-                    // This node's disk has failed meanwhile, and another owner can still do it.
-                    Err(Stop::Silent(_))
-                        if may_pass
-                            && !self.has_written
-                            && !self.can_apply()
-                            && self.task.now() < self.deadline =>
-                    {
-                        continue;
-                    }
-                    attempt => attempt,
-                },
-            };
-            if let Some((number, copies)) = self.conclude(attempt)? {
-                return Ok(Done { entry: None, number, copies });
+    /// Coordinates the edit of a client, here or at an owner.
+    pub(super) async fn edit(&mut self, key: &Bytes, edit: &Operation) -> Result<Done, Error> {
+        if self.can_apply() {
+            match self.in_turn(key, edit, false).await {
+                // This node's disk has failed meanwhile, and another owner can still do it.
+                Err(Error::NoQuorum(_)) if !self.can_apply() && self.task.now() < self.deadline => {
+                }
+                result => return result,
             }
         }
+        self.in_turn(key, edit, true).await
+    }
+
+    /// Applies edits in their order, with one read and one write. Each has its own result.
+    pub(super) async fn edit_all(
+        &mut self,
+        key: &Bytes,
+        edits: &[&Edit],
+    ) -> Vec<Result<Done, Error>> {
+        let (applied, read) = loop {
+            let attempt = self.read(key).await;
+            let attempt = attempt.and_then(|it| Ok((self.apply(key, edits, &it)?, it.copies)));
+            match self.conclude(attempt) {
+                Ok(Some(applied)) => break applied,
+                Ok(None) => {}
+                Err(error) => return vec![Err(error); edits.len()],
+            }
+        };
+        let written = self.spread(key, applied.record, applied.secret).await;
+        let written = self.conclude(written).map(|copies| copies.flatten().unwrap_or(read));
+        let result = |number: Result<i64, EditError>| {
+            Ok(Done { entry: None, number: number?, copies: written.clone()? })
+        };
+        applied.numbers.into_iter().map(result).collect()
     }
 
     fn can_apply(&self) -> bool {
@@ -75,17 +86,21 @@ impl Request<'_> {
         node.standing(self.scope.partition).is_owned && node.admit_write(self.scope).is_ok()
     }
 
-    async fn edit_here(&mut self, key: &Bytes, edit: &Edit) -> Result<(i64, Copies), Stop> {
-        let reading = self.read(key).await?;
-        let Applied { mut record, number, secret } = self.apply(key, edit, &reading)?;
-        loop {
-            let Some(sent) = &record else { return Ok((number, reading.copies)) };
+    /// Writes the record that has the edits; `None` if there is none. It never ends with
+    /// `Stop::Fenced`, because the edits must not be applied again.
+    async fn spread(
+        &mut self,
+        key: &Bytes,
+        mut record: Option<Encoded>,
+        secret: u64,
+    ) -> Result<Option<Copies>, Stop> {
+        while let Some(sent) = &record {
             self.has_written = true;
             match self.write(key, sent).await {
                 Err(Stop::Fenced) => {}
-                written => return Ok((number, written?.0)),
+                written => return Ok(Some(written?.0)),
             }
-            // The copy here has gone through the removal. If it is gone, all owners had the edit.
+            // The copy here has gone through the removal. If it is gone, all owners had the edits.
             let mut node = self.task.node();
             self.scope = node.scope(self.scope.partition);
             let is_intact = node.standing(self.scope.partition).secret == secret;
@@ -93,35 +108,63 @@ impl Request<'_> {
                 if is_intact { node.with_shelf(|it| it.get(key)) } else { Err(Refusal::Unready) };
             record = own.map_err(|why| node.own_refusal(why))?;
         }
+        Ok(None)
     }
 
-    fn apply(&self, key: &Bytes, edit: &Edit, reading: &Reading) -> Result<Applied, Stop> {
+    fn apply(&self, key: &Bytes, edits: &[&Edit], reading: &Reading) -> Result<Applied, Stop> {
         let node = &mut *self.task.node();
         let own = node.admit_write(self.scope).and_then(|()| node.with_shelf(|it| it.get(key)));
         let own = own.map_err(|why| node.own_refusal(why))?;
-        let mut record = Record::default();
-        own.iter().chain(&reading.record).for_each(|copy| record.join(copy));
-        let stamp = node.stamp_above(record.newest().time.max(self.scope.promised.time));
-        let secret = node.standing(self.scope.partition).secret;
-        let refused = |error: EditError| Stop::Failed(error.into());
-        let number =
-            record.edit(edit, Writer { secret, stamp }, reading.wall_ms).map_err(refused)?;
-        let record = (record != Record::default()).then(|| Encoded::new(record));
-        if let Some(record) = &record {
-            if record.bytes().len() > VALUE_BYTES_MAX && !edit.is_removal() {
-                return Err(refused(EditError::TooLarge));
+        let before = own.into_iter().chain(reading.record.clone()).reduce(|a, b| a.joined(&b));
+        let mut record = before.as_deref().map_or_else(Cow::default, Cow::Borrowed);
+        let (secret, wall_ms) = (node.standing(self.scope.partition).secret, reading.wall_ms);
+        let live = before.as_ref().filter(|record| !record.has_expired(wall_ms));
+        let mut bytes = live.map_or(0, |record| record.bytes().len());
+        let mut numbers = Vec::with_capacity(edits.len());
+        for edit in edits {
+            let plan = record.plan(edit, wall_ms).and_then(|plan| {
+                let after = bytes.saturating_add_signed(plan.growth);
+                if after > VALUE_BYTES_MAX && after > bytes {
+                    return Err(EditError::TooLarge);
+                }
+                bytes = after;
+                Ok(plan)
+            });
+            if let Some(plan) = plan.as_ref().ok().filter(|plan| !plan.changes_nothing()) {
+                let stamp = node.stamp_above(record.newest().time.max(self.scope.promised.time));
+                let applied = record.to_mut().apply(plan, Writer { secret, stamp }, wall_ms);
+                applied.map_err(|error| Stop::Failed(error.into()))?;
             }
+            numbers.push(plan.map(|plan| plan.yielded));
+        }
+        let record = match record {
+            _ if numbers.iter().all(Result::is_err) => None,
+            Cow::Owned(record) => (record != Record::default()).then(|| Encoded::new(record)),
+            // Also without a change: what the answers rest on may be on too few disks.
+            Cow::Borrowed(_) => before.clone(),
+        };
+        if let Some(record) = &record {
             node.hold(self.scope, key, record).map_err(|why| node.own_refusal(why))?;
         }
-        Ok(Applied { record, number, secret })
+        Ok(Applied { record, numbers, secret })
+    }
+
+    pub(super) async fn pass_on(&mut self, key: &Bytes, edit: &Edit) -> Result<Done, Error> {
+        loop {
+            let attempt = self.pass_once(key, edit).await;
+            if let Some((number, copies)) = self.conclude(attempt)? {
+                return Ok(Done { entry: None, number, copies });
+            }
+        }
     }
 
     /// A read finds a member that answers. An edit cannot be sent again if it gets no answer.
-    async fn pass_on(&mut self, key: &Bytes, edit: &Edit) -> Result<(i64, Copies), Stop> {
+    async fn pass_once(&mut self, key: &Bytes, edit: &Edit) -> Result<(i64, Copies), Stop> {
         let mut refusals: Vec<Silent> = Vec::new();
         while refusals.is_empty() || self.task.now() < self.deadline {
             let ring = self.ring();
-            let answered = self.read(key).await?.answered;
+            // It asks the same members for the empty key, so that they send no large record.
+            let answered = self.read(&Bytes::default()).await?.answered;
             let refusals_of =
                 |member: &Member| refusals.iter().filter(|it| it.name == member.name).count();
             let rank = |member: &&Member| {

@@ -5,6 +5,7 @@ mod plain;
 mod quorum;
 mod rounds;
 mod scan;
+mod turns;
 
 use std::sync::Arc;
 
@@ -45,23 +46,9 @@ pub(crate) async fn run(
 ) -> Result<Done, Error> {
     check(&key, &operation, task.node().now.wall_ms)?;
     let mut request = Request::new(task, Partition::of(&key), level)?;
-    if let Operation::Edit(edit) = &operation {
-        return request.edit(&key, edit, true).await;
-    }
-    // What the first attempt has found: a later one may read what that has written.
-    let mut found = None;
-    loop {
-        let attempt = match &operation {
-            Operation::Set { value, lifetime } => request.set(&key, value, *lifetime).await,
-            Operation::Delete => {
-                request.expire(&key, Lifetime::Until { wall_ms: 0 }, &mut found).await
-            }
-            Operation::Expire(lifetime) => request.expire(&key, *lifetime, &mut found).await,
-            _ => request.get(&key).await,
-        };
-        if let Some(done) = request.conclude(attempt)? {
-            return Ok(done);
-        }
+    match operation {
+        Operation::Edit(_) => request.edit(&key, &operation).await,
+        _ => request.in_turn(&key, &operation, false).await,
     }
 }
 
@@ -77,6 +64,25 @@ impl<'a> Request<'a> {
         }
         let deadline = node.now.mono + node.config.timeout;
         Ok(Request { task, scope: node.scope(partition), level, deadline, has_written: false })
+    }
+
+    /// Any operation but an edit.
+    async fn perform(&mut self, key: &Bytes, operation: &Operation) -> Result<Done, Error> {
+        // What the first attempt has found: a later one may read what that has written.
+        let mut found = None;
+        loop {
+            let attempt = match operation {
+                Operation::Set { value, lifetime } => self.set(key, value, *lifetime).await,
+                Operation::Delete => {
+                    self.expire(key, Lifetime::Until { wall_ms: 0 }, &mut found).await
+                }
+                Operation::Expire(lifetime) => self.expire(key, *lifetime, &mut found).await,
+                _ => self.get(key).await,
+            };
+            if let Some(done) = self.conclude(attempt)? {
+                return Ok(done);
+            }
+        }
     }
 
     fn ring(&self) -> Arc<Ring> {

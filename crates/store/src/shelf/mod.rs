@@ -3,6 +3,7 @@
 //! On disk, the key of a record is six bytes of its position and then the client's key. The keys of
 //! notes begin with 0xFF.
 
+mod decoded;
 mod journal;
 mod sums;
 
@@ -12,6 +13,7 @@ use std::ops::Range;
 use tidings_proto::anti_entropy::merkle::MerkleTree;
 use tidings_proto::wire::record::{Bytes, Wire};
 
+use self::decoded::Decoded;
 use self::journal::Journal;
 pub(crate) use self::sums::Sums;
 use crate::io::{Disk, notes};
@@ -23,6 +25,7 @@ pub(crate) struct Shelf {
     pub(crate) sums: Sums,
     /// The last key that was used. A request uses its key several times in a row.
     recent: Option<Recent>,
+    decoded: Decoded,
     /// The slots in which damage was found, until the node has taken note of them.
     pub(crate) damaged: Vec<u16>,
 }
@@ -64,7 +67,13 @@ pub(crate) enum Note {
 
 impl Shelf {
     pub(crate) fn new(disk: Option<Box<dyn Disk>>) -> Shelf {
-        Shelf { journal: Journal::new(disk), sums: Sums::new(), recent: None, damaged: Vec::new() }
+        Shelf {
+            journal: Journal::new(disk),
+            sums: Sums::new(),
+            recent: None,
+            decoded: Decoded::default(),
+            damaged: Vec::new(),
+        }
     }
 
     pub(crate) fn get(&mut self, key: &[u8]) -> io::Result<Option<Encoded>> {
@@ -198,12 +207,15 @@ impl Shelf {
     }
 
     fn find(&mut self, key: &[u8]) -> io::Result<&mut Recent> {
-        let recent = match self.recent.take().filter(|it| it.name[POSITION_BYTES..] == *key) {
+        if let Some(last) = self.recent.take_if(|it| it.name[POSITION_BYTES..] != *key) {
+            self.decoded.note(&last.name, last.record.as_ref());
+        }
+        let recent = match self.recent.take() {
             Some(recent) => recent,
             None => {
                 let position = Position::of(key);
                 let name: Bytes = prefix(position).into_iter().chain(key.iter().copied()).collect();
-                match self.journal.get(&name)?.map(Encoded::stored).transpose() {
+                match self.journal.get(&name)?.map(|it| self.decoded.read(&name, it)).transpose() {
                     Ok(record) => Recent { position, name, record },
                     Err(_) => return Err(self.drop_unreadable(vec![(position, name)])),
                 }

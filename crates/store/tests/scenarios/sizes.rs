@@ -119,9 +119,8 @@ fn an_edit_beyond_a_limit_changes_nothing() {
 #[test]
 fn requests_beyond_the_limit_are_refused_at_once() {
     let mut world = World::cluster(1, Config::default(), 3, 0);
-    let get =
-        Command::Key { key: bytes("key"), operation: Operation::Get, level: Level::default() };
-    world.submit_all(3, std::iter::repeat_n(get, REQUESTS_MAX + 100));
+    let get = |key| Command::Key { key, operation: Operation::Get, level: Level::default() };
+    world.submit_all(3, (0..REQUESTS_MAX + 100).map(|it| get(bytes(&it.to_string()))));
     assert!((100..110).contains(&world.replies.len()));
     assert!(world.replies.values().all(|(_, result)| *result == Err(Error::Busy)));
     world.run(ms(100));

@@ -32,6 +32,7 @@ pub(crate) struct World {
     pub(crate) replies: BTreeMap<u64, (Time, Result<Reply, Error>)>,
     pub(crate) troubles: Vec<Trouble>,
     pub(crate) bytes_sent: u64,
+    pub(crate) bytes_committed: u64,
     /// Of the packets that have been sent so far.
     pub(crate) last_arrival: Time,
     /// If present, it receives each packet.
@@ -115,6 +116,7 @@ impl World {
             replies: BTreeMap::new(),
             troubles: Vec::new(),
             bytes_sent: 0,
+            bytes_committed: 0,
             last_arrival: Time::ZERO,
             tap: None,
             is_traced: false,
@@ -311,6 +313,8 @@ impl World {
             match output {
                 Output::Send { to, packet } => self.send(node, &to, packet),
                 Output::Persist(changes) => {
+                    let values = changes.iter().flat_map(|(_, value)| value);
+                    self.bytes_committed += values.map(|it| it.len() as u64).sum::<u64>();
                     let machine = &mut self.machines[node];
                     assert!(machine.commit.replace(changes).is_none(), "two commits at once");
                     let (life, most) = (machine.life, ms(3) + machine.disk_delay);

@@ -1,0 +1,79 @@
+//! A request waits for its turn at its key, and then also serves those that can share its rounds.
+
+use tidings_proto::wire::record::Bytes;
+
+use super::Request;
+use crate::io::{Done, Error, Operation};
+use crate::node::{LaneId, Place, Turn, Weight};
+use crate::record::{Edit, Value};
+
+impl Request<'_> {
+    /// With `passes`, the operation is an edit for another node.
+    pub(super) async fn in_turn(
+        &mut self,
+        key: &Bytes,
+        operation: &Operation,
+        passes: bool,
+    ) -> Result<Done, Error> {
+        let (task, lane) = (self.task, LaneId::new(key, self.level, passes));
+        let mut place = task.node().enter_lane(&lane, task.id(), operation, self.deadline);
+        let turn = loop {
+            match place {
+                Place::Turn(turn) => break turn,
+                Place::Ended(result) => return result,
+                Place::Waiting(until) => task.wait(until).await,
+            }
+            place = task.node().place_in_lane(&lane, task.id());
+        };
+        (self.scope, self.deadline) = (task.node().scope(self.scope.partition), turn.deadline);
+        let last = turn.others.last().map_or(operation, |(_, last)| last);
+        let (result, others) = match operation {
+            Operation::Edit(edit) if passes => (self.pass_on(key, edit).await, Vec::new()),
+            Operation::Edit(_) => {
+                let mut results = self.edit_all(key, &edits_of(operation, &turn)).await;
+                (results.remove(0), results)
+            }
+            _ => {
+                let result = self.perform(key, last).await;
+                let others = turn.others.iter().map(|_| result.clone()).collect();
+                (result, others)
+            }
+        };
+        let is_shared = task.node().is_lane_shared(&lane);
+        let weight = match &result {
+            Err(Error::NoQuorum(_) | Error::Unknown(_)) => None,
+            _ if passes || !is_shared => Some(Weight::default()),
+            _ => Some(self.weigh(key, last, result.as_ref().ok())),
+        };
+        task.node().end_lane_turn(&lane, turn, others, weight);
+        result
+    }
+
+    /// The size of the record after an operation.
+    fn weigh(&self, key: &Bytes, operation: &Operation, done: Option<&Done>) -> Weight {
+        let value = match operation {
+            Operation::Set { value, .. } => Some(value),
+            _ => done.and_then(|done| done.entry.as_ref()).map(|entry| &entry.value),
+        };
+        if let Some(value) = value {
+            let parts = match value {
+                Value::Bytes(_) => 0,
+                Value::Set(elements) => elements.len(),
+                Value::Hash(fields) => fields.len(),
+            };
+            return Weight { bytes: value.bytes(), parts };
+        }
+        // It only paces the next turns, so a failed read does no harm.
+        let own = self.task.node().with_shelf(|shelf| shelf.get(key)).ok().flatten();
+        own.map_or_else(Weight::default, |it| Weight { bytes: it.bytes().len(), parts: it.parts() })
+    }
+}
+
+fn edits_of<'a>(first: &'a Operation, turn: &'a Turn) -> Vec<&'a Edit> {
+    let all = std::iter::once(first).chain(turn.others.iter().map(|(_, other)| other));
+    all.map(|operation| match operation {
+        Operation::Edit(edit) => edit,
+        _ => unreachable!("only edits share a turn with an edit"),
+    })
+    .collect()
+}
