@@ -49,9 +49,10 @@ impl Request<'_> {
     pub(super) async fn edit(&mut self, key: &Bytes, edit: &Operation) -> Result<Done, Error> {
         if self.can_apply() {
             match self.in_turn(key, edit, false).await {
-                // This node's disk has failed meanwhile, and another owner can still do it.
-                Err(Error::NoQuorum(_)) if !self.can_apply() && self.task.now() < self.deadline => {
-                }
+                // This node's disk is nearly full or has failed, and another owner can still do it.
+                Err(Error::NoQuorum(silent))
+                    if (silent.iter().any(|it| it.why == Refusal::Full) || !self.can_apply())
+                        && self.task.now() < self.deadline => {}
                 result => return result,
             }
         }
@@ -170,7 +171,12 @@ impl Request<'_> {
             let rank = |member: &&Member| {
                 (refusals_of(member), !ring.owns(member.id, self.scope.partition))
             };
-            let to = answered.iter().min_by_key(rank).expect("a read has an answer");
+            let is_full = |member: &Member| {
+                refusals.iter().any(|it| it.name == member.name && it.why == Refusal::Full)
+            };
+            let Some(to) = answered.iter().filter(|it| !is_full(it)).min_by_key(rank) else {
+                break;
+            };
             let question =
                 Question::Edit { key: key.clone(), edit: edit.clone(), level: self.level };
             let ask = Ask { to, epoch: ring.epoch, scope: Some(self.scope), question };
@@ -188,7 +194,9 @@ impl Request<'_> {
                 self.has_written = true;
                 break;
             }
-            self.task.pause(RETRY.min(self.deadline.since(self.task.now()))).await;
+            if why != Refusal::Full {
+                self.task.pause(RETRY.min(self.deadline.since(self.task.now()))).await;
+            }
         }
         Err(Stop::Silent(refusals.pop().into_iter().collect()))
     }
