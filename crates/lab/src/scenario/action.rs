@@ -6,7 +6,7 @@ use tidings_sim::network::Conditions;
 
 use super::document::{Entry, Item, ScenarioError, Section, Value};
 use super::network;
-use super::selection::{self, Roster, Selection};
+use super::selection::{Roster, Selection};
 use super::value::{self, DURATION, PROBABILITY};
 
 /// One `[[at]]` table.
@@ -512,6 +512,3 @@ pub fn check_deaths(
     }
     Ok(())
 }
-
-/// The values that selections accept, for the documentation.
-pub const NODES_EXPECTED: &str = selection::EXPECTED;

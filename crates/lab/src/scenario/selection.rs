@@ -28,7 +28,7 @@ enum Term {
     Random { count: usize, of: Vec<usize> },
 }
 
-pub const EXPECTED: &str =
+const EXPECTED: &str =
     "nodes such as \"n3\", \"n0..n9\", \"random 10%\", \"group web\", \"region eu\" or \"all\"";
 
 impl Selection {

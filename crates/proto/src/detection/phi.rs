@@ -465,19 +465,4 @@ mod tests {
         }
         assert!(settled > 4_000, "{settled}");
     }
-
-    /// Prints the cost of a call. It depends on the machine, so there is no limit.
-    #[test]
-    fn print_the_cost_of_a_call() {
-        let estimate = ArrivalModel::new(1.0, 0.07, 0.05);
-        for form in [PhiForm::LossAware, PhiForm::Normal, PhiForm::Akka, PhiForm::Exponential] {
-            let start = std::time::Instant::now();
-            let mut sum = 0.0;
-            for i in 0..200_000 {
-                sum += estimate.phi(form, 0.9 + f64::from(i % 1000) * 0.002, 0.0, 0.01).min(1e3);
-            }
-            let each = start.elapsed().as_nanos() / 200_000;
-            println!("{form:?}: {each} ns a call (sum {sum:.0})");
-        }
-    }
 }
