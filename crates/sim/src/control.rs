@@ -29,7 +29,9 @@ impl World {
             }
             _ => Vec::new(),
         };
+        let attempts = self.attempts_of(host, id, &command);
         self.handle(host, Input::Command { id, command });
+        self.checker.attempts.made(attempts, self.seen.replies.get(&id).map(|(_, reply)| reply));
         if !joined.is_empty() {
             self.on_join_command(host, joined);
         }

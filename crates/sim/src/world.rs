@@ -751,7 +751,8 @@ impl World {
         self.seen.reply(command, self.now, result.clone());
         if let Ok(Reply::Written { dots, .. }) = &result {
             let durable = self.hosts[host].config.durable;
-            self.checker.acknowledged(host, durable, dots, &self.seen);
+            self.checker.attempts.acknowledge(command, dots);
+            self.checker.acknowledged(host, self.now, durable, dots, &self.seen);
         }
     }
 

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use tidings_proto::Time;
 use tidings_proto::base::clocks::Dot;
 use tidings_proto::io::Event;
-use tidings_proto::node::EntryView;
 use tidings_proto::state::store::Store;
 
-use crate::observe::Observed;
+use crate::observe::{Observed, Written};
 use crate::world::World;
 
 /// The hosts that hold each write.
@@ -142,29 +141,7 @@ impl Holders {
             // Readers of a keyspace that has become signed no longer see its entries.
             let shows = |&host: &usize| !world.view(host).is_signed(&written.keyspace);
             for host in world.members().filter(|&h| world.cluster(h) == cluster).filter(shows) {
-                let entry = world.view(host).entry(&written.keyspace, &written.key);
-                let clock = (written.timestamp, dot.origin);
-                let place = (written.keyspace.as_str(), written.key.as_slice());
-                // A merging value wins over one that does not merge. Deletes are garbage-collected
-                // eventually, and a concurrent write may outlive a delete.
-                let stands =
-                    |e: EntryView| e.merged.is_some() || (e.timestamp, e.dot.origin) >= clock;
-                // It also wins if it was deleted meanwhile. The loser is then listed as a conflict.
-                let lost_to_deleted = entry.is_none()
-                    && world.seen().discarded.contains(dot)
-                    && world.seen().cleared.contains(&(place.0.to_owned(), place.1.to_vec()));
-                // So does a value that has replaced such a deleted one, whatever its timestamp.
-                let generation =
-                    |e: &EntryView| world.view(host).generation(place.0, place.1, e.dot);
-                let lost_to_successor =
-                    entry.as_ref().and_then(generation).is_some_and(|it| it > 0)
-                        && world.seen().discarded.contains(dot);
-                let holds = entry.is_some_and(stands)
-                    || lost_to_successor
-                    || lost_to_deleted
-                    || written.value.is_none()
-                    || world.seen().deleted_after(place, clock);
-                if !holds {
+                if !is_explained(world, host, *dot, written) {
                     return Err(format!(
                         "rule 2: acknowledged {dot:?} of key {} is not at {}",
                         String::from_utf8_lossy(&written.key),
@@ -175,6 +152,34 @@ impl Holders {
         }
         Ok(())
     }
+}
+
+/// Whether a host shows this write or what has replaced it. That a node reports a conflict or a
+/// delete is no excuse, unless the clients' writes can have caused it.
+fn is_explained(world: &World, host: usize, dot: Dot, written: &Written) -> bool {
+    let (seen, attempts) = (world.seen(), &world.checker.attempts);
+    let place = (written.keyspace.as_str(), written.key.as_slice());
+    let clock = (written.timestamp, dot.origin);
+    // Deletes are garbage-collected eventually, and a concurrent write may outlive a delete.
+    let is_deleted = || attempts.may_be_empty(place) && seen.deleted_after(place, clock);
+    // A write that loses in spite of its timestamp must be listed as a conflict.
+    let is_listed = seen.discarded.contains(&dot);
+    let is_replaced = match world.view(host).entry(place.0, place.1) {
+        // A merging value wins over one that does not merge.
+        Some(entry) if entry.merged.is_some() || (entry.timestamp, entry.dot.origin) >= clock => {
+            true
+        }
+        // So does a value that has replaced a deleted merging one, whatever its timestamp.
+        Some(entry) => is_listed && attempts.may_succeed(place, entry.dot, dot),
+        // The merging value also wins if it was deleted meanwhile.
+        None => {
+            is_listed
+                && attempts.may_be_outranked(place, dot)
+                && attempts.may_be_empty(place)
+                && seen.cleared.contains(&(place.0.to_owned(), place.1.to_vec()))
+        }
+    };
+    is_replaced || written.value.is_none() || is_deleted()
 }
 
 #[cfg(test)]
@@ -201,6 +206,35 @@ mod tests {
         world.run_for(Duration::from_secs(20));
         let found = world.acknowledged_writes_hold().unwrap_err();
         assert!(found.starts_with("rule 2: acknowledged"), "{found}");
+    }
+
+    /// Breaks the rule: n0 acknowledges a write, drops it, and calls that a conflict.
+    #[test]
+    fn a_conflict_that_no_client_has_caused_excuses_nothing() {
+        let mut world = joined(1, WorldConfig::default(), 2, &Config::local());
+        world.add(0, "k", 1);
+        world.delete(0, "k");
+        world.set(0, "k", "in the second generation");
+        world.run_for(Duration::from_secs(1));
+        assert_eq!(world.acknowledged_writes_hold(), Ok(()));
+        world.split_off([0]);
+        world.set(0, "k", "lost at n1");
+        let dot = world.entry(0, "k").expect("a value").dot;
+        world.seen.discarded.insert(dot);
+        let found = world.acknowledged_writes_hold().unwrap_err();
+        assert!(found.ends_with("of key k is not at n1"), "{found}");
+    }
+
+    /// Breaks the rule: n1 lacks a write, and reports a delete that no client has asked for.
+    #[test]
+    fn a_delete_that_no_client_has_made_excuses_nothing() {
+        let mut world = joined(1, WorldConfig::default(), 2, &Config::local());
+        world.split_off([0]);
+        world.set(0, "k", "v");
+        let delete = crate::check::faulty_events::key("k", None, 1, 1, u64::MAX);
+        world.seen.see(1, world.now, &delete, false);
+        let found = world.acknowledged_writes_hold().unwrap_err();
+        assert!(found.ends_with("of key k is not at n1"), "{found}");
     }
 
     /// Without a disk, the write was never promised to survive a crash.

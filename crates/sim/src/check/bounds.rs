@@ -11,12 +11,12 @@ use tidings_proto::node::Usage;
 use crate::world::World;
 
 /// Checks that all data structures of running nodes are within their limits. In a run without
-/// forged packets they must also be plausible: no more members or writers than ever started, and no
-/// more keys than were written.
+/// forged packets they must also be plausible: no more members than ever started, no more writers
+/// than processes explain, and no more keys than were written.
 pub fn within_limits(world: &World, honest: bool) -> Result<(), String> {
     let all = |n: usize| if honest { n } else { usize::MAX };
     let started = all(world.checker.identities_started());
-    let writers = all(world.checker.writers_started());
+    let writers = all(world.checker.writers_max(world.up().count()));
     let written = all(world.commands as usize * WRITES_PER_COMMAND_MAX);
     for host in world.up() {
         for holding in world.view(host).usage() {

@@ -14,8 +14,10 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(super) struct Identities {
     clusters: BTreeMap<NodeId, String>,
-    /// One for each process, and those of folds and adoptions, which only their writes show.
+    /// One for each identity and each process.
     writers: BTreeSet<NodeId>,
+    /// The other writers that nodes have shown. Folds and adoptions have such writers.
+    rewriters: BTreeSet<NodeId>,
 }
 
 impl Identities {
@@ -31,13 +33,23 @@ impl Identities {
         self.writers.insert(writer);
     }
 
-    pub(super) fn writers(&self) -> usize {
-        self.writers.len()
+    /// A fold or an adoption replaces writers that have departed, so there cannot be more of them.
+    pub(super) fn writers_max(&self, running: usize) -> usize {
+        let departed = self.writers.len().saturating_sub(running);
+        self.writers.len() + self.rewriters.len().min(departed)
+    }
+
+    /// The write of a client has the writer of a process.
+    pub(super) fn acknowledged(&self, dot: Dot) -> Option<String> {
+        let is_known = self.writers.contains(&dot.origin);
+        (!is_known).then(|| format!("rule 10: acknowledged {dot:?}, whose writer never started"))
     }
 
     pub(super) fn event(&mut self, event: &Event, cluster: &str) -> Option<String> {
-        if let Event::Key { dot, .. } = event {
-            self.writer_started(dot.origin);
+        if let Event::Key { dot, .. } = event
+            && !self.writers.contains(&dot.origin)
+        {
+            self.rewriters.insert(dot.origin);
         }
         let (what, id) = match event {
             Event::Member { member, .. } => ("member", member.id),
@@ -128,6 +140,23 @@ mod tests {
             identities.event(&write, "ours").is_some_and(|f| f.starts_with("rule 10: a write"))
         );
         assert_eq!(identities.event(&write, "theirs"), None);
+    }
+
+    /// Breaks the rule: a node takes a new writer id for every write.
+    #[test]
+    fn writers_that_no_process_explains_are_found() {
+        let (mut identities, member) = (Identities::default(), NodeId([1; 16]));
+        identities.identity_started(member, "ours");
+        identities.writer_started(member);
+        for boot in 0..5 {
+            let origin = writer::of_process(member, boot);
+            assert_eq!(identities.event(&key("k", None, origin.as_u128(), 1, 1), "ours"), None);
+            assert!(identities.acknowledged(Dot { origin, seq: 1 }).is_some());
+        }
+        assert_eq!(identities.acknowledged(Dot { origin: member, seq: 1 }), None);
+        assert_eq!(identities.writers_max(1), 1);
+        identities.writer_started(writer::of_process(member, 9));
+        assert_eq!(identities.writers_max(1), 3, "after a restart, one writer may be replaced");
     }
 
     /// Breaks the rule: the "foreign" packet belongs to the cluster.

@@ -1,10 +1,12 @@
 //! Rule 15: an hour after the last delete, no node holds a tombstone, even if some nodes are away.
 //! Tombstones with a timestamp ahead of the clock are an exception. They must stay until the clock
 //! has passed it; otherwise a later write would lose against a copy that some node still has.
+//! While a member runs an older release, so are those of values with dozens of writers.
 
 use std::time::Duration;
 
-use tidings_proto::View;
+use tidings_proto::limits::PROTOCOL;
+use tidings_proto::state::garbage::CUT_MAX;
 
 use crate::world::World;
 
@@ -18,12 +20,11 @@ pub fn deletes_are_collected(
 ) -> Result<Duration, String> {
     let start = world.now();
     loop {
-        let due = |view: View<'_>| view.tombstones() - view.tombstones_ahead();
-        let holds = |&host: &usize| due(world.view(host)) > 0;
+        let holds = |&host: &usize| due(world, host) > 0;
         let Some(host) = world.members().find(holds) else { return Ok(world.now().since(start)) };
         if world.now().since(start) >= within {
             let (view, name) = (world.view(host), world.name(host));
-            let (count, waits) = (due(view), view.members_blocking_gc());
+            let (count, waits) = (due(world, host), view.members_blocking_gc());
             let joining = world.members().filter(|&host| world.view(host).joining()).count();
             let given_up: u64 =
                 world.members().map(|host| world.node(host).stats().gc_passes_abandoned).sum();
@@ -37,12 +38,49 @@ pub fn deletes_are_collected(
     }
 }
 
+/// The number of tombstones at a host that no exception covers.
+fn due(world: &World, host: usize) -> usize {
+    let view = world.view(host);
+    let due = view.tombstones() - view.tombstones_ahead();
+    if due == 0 || !world.up().any(|host| world.view(host).me().protocol < PROTOCOL) {
+        return due;
+    }
+    let crowded = world.checker.attempts.crowded(WRITERS_WITHOUT_FOLD);
+    let entries = crowded.filter_map(|(keyspace, key)| view.entry(keyspace, key));
+    due.saturating_sub(entries.filter(|entry| entry.value.is_none()).count())
+}
+
+/// The tombstone of a value with more writers may have to be folded before a pass can name it.
+const WRITERS_WITHOUT_FOLD: usize = CUT_MAX / 2;
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::setup::joined;
     use crate::world::WorldConfig;
     use tidings_proto::Config;
+
+    /// Breaks the rule: a cluster with an older member does not collect.
+    #[test]
+    fn an_older_member_excuses_only_values_with_many_writers() {
+        let secs = Duration::from_secs;
+        for (writers, is_excused) in [(2, false), (WRITERS_WITHOUT_FOLD + 1, true)] {
+            let mut config = Config { gc_interval: secs(0), durable: true, ..Config::local() };
+            config.limits.protocol = crate::wire_version::OLDER_PROTOCOL;
+            let mut world = joined(1, WorldConfig::default(), 2, &config);
+            for _ in 0..writers {
+                world.crash(1);
+                world.restart(1);
+                world.run_for(secs(2));
+                world.add(1, "k", 1);
+                world.run_for(secs(1));
+            }
+            world.delete(1, "k");
+            world.run_for(secs(1));
+            let found = deletes_are_collected(&mut world, secs(5), secs(1), &mut |_| {});
+            assert_eq!(found.is_ok(), is_excused, "{found:?}");
+        }
+    }
 
     /// Breaks the rule: garbage collection is turned off.
     #[test]

@@ -25,7 +25,8 @@
 //! | 20 a delete wins against an earlier write of a failed member | `revoked` | at the end of a run |
 //! | 21 deletes are accepted, and restarts exhaust no value | `refusal` | at every reply |
 //!
-//! [`consistency`] checks the guarantees for clients.
+//! [`consistency`] checks the guarantees for clients. `attempts` is the history of their writes, by
+//! which the rules judge what nodes report.
 //!
 //! [`Checker`] sees every event and collects violations. The other checks are functions over a
 //! world.
@@ -42,6 +43,7 @@ use crate::world::World;
 
 mod accepted;
 mod acknowledged;
+mod attempts;
 mod bounds;
 pub mod consistency;
 mod convergence;
@@ -82,6 +84,7 @@ pub use vector::vectors_hold;
 pub struct Checker {
     enabled: bool,
     violations: Vec<String>,
+    pub(crate) attempts: attempts::Attempts,
     resurrection: resurrection::Resurrection,
     sequence: sequence::Sequence,
     verdicts: verdict::Verdicts,
@@ -100,6 +103,7 @@ impl Checker {
         Checker {
             enabled,
             violations: Vec::new(),
+            attempts: attempts::Attempts::default(),
             resurrection: resurrection::Resurrection::default(),
             sequence: sequence::Sequence::default(),
             verdicts: verdict::Verdicts::default(),
@@ -122,7 +126,10 @@ impl Checker {
         event: &Event,
         view: &View<'_>,
     ) {
-        self.resurrection.follow_generation(host, life, event, view);
+        if let Event::Key { keyspace, key, dot, .. } = event {
+            let claimed = view.generation(keyspace, key, *dot).unwrap_or(0);
+            self.resurrection.follow_generation(host, life, event, claimed, &self.attempts);
+        }
         let found = self.resurrection.event(host, life, event);
         self.note(at, host, found);
         let found = self.sequence.event(host, life, event);
@@ -143,9 +150,9 @@ impl Checker {
         self.identities.writer_started(writer);
     }
 
-    /// The number of writer ids that were ever in use.
-    pub(crate) fn writers_started(&self) -> usize {
-        self.identities.writers()
+    /// The most writer ids that can have been in use, while this many processes run.
+    pub(crate) fn writers_max(&self, running: usize) -> usize {
+        self.identities.writers_max(running)
     }
 
     /// The number of identities that were ever started.
@@ -156,12 +163,15 @@ impl Checker {
     pub(crate) fn acknowledged(
         &mut self,
         host: usize,
+        at: Time,
         durable: bool,
         dots: &[Dot],
         seen: &Observed,
     ) {
         if self.enabled {
             self.acknowledged.acknowledged(host, durable, dots, seen);
+            let mut plain = dots.iter().filter(|dot| seen.written.contains_key(dot));
+            self.note(at, host, plain.find_map(|&dot| self.identities.acknowledged(dot)));
         }
     }
 

@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use tidings_proto::NodeId;
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::io::{Event, MemberChange};
-use tidings_proto::{NodeId, View};
+
+use super::attempts::Attempts;
 
 /// The last write of each writer to a key.
 type Writes = BTreeMap<NodeId, u64>;
@@ -34,13 +36,20 @@ struct Key {
 
 impl Resurrection {
     /// Call this before `event`. A higher generation of a key wins whatever its timestamp is.
-    pub(super) fn follow_generation(&mut self, host: usize, life: u64, event: &Event, view: &View) {
-        let Event::Key { keyspace, key, dot, .. } = event else { return };
-        let Some(generation @ 1..) = view.generation(keyspace, key, *dot) else { return };
+    /// The generation that the node has `claimed` counts only if the clients' writes explain it.
+    pub(super) fn follow_generation(
+        &mut self,
+        host: usize,
+        life: u64,
+        event: &Event,
+        claimed: u64,
+        attempts: &Attempts,
+    ) {
+        let (Event::Key { keyspace, key, dot, .. }, 1..) = (event, claimed) else { return };
         let here = self.keys.entry((host, life, Box::from(&**keyspace), Box::from(&**key)));
         let here = here.or_default();
-        if generation > std::mem::replace(&mut here.generation, generation) {
-            here.newest = None;
+        if claimed > std::mem::replace(&mut here.generation, claimed) {
+            here.newest.take_if(|(_, _, last)| attempts.may_succeed((keyspace, key), *dot, *last));
         }
     }
 
@@ -107,6 +116,16 @@ fn join(writes: &mut Writes, others: &Writes) {
 mod tests {
     use super::*;
     use crate::check::faulty_events::{key, member};
+
+    /// Breaks the rule: an old value returns in a generation that no client has begun.
+    #[test]
+    fn an_invented_generation_excuses_nothing() {
+        let (mut rule, old) = (Resurrection::default(), key("k", Some("old"), 1, 1, 5));
+        assert_eq!(rule.event(0, 1, &old), None);
+        assert_eq!(rule.event(0, 1, &key("k", None, 1, 2, 9)), None);
+        rule.follow_generation(0, 1, &old, 1, &Attempts::default());
+        assert!(rule.event(0, 1, &old).expect("it went back").starts_with("rule 3: key k"));
+    }
 
     /// Breaks the rule with events that a faulty node could report.
     #[test]

@@ -18,14 +18,16 @@ pub fn vectors_hold(world: &World) -> Result<(), String> {
         let view = world.view(host);
         let vector: BTreeMap<NodeId, u64> = view.vector().into_iter().collect();
         for (dot, written) in &world.seen().written {
-            let discarded = world.seen().discarded.contains(dot);
+            let place = (written.keyspace.as_str(), written.key.as_slice());
+            // A world without checks keeps no history by which to judge a reported conflict.
+            let discarded = world.seen().discarded.contains(dot)
+                && (!world.config.checks || world.checker.attempts.may_be_outranked(place, *dot));
             // Readers of a keyspace that has become signed no longer see its entries.
             let is_hidden = view.is_signed(&written.keyspace);
             if discarded || is_hidden || vector.get(&dot.origin).is_none_or(|&upto| upto < dot.seq)
             {
                 continue;
             }
-            let place = (written.keyspace.as_str(), written.key.as_slice());
             let clock = (written.timestamp, dot.origin);
             let entry = view.entry(place.0, place.1);
             let stands = |e: &EntryView| (e.timestamp, e.dot.origin) >= clock;
@@ -86,6 +88,7 @@ mod tests {
         let mut other = written.clone();
         other.key = b"never applied".to_vec();
         world.seen.written.insert(dot, other);
+        world.seen.discarded.insert(dot); // no client has caused this conflict
         let found = vectors_hold(&world).unwrap_err();
         assert!(found.starts_with("rule 4: n0 covers"), "{found}");
     }

@@ -38,6 +38,11 @@ impl Run<'_> {
         let deleted = self.delete_all()?;
         self.collect()?;
         self.stays_deleted(&deleted)?;
+        if self.options.older {
+            self.upgrade_older_node();
+            self.collect()?;
+            self.stays_deleted(&deleted)?;
+        }
         self.check()?;
         Ok(healed)
     }
@@ -69,9 +74,6 @@ impl Run<'_> {
     /// Values with many writers are only folded, and their tombstones only collected, once the last
     /// older member is upgraded.
     fn upgrade_older_node(&mut self) {
-        if !self.options.older {
-            return;
-        }
         let mut config = self.config(OLDER_NODE);
         config.limits.protocol = PROTOCOL;
         self.world.set_wire_versions(Vec::new());
@@ -214,7 +216,6 @@ impl Run<'_> {
             lasts(PermanentFault::Dying),
             lasts(PermanentFault::Absent),
         );
-        self.upgrade_older_node();
         let away = if absent { self.die_with_unreplicated_write() } else { None };
         let within = match contest {
             // The tombstones of entries that a full member could not store are collected later,
