@@ -2,13 +2,13 @@
 //! when it verified the file, or what it has written since. That takes 2 KB for each MB.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{invalid, locked};
+use super::{PAGE, invalid, locked, read_at};
 
 /// Clones are the same file.
 #[derive(Clone, Debug)]
@@ -124,9 +124,7 @@ impl Pages {
         let mut bytes = vec![0; range.len() * PAGE];
         let start = range.start as u64 * PAGE as u64;
         let present = (self.len - start).min(bytes.len() as u64) as usize;
-        let mut file = &self.file;
-        file.seek(SeekFrom::Start(start))?;
-        file.read_exact(&mut bytes[..present])?;
+        read_at(&self.file, start, &mut bytes[..present])?;
         Ok(bytes)
     }
 }
@@ -144,7 +142,6 @@ fn sum(page: &[u8]) -> u64 {
     xxh3_64(page)
 }
 
-const PAGE: usize = 4096;
 const PAGES_AT_ONCE: usize = 64;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ mod guard;
 mod overlay;
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -57,6 +57,31 @@ fn check_not_empty(file: &File) -> Result<(), DatabaseError> {
     }
 }
 
+/// Pages that the disk cannot give count as zeros, so the checksums decide whether they are needed.
+/// After a failed flush, ext4 can refuse the pages of that unfinished commit until it is mounted again.
+/// If even the first page fails, the disk is more likely away than damaged.
+fn read_at(mut file: &File, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    file.seek(SeekFrom::Start(offset))?;
+    match file.read_exact(out) {
+        Err(error) if cfg!(unix) && error.raw_os_error() == Some(EIO) => {
+            let in_first_page = PAGE - (offset % PAGE as u64) as usize;
+            if let Some((first, rest)) = out.split_at_mut_checked(in_first_page)
+                && !rest.is_empty()
+            {
+                read_at(file, offset, first)?;
+                let starts = (offset + in_first_page as u64..).step_by(PAGE);
+                return rest
+                    .chunks_mut(PAGE)
+                    .zip(starts)
+                    .try_for_each(|(page, at)| read_at(file, at, page));
+            }
+            out.fill(0);
+            if offset < PAGE as u64 { Err(error) } else { Ok(()) }
+        }
+        other => other,
+    }
+}
+
 fn invalid(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
@@ -64,3 +89,6 @@ fn invalid(reason: String) -> io::Error {
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+const PAGE: usize = 4096;
+const EIO: i32 = 5;

@@ -2,10 +2,10 @@
 //! checks or repairs a file; these writes stay in memory.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
 use std::sync::Mutex;
 
-use super::locked;
+use super::{locked, read_at};
 
 #[derive(Debug)]
 pub(super) struct Overlay(Mutex<Layers>);
@@ -33,14 +33,13 @@ impl redb::StorageBackend for Overlay {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let mut layers = locked(&self.0);
+        let layers = locked(&self.0);
         let end = offset.saturating_add(out.len() as u64);
         if end > layers.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let (stored, beyond) = out.split_at_mut(layers.kept.min(end).saturating_sub(offset) as _);
-        layers.file.seek(SeekFrom::Start(offset))?;
-        layers.file.read_exact(stored)?;
+        read_at(&layers.file, offset, stored)?;
         beyond.fill(0);
         for (at, bytes) in &layers.writes {
             let (from, to) = (offset.max(*at), end.min(at + bytes.len() as u64));

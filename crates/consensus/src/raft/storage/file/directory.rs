@@ -82,7 +82,7 @@ impl Files {
                 aside(DATABASE, opening.fresh)
             );
         }
-        if found != Found::Own {
+        if !matches!(found, Found::Own { .. }) {
             begin(directory, opening.fresh, (found == Found::Copy).then_some(Loss::Copied))?;
         }
         if_present(fs::remove_file(directory.join(draft(SNAPSHOT)))).map_err(text)?;
@@ -92,6 +92,9 @@ impl Files {
             }
         }
         let database = Database::open(&path)?;
+        if let Found::Own { commits } = found {
+            check_commits(database.commits(), commits)?;
+        }
         let opened = database.opened()?;
         let marker =
             Marker::open(directory, Mark { voter: opened.id, commits: database.commits() });
@@ -142,7 +145,7 @@ pub(super) fn text(error: io::Error) -> String {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Found {
     Nothing,
-    Own,
+    Own { commits: u64 },
     Copy,
 }
 
@@ -158,11 +161,15 @@ fn examine(directory: &Path, was_moved: bool) -> Result<Found, String> {
     if !was_moved && !place.is(Place::of(&path).map_err(text)?) {
         return Ok(Found::Copy);
     }
-    match mark.filter(|mark| mark.voter == own.voter && mark.commits > own.commits) {
-        Some(Mark { commits, .. }) => {
-            Err(damaged(format_args!("it has {} commits, expected {commits}", own.commits)))
-        }
-        None => Ok(Found::Own),
+    let marked = mark.filter(|mark| mark.voter == own.voter).map_or(0, |mark| mark.commits);
+    check_commits(own.commits, marked).map(|()| Found::Own { commits: own.commits })
+}
+
+/// The engine goes back to the commit before if it cannot read the last one.
+fn check_commits(found: u64, expected: u64) -> Result<(), String> {
+    match found < expected {
+        true => Err(damaged(format_args!("it has {found} commits, expected {expected}"))),
+        false => Ok(()),
     }
 }
 

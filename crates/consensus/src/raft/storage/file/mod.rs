@@ -126,11 +126,12 @@ impl Disk for FileDisk {
 
     fn next_fault(self: Arc<Self>, pause: Duration) -> Later<'static, String> {
         Box::pin(async move {
-            let mut looks = 0;
+            let mut unread = Duration::ZERO;
             loop {
                 tokio::time::sleep(pause).await;
-                looks = (looks + 1) % LOOKS_PER_READING;
-                let look = if looks == 0 { Watched::verify } else { Watched::glance };
+                unread =
+                    if unread + pause < READING_INTERVAL { unread + pause } else { Duration::ZERO };
+                let look = if unread.is_zero() { Watched::verify } else { Watched::glance };
                 let in_place = (&*self as &dyn Disk).store(Vec::new()).await;
                 if let Err(reason) = in_place.and(self.on_helper(look).await) {
                     return reason;
@@ -172,5 +173,5 @@ fn named(directory: &Path, file: &str, reason: &str) -> String {
 
 /// So that a steady stream of reads cannot delay a commit for long.
 const JOBS_PER_COMMIT_MAX: usize = 1024;
-/// With a look every five seconds, the files are read in full once an hour.
-const LOOKS_PER_READING: u32 = 720;
+/// How often the files are read in full.
+const READING_INTERVAL: Duration = Duration::from_secs(3600);

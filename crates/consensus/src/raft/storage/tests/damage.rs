@@ -66,8 +66,8 @@ fn all_entries() -> Vec<Entry> {
 /// Changes the file in place. Most of a database is unused, so this aims at bytes that are not zero.
 fn harm(path: &Path, harm: Harm, dice: &mut ChaCha8Rng) {
     let mut bytes = fs::read(path).unwrap();
-    let used: Vec<usize> = (0..bytes.len()).filter(|&at| bytes[at] != 0).collect();
-    let at = used[dice.random_range(0..used.len())];
+    let mut places = std::iter::repeat_with(|| dice.random_range(0..bytes.len()));
+    let at = places.find(|&at| bytes[at] != 0).unwrap();
     let header = bytes.len().min(320);
     match harm {
         Harm::Flip => bytes[at] ^= 1 << dice.random_range(0..8),
@@ -123,7 +123,7 @@ async fn is_noticed(voter: &Running, name: &str) -> bool {
         return false;
     }
     tokio::time::pause();
-    let fault = voter.store.next_fault(Duration::from_secs(5)).await;
+    let fault = voter.store.next_fault(Duration::from_secs(1800)).await;
     tokio::time::resume();
     assert!(fault.contains(name), "{fault}");
     true
