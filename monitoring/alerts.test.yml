@@ -128,6 +128,19 @@ tests:
           - {labels: '{alertname="TidingsAgentsNotSynced", job="tidings", severity="warning"}', value: 1}
           - {labels: '{alertname="TidingsDiskFailed", job="tidings", severity="critical"}', value: 1}
 
+  - name: one member of the store cannot write, and two refuse additions
+    interval: 1m
+    input_series:
+      - {series: 'tidings_store_disk_failed{job="tidings", instance="a"}', values: 0 1x30}
+      - {series: 'tidings_store_full{job="tidings", instance="b"}', values: 0 1x30}
+      - {series: 'tidings_store_full{job="tidings", instance="c"}', values: 0 1x30}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsDiskFailed", job="tidings", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsStoreFull", job="tidings", severity="critical"}', value: 1}
+
   - name: one service has lost all its instances, and another one some
     interval: 1m
     input_series:

@@ -67,14 +67,23 @@ groups:
             those hosts gives the reason.
 
       - alert: TidingsDiskFailed
-        expr: count by (job) (tidings_disk_failed == 1)
+        expr: count by (job) (tidings_disk_failed == 1 or tidings_store_disk_failed == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Agents of {{ $labels.job }} whose disk refuses writes: {{ $value }}."
           action: >-
-            Query tidings_disk_failed == 1 to find them. Free or repair the disk of the data
-            directory, which `tidings status` names.
+            Query tidings_disk_failed == 1 or tidings_store_disk_failed == 1 to find them. Free or
+            repair the disk of the data directory, which `tidings status` names.
+
+      - alert: TidingsStoreFull
+        expr: count by (job) (tidings_store_full == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Members of the store of {{ $labels.job }} that refuse additions: {{ $value }}."
+          action: >-
+            `tidings ring status` names them. Delete keys, enlarge their disks, or add a member.
 
       - alert: TidingsServiceUnavailable
         expr: |
@@ -178,6 +187,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"consensus_(storage|nearly_full|foreign_log)"}
             or tidings_alarm_age_seconds{alarm=~"consensus_(hidden_key|voter_(replaced|rolled_back))"}
             or tidings_alarm_age_seconds{alarm=~"store_(disk|damaged|outdated|foreign_ring)"}
+            or tidings_alarm_age_seconds{alarm=~"store_(waiting|deletes_lost|clock)"}
             or tidings_alarm_age_seconds{alarm=~"revoked"}
           ) < 15 * 60)
         labels: {severity: warning}
