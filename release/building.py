@@ -26,7 +26,8 @@ def build(commit: str) -> Path:
     command = ["cargo", "build", "--locked", "--target-dir", "target", "--profile", "test"]
     command += ["--workspace", "--bin", "tidings", "--example", "membership"]
     # Only the simulator uses indicatif, but without it other dependencies would lose features.
-    features = ["tidings/default", "indicatif/unicode-width", *(f"tidings-agent/{it}" for it in FEATURES)]
+    features = ["tidings/default", "indicatif/unicode-width"]
+    features += [f"tidings-agent/{it}" for it in FEATURES]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
     subprocess.run(command, cwd=source, check=True)
