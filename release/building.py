@@ -16,7 +16,7 @@ def build(commit: str) -> Path:
     binary, source = folder / "tidings", folder / "source"
     if binary.exists():
         return binary
-    print(f"building the previous release ({commit[:7]}), which takes a minute or two", flush=True)
+    print(f"building the previous release ({commit[:7]}), which takes some minutes", flush=True)
     shutil.rmtree(folder, ignore_errors=True)
     source.mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
