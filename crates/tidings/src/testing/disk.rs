@@ -24,7 +24,7 @@ pub(super) enum Condition {
 }
 
 /// The content of a data directory.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     id: Option<NodeId>,
     replaces: Option<NodeId>,

@@ -112,7 +112,7 @@ impl Machine {
     fn reach(&self, to: SocketAddr) -> Option<Option<Pipe>> {
         let mut state = self.network.lock();
         let Some(at) = state.at(to) else { return Some(None) };
-        if !state.connects(self.at, at) {
+        if !state.connects(self.at, at) || !state.connects(at, self.at) {
             return None;
         }
         let from = SocketAddr::from((state.machines[self.at].ip, CLIENT_PORT));
@@ -125,9 +125,10 @@ impl Machine {
         }))
     }
 
-    /// Unix time in milliseconds. All machines of a network agree on it.
+    /// Unix time in milliseconds.
     pub(crate) fn wall_ms(&self) -> u64 {
-        FIRST_WALL_MS + self.began.elapsed().as_millis() as u64
+        let error_ms = self.network.lock().machines[self.at].clock_error_ms;
+        (FIRST_WALL_MS + self.began.elapsed().as_millis() as u64).saturating_add_signed(error_ms)
     }
 
     pub(crate) fn fill_random(&self, bytes: &mut [u8]) {

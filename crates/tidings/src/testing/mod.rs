@@ -28,12 +28,14 @@
 mod disk;
 pub(crate) mod machine;
 mod pipe;
+#[cfg(all(feature = "_trials", feature = "store"))]
+mod snapshots;
 #[cfg(feature = "store")]
 pub(crate) mod stores;
 #[cfg(feature = "consensus")]
 mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -46,6 +48,9 @@ use tokio::time::Instant;
 
 use self::disk::{Condition, Files};
 use self::machine::{Machine, Running};
+#[cfg(all(feature = "_trials", feature = "store"))]
+#[doc(hidden)]
+pub use self::snapshots::Snapshot;
 use crate::builder::Builder;
 use crate::watch::locked;
 
@@ -65,6 +70,8 @@ struct State {
     delay: RangeInclusive<Duration>,
     loss: f64,
     machines: Vec<MachineState>,
+    /// Nothing arrives from the first of these machines at the second.
+    cuts: BTreeSet<(usize, usize)>,
     /// When the first node started.
     began: Option<Instant>,
     /// Numbers packets, partitions and starts.
@@ -80,6 +87,8 @@ struct MachineState {
     rng: Rng,
     /// Machines reach each other if they are on the same side.
     side: u64,
+    /// How far its wall clock is ahead.
+    clock_error_ms: i64,
     paused: bool,
     running: Option<Running>,
     disks: BTreeMap<PathBuf, Arc<Mutex<Files>>>,
@@ -100,6 +109,7 @@ impl Network {
             delay: Duration::from_millis(1)..=Duration::from_millis(3),
             loss: 0.0,
             machines: Vec::new(),
+            cuts: BTreeSet::new(),
             began: None,
             number: 0,
             addresses: 0,
@@ -132,9 +142,29 @@ impl Network {
         }
     }
 
-    /// Ends all partitions.
+    /// Lets nothing arrive from one machine at another, until [`Network::heal`]. The other direction
+    /// still works, but no new connection opens between the two.
+    #[track_caller]
+    pub fn cut_link(&self, from: &str, to: &str) {
+        let mut state = self.lock();
+        let senders = state.places(from);
+        for to in state.places(to) {
+            state.cuts.extend(senders.iter().map(|&from| (from, to)));
+        }
+    }
+
+    /// Ends all partitions, and mends all links.
     pub fn heal(&self) {
-        self.lock().machines.iter_mut().for_each(|machine| machine.side = 0);
+        let mut state = self.lock();
+        state.machines.iter_mut().for_each(|machine| machine.side = 0);
+        state.cuts.clear();
+    }
+
+    /// Sets the wall clock of this machine so many milliseconds ahead of the true time, or behind it
+    /// if the number is negative. 0 corrects it. Timers are not affected.
+    #[track_caller]
+    pub fn set_clock_error(&self, machine: &str, ahead_ms: i64) {
+        self.lock().named(machine).for_each(|machine| machine.clock_error_ms = ahead_ms);
     }
 
     /// Gives this machine a new IP address, to which its name resolves from now on. A node on it
@@ -284,6 +314,7 @@ impl State {
             ip,
             rng: Rng::fork(&self.seed, &format!("machine {at}")),
             side: 0,
+            clock_error_ms: 0,
             paused: false,
             running: None,
             disks: BTreeMap::new(),
@@ -316,9 +347,15 @@ impl State {
         self.machines.iter_mut().filter(move |machine| machine.name == name)
     }
 
-    /// Whether packets between these machines arrive.
-    fn connects(&self, a: usize, b: usize) -> bool {
-        self.machines[a].side == self.machines[b].side
+    #[track_caller]
+    fn places(&mut self, name: &str) -> Vec<usize> {
+        let ips: Vec<Ipv4Addr> = self.named(name).map(|machine| machine.ip).collect();
+        (0..self.machines.len()).filter(|&at| ips.contains(&self.machines[at].ip)).collect()
+    }
+
+    /// Whether packets in this direction arrive.
+    fn connects(&self, from: usize, to: usize) -> bool {
+        self.machines[from].side == self.machines[to].side && !self.cuts.contains(&(from, to))
     }
 
     fn draw_delay(&mut self) -> Duration {

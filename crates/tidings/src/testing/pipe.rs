@@ -80,7 +80,7 @@ impl AsyncRead for Pipe {
         let this = self.get_mut();
         loop {
             let now = Instant::now();
-            let connected = this.network.lock().connects(this.here, this.there);
+            let connected = this.network.lock().connects(this.there, this.here);
             let mut flow = locked(&this.incoming);
             let Some((arrives, bytes)) = flow.parts.front_mut() else {
                 flow.reader = Some(cx.waker().clone());

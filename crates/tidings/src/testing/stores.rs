@@ -18,7 +18,15 @@ use crate::watch::locked;
 
 /// What was committed.
 #[derive(Clone, Default)]
-pub(crate) struct Pairs(Arc<Mutex<BTreeMap<Bytes, Bytes>>>);
+pub(crate) struct Pairs(pub(super) Arc<Mutex<Content>>);
+
+#[derive(Clone, Default)]
+pub(super) struct Content {
+    pub(super) pairs: BTreeMap<Bytes, Bytes>,
+    /// All that each key has been, the oldest first. `None` is its removal.
+    #[cfg(feature = "_trials")]
+    pub(super) versions: BTreeMap<Bytes, Vec<Option<Bytes>>>,
+}
 
 pub(crate) struct Writer {
     pairs: Pairs,
@@ -46,20 +54,26 @@ impl Writer {
         if *locked(&self.condition) == Condition::Full {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let mut pairs = locked(&self.pairs.0);
-        for (key, value) in changes {
-            match value {
-                Some(value) => pairs.insert(key, value),
-                None => pairs.remove(&key),
-            };
-        }
+        let mut content = locked(&self.pairs.0);
+        changes.into_iter().for_each(|(key, value)| content.set(key, value));
         Ok(())
+    }
+}
+
+impl Content {
+    pub(super) fn set(&mut self, key: Bytes, value: Option<Bytes>) {
+        #[cfg(feature = "_trials")]
+        self.versions.entry(key.clone()).or_default().push(value.clone());
+        match value {
+            Some(value) => self.pairs.insert(key, value),
+            None => self.pairs.remove(&key),
+        };
     }
 }
 
 impl Disk for Pairs {
     fn get(&mut self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        Ok(locked(&self.0).get(key).cloned())
+        Ok(locked(&self.0).pairs.get(key).cloned())
     }
 
     fn scan(
@@ -69,7 +83,7 @@ impl Disk for Pairs {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
         let span = (Bound::Included(start), Bound::Excluded(end.max(start)));
-        locked(&self.0).range::<[u8], _>(span).all(|(key, value)| visit(key, value));
+        locked(&self.0).pairs.range::<[u8], _>(span).all(|(key, value)| visit(key, value));
         Ok(())
     }
 }

@@ -20,6 +20,8 @@ const LOCK: usize = 2;
 pub(crate) struct Client {
     cluster: Arc<Cluster>,
     machine: usize,
+    /// The number of its group of keys.
+    number: u32,
     rng: Rng,
     written: u64,
     group: Group,
@@ -35,9 +37,9 @@ struct Group {
 }
 
 impl Client {
-    pub(crate) fn new(cluster: &Arc<Cluster>, machine: usize) -> Client {
+    pub(crate) fn new(cluster: &Arc<Cluster>, machine: usize, number: u32) -> Client {
         let (rng, group) = (cluster.rng(), Default::default());
-        Client { cluster: cluster.clone(), machine, rng, written: 0, group }
+        Client { cluster: cluster.clone(), machine, number, rng, written: 0, group }
     }
 
     pub(crate) async fn work(mut self) -> Client {
@@ -60,6 +62,9 @@ impl Client {
 
     /// Reads what has survived, and then writes. Returns when both have succeeded.
     pub(crate) async fn finish(mut self) {
+        if self.cluster.is_lost(self.machine) {
+            return;
+        }
         for mut call in [Call::List, Call::Set { key: 0, value: 0 }] {
             loop {
                 if let Call::Set { value, .. } = &mut call {
@@ -142,7 +147,7 @@ impl Client {
             Err(error) => panic!("{call:?} has failed: {error}"),
         };
         let (client, ended) = (self.machine as u32, self.cluster.tick());
-        self.cluster.record(Event { client, group: 0, began, ended, call, answer });
+        self.cluster.record(Event { client, group: self.number, began, ended, call, answer });
         self.note(call, answer);
         Some(answer)
     }
@@ -174,6 +179,8 @@ impl Client {
     }
 
     async fn send(&mut self, node: &Consensus, call: Call) -> Result<Answer, Error> {
+        let number = self.number;
+        let name = |key| name(number, key);
         let (seen, lock) = (self.group.seen, name(LOCK));
         let set = |key, value| Operation::Set { key: name(key), value: text(value), flags: 0 };
         let cas = |key: usize, value| {
@@ -224,7 +231,7 @@ impl Client {
 
     /// By a listing, or by a transaction that only reads, which takes another way.
     async fn list(&mut self, node: &Consensus) -> Result<Answer, Error> {
-        let prefix: Bytes = b"keys/".as_slice().into();
+        let prefix: Bytes = format!("keys/{}/", self.number).as_bytes().into();
         let entries = if self.rng.chance(0.5) {
             let scope = Scope { key: prefix, is_prefix: true };
             node.read(scope, Consistency::Linearizable, None).await?.entries
@@ -234,7 +241,7 @@ impl Client {
                 Transacted::Failed(failed) => panic!("a listing has failed: {failed:?}"),
             }
         };
-        let lock = entries.iter().find(|entry| entry.key == name(LOCK));
+        let lock = entries.iter().find(|entry| entry.key == name(self.number, LOCK));
         let holder = lock.and_then(|entry| entry.holder).map(|holder| Holder {
             session: u128::from_be_bytes(holder.session.0),
             token: holder.token,
@@ -250,7 +257,7 @@ impl Client {
             return;
         };
         for (key, seen) in self.group.seen.iter_mut().enumerate() {
-            if let Some(entry) = results.iter().find(|entry| entry.key == name(key)) {
+            if let Some(entry) = results.iter().find(|entry| entry.key == name(self.number, key)) {
                 *seen = (value, entry.modify_index);
             }
         }
@@ -258,7 +265,7 @@ impl Client {
 
     /// Returns the value of a register, and keeps its index for a compare-and-set.
     fn see(&mut self, key: usize, entries: &[Arc<Entry>]) -> u64 {
-        let entry = entries.iter().find(|entry| entry.key == name(key));
+        let entry = entries.iter().find(|entry| entry.key == name(self.number, key));
         let value = |entry: &Entry| str::from_utf8(&entry.value).unwrap().parse().unwrap();
         let seen = entry.map_or((0, 0), |entry| (value(entry), entry.modify_index));
         self.group.seen[key] = seen;
@@ -266,8 +273,8 @@ impl Client {
     }
 }
 
-fn name(key: usize) -> Bytes {
-    format!("keys/{key}").as_bytes().into()
+fn name(group: u32, key: usize) -> Bytes {
+    format!("keys/{group}/{key}").as_bytes().into()
 }
 
 fn text(value: u64) -> Bytes {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use tidings::Node;
 use tidings::testing::Network;
+use tidings::{Builder, Node};
 use tidings_consensus::Consensus;
 use tidings_consensus::model::Voter;
 use tidings_consensus::raft::{Location, MemoryDisk};
@@ -26,8 +26,12 @@ pub(crate) enum Planted {
     MissingFlush,
 }
 
+/// Adds to the settings of the node on a machine.
+pub(crate) type Describe = Box<dyn Fn(usize, Builder) -> Builder + Send + Sync>;
+
 pub(crate) struct Cluster {
     pub(crate) network: Network,
+    describe: Describe,
     planted: Planted,
     snapshot_entries: u64,
     disks: Arc<Mutex<Vec<MemoryDisk>>>,
@@ -46,6 +50,8 @@ struct State {
     led: BTreeSet<u64>,
     /// All that were ever seen as voters.
     voters: BTreeSet<Voter>,
+    /// The machines that never start again.
+    lost: BTreeSet<usize>,
     is_over: bool,
 }
 
@@ -54,22 +60,7 @@ impl Cluster {
     pub(crate) async fn found(seed: u64, planted: Planted) -> Arc<Cluster> {
         let mut rng = Rng::from_u64(seed);
         let (machines, voters) = if rng.chance(0.2) { (6, 5) } else { (5, 3) };
-        let (network, snapshot_entries) = (Network::seeded(rng.u64()), 3 + rng.below(16));
-        let state = Mutex::new(State {
-            rng,
-            nodes: vec![None; machines],
-            history: History::default(),
-            clock: 0,
-            led: BTreeSet::new(),
-            voters: BTreeSet::new(),
-            is_over: false,
-        });
-        let (disks, began, hurry) = (Arc::default(), Instant::now(), Notify::new());
-        let cluster = Cluster { network, planted, snapshot_entries, disks, began, hurry, state };
-        for machine in 0..machines {
-            cluster.start(machine).await;
-        }
-        sleep(Duration::from_millis(300)).await;
+        let cluster = Cluster::new(rng, machines, planted, Box::new(|_, node| node)).await;
         let voters = NAMES[1..=voters].iter().map(|name| name.to_string()).collect();
         cluster.consensus(0).unwrap().init(voters, false).await.unwrap();
         // Only now, because a cluster that forgets its founding gives no answers to check.
@@ -77,6 +68,39 @@ impl Cluster {
             sleep(Duration::from_millis(100)).await;
             cluster.disks.lock().unwrap().iter().for_each(MemoryDisk::skip_flushes);
         }
+        cluster
+    }
+
+    /// Nodes that have met, and have no log yet.
+    pub(crate) async fn new(
+        mut rng: Rng,
+        machines: usize,
+        planted: Planted,
+        describe: Describe,
+    ) -> Arc<Cluster> {
+        let cluster = Cluster {
+            network: Network::seeded(rng.u64()),
+            describe,
+            planted,
+            snapshot_entries: 3 + rng.below(16),
+            disks: Arc::default(),
+            began: Instant::now(),
+            hurry: Notify::new(),
+            state: Mutex::new(State {
+                rng,
+                nodes: vec![None; machines],
+                history: History::default(),
+                clock: 0,
+                led: BTreeSet::new(),
+                voters: BTreeSet::new(),
+                lost: BTreeSet::new(),
+                is_over: false,
+            }),
+        };
+        for machine in 0..machines {
+            cluster.start(machine).await;
+        }
+        sleep(Duration::from_millis(300)).await;
         Arc::new(cluster)
     }
 
@@ -95,8 +119,9 @@ impl Cluster {
                 disks.lock().unwrap().push(disk.clone());
             }
         });
+        let node = (self.describe)(machine, node);
         // A node that has no data needs another one to join.
-        loop {
+        while !self.is_lost(machine) {
             match node.clone().start().await {
                 Ok(node) => return self.state().nodes[machine] = Some(node),
                 Err(error) => self.trace(&format!("{} does not start: {error}", NAMES[machine])),
@@ -141,6 +166,28 @@ impl Cluster {
     /// `None` while no node runs on the machine.
     pub(crate) fn consensus(&self, machine: usize) -> Option<Consensus> {
         Some(self.state().nodes[machine].as_ref()?.consensus().clone())
+    }
+
+    pub(crate) fn node(&self, machine: usize) -> Option<Node> {
+        self.state().nodes[machine].clone()
+    }
+
+    pub(crate) fn lose(&self, machine: usize) {
+        self.state().lost.insert(machine);
+    }
+
+    pub(crate) fn is_lost(&self, machine: usize) -> bool {
+        self.state().lost.contains(&machine)
+    }
+
+    /// The machines that are not lost.
+    pub(crate) fn remaining(&self) -> Vec<usize> {
+        (0..self.size()).filter(|&machine| !self.is_lost(machine)).collect()
+    }
+
+    pub(crate) fn has_voted(&self, machine: usize) -> bool {
+        self.voters();
+        self.state().voters.iter().any(|voter| voter.name == NAMES[machine])
     }
 
     /// The machine that leads in the highest term.
@@ -193,6 +240,10 @@ impl Cluster {
         self.hurry.notify_waiters();
     }
 
+    pub(crate) fn admit_clients(&self) {
+        self.state().is_over = false;
+    }
+
     pub(crate) fn dismiss_clients(&self) {
         self.state().is_over = true;
         self.hurry_clients();
@@ -213,6 +264,8 @@ impl Cluster {
                 format!("{role} in term {}, applied {} of {}", it.term, it.applied, it.last)
             });
             eprintln!("    {name} knows {voters:?} {}", raft.unwrap_or_default());
+            let store = self.node(machine).and_then(|node| node.store().report());
+            store.inspect(|report| eprintln!("        {report:?}"));
         }
     }
 

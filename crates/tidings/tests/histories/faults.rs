@@ -15,6 +15,7 @@ pub(crate) enum Fault {
     Machine(Mishap),
     CrashOfAllVoters,
     Partition,
+    OneWayLinks,
     Loss,
     VoterChange,
 }
@@ -48,9 +49,9 @@ const FAULTS: [Fault; 14] = [
 ];
 
 /// A fault waits until the earlier one on the same thing has ended.
-struct Stage {
+pub(crate) struct Stage {
     cluster: Arc<Cluster>,
-    machines: [Mutex<()>; NAMES.len()],
+    pub(crate) machines: [Mutex<()>; NAMES.len()],
     partition: Mutex<()>,
     loss: Mutex<()>,
 }
@@ -62,8 +63,7 @@ pub(crate) fn last_of(seed: u64) -> Fault {
 
 /// Returns when all faults have ended.
 pub(crate) async fn happen(cluster: &Arc<Cluster>, last: Fault) {
-    let (machines, partition, loss) = Default::default();
-    let stage = Arc::new(Stage { cluster: cluster.clone(), machines, partition, loss });
+    let stage = Stage::new(cluster);
     let (mut rng, mut running, mut has_wiped) = (cluster.rng(), JoinSet::new(), false);
     // Most histories are short, because many short ones find more than a few long ones.
     let count = if rng.chance(0.03) { 12 } else { 3 };
@@ -83,7 +83,12 @@ pub(crate) async fn happen(cluster: &Arc<Cluster>, last: Fault) {
 }
 
 impl Stage {
-    async fn play(self: Arc<Self>, fault: Fault, mut rng: Rng) {
+    pub(crate) fn new(cluster: &Arc<Cluster>) -> Arc<Stage> {
+        let (machines, partition, loss) = Default::default();
+        Arc::new(Stage { cluster: cluster.clone(), machines, partition, loss })
+    }
+
+    pub(crate) async fn play(self: Arc<Self>, fault: Fault, mut rng: Rng) {
         let (cluster, network) = (&self.cluster, &self.cluster.network);
         let victim = self.victim(fault, &mut rng);
         // Too short for an election, long enough for one, or for the end of a session.
@@ -109,6 +114,7 @@ impl Stage {
                 self.last(length).await;
                 network.heal();
             }
+            Fault::OneWayLinks => self.cut_links(victim, length, &mut rng).await,
             Fault::Loss => {
                 let _busy = self.loss.lock().await;
                 self.begin("loss and delay", length, &mut rng).await;
@@ -137,7 +143,7 @@ impl Stage {
     }
 
     /// Returns while requests are under way.
-    async fn begin(&self, what: &str, length: Duration, rng: &mut Rng) {
+    pub(crate) async fn begin(&self, what: &str, length: Duration, rng: &mut Rng) {
         self.cluster.hurry_clients();
         sleep(millis(rng, 12)).await;
         self.cluster.trace(&format!("{what} for {length:?}"));
@@ -152,6 +158,9 @@ impl Stage {
 
     async fn befall(&self, machine: usize, mishap: Mishap, length: Duration) {
         let (cluster, network, name) = (&self.cluster, &self.cluster.network, NAMES[machine]);
+        if cluster.is_lost(machine) {
+            return;
+        }
         let ends = matches!(mishap, Mishap::Crash | Mishap::Stop | Mishap::Wipe);
         let node = if ends { cluster.remove(machine) } else { None };
         let (what, ()) = match mishap {
@@ -170,6 +179,20 @@ impl Stage {
         if ends {
             cluster.start(machine).await;
         }
+    }
+
+    /// Some machines do not hear the victim, or it does not hear them.
+    async fn cut_links(&self, victim: usize, length: Duration, rng: &mut Rng) {
+        let _busy = self.partition.lock().await;
+        let is_deaf = rng.chance(0.5);
+        let others = (0..self.cluster.size()).filter(|&it| it != victim && rng.chance(0.6));
+        let link = |other| if is_deaf { [other, victim] } else { [victim, other] };
+        let links: Vec<_> = others.map(|other| link(other).map(|end| NAMES[end])).collect();
+        self.begin(&format!("cut of the links {links:?}"), length, rng).await;
+        self.cluster.count("one-way links", links.len() as u64);
+        links.iter().for_each(|[from, to]| self.cluster.network.cut_link(from, to));
+        self.last(length).await;
+        self.cluster.network.heal();
     }
 
     async fn crash_all(&self, length: Duration, rng: &mut Rng) {
@@ -209,7 +232,7 @@ impl Stage {
     }
 }
 
-fn millis(rng: &mut Rng, below: u64) -> Duration {
+pub(crate) fn millis(rng: &mut Rng, below: u64) -> Duration {
     Duration::from_millis(rng.below(below))
 }
 

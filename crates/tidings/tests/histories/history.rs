@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, Planted};
 use crate::faults;
 use crate::model::{self, Event, Violation};
+use crate::system::Rule;
 
 /// How often each kind of thing has happened.
 pub(crate) type Tally = BTreeMap<&'static str, u64>;
@@ -27,6 +28,8 @@ pub(crate) struct History {
 
 pub(crate) enum Failure {
     Violation(Violation),
+    /// A rule of the store, and the requests that break it.
+    Store(Rule, String),
     /// The healed cluster did not get this far in time.
     Stuck(&'static str),
     /// Tokio would only end the task, but an agent ends as a whole.
@@ -38,27 +41,32 @@ thread_local! {
 }
 
 pub(crate) fn run(seed: u64, planted: Planted) -> Result<History, Failure> {
-    watch_for_panics();
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-    let (history, reached) = runtime.block_on(async {
+    let ((history, reached), panic) = in_virtual_time(async {
         let cluster = Cluster::found(seed, planted).await;
         let reached = play(&cluster, seed).await;
         (cluster.end(), reached)
     });
-    drop(runtime);
-    let panic = PANIC.take();
     model::check(&history.events, Duration::from_secs(120)).map_err(Failure::Violation)?;
     panic.map_or(Ok(()), |panic| Err(Failure::Panic(panic)))?;
     reached.map_err(Failure::Stuck)?;
     Ok(history)
 }
 
+/// Also returns the first panic of a task.
+pub(crate) fn in_virtual_time<T>(history: impl Future<Output = T>) -> (T, Option<String>) {
+    watch_for_panics();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+    let outcome = runtime.block_on(history);
+    drop(runtime);
+    (outcome, PANIC.take())
+}
+
 async fn play(cluster: &Arc<Cluster>, seed: u64) -> Result<(), &'static str> {
     let (mut clients, mut readers) = (JoinSet::new(), JoinSet::new());
     for machine in 0..cluster.size() {
-        clients.spawn(Client::new(cluster, machine).work());
-        readers.spawn(Client::new(cluster, machine).watch());
+        clients.spawn(Client::new(cluster, machine, 0).work());
+        readers.spawn(Client::new(cluster, machine, 0).watch());
     }
     within("ends its faults", faults::happen(cluster, faults::last_of(seed))).await?;
     cluster.dismiss_clients();
@@ -76,7 +84,7 @@ async fn play(cluster: &Arc<Cluster>, seed: u64) -> Result<(), &'static str> {
 }
 
 /// Something, if each voter takes part and has the same keys as the leader.
-async fn agreement(cluster: &Cluster) -> Option<()> {
+pub(crate) async fn agreement(cluster: &Cluster) -> Option<()> {
     let read = async |machine, consistency| {
         let all = Scope { key: b"".as_slice().into(), is_prefix: true };
         Some(cluster.consensus(machine)?.read(all, consistency, None).await.ok()?.entries)
@@ -92,7 +100,10 @@ async fn agreement(cluster: &Cluster) -> Option<()> {
     Some(())
 }
 
-async fn within<T>(goal: &'static str, work: impl Future<Output = T>) -> Result<T, &'static str> {
+pub(crate) async fn within<T>(
+    goal: &'static str,
+    work: impl Future<Output = T>,
+) -> Result<T, &'static str> {
     timeout(Duration::from_secs(120), work).await.map_err(|_| goal)
 }
 
@@ -112,6 +123,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Violation(violation) => violation.fmt(f),
+            Failure::Store(rule, requests) => write!(f, "the rule {rule:?} is broken:\n{requests}"),
             Failure::Stuck(goal) => write!(f, "the cluster never {goal}"),
             Failure::Panic(panic) => write!(f, "a task {panic}"),
         }

@@ -1,4 +1,5 @@
-//! Seeded histories of strong requests under faults, checked for linearizability.
+//! Seeded histories of strong requests under faults, checked for linearizability. Those in `system`
+//! add the store, signatures, and faults that destroy data.
 //!
 //! `SOAK=1` runs 10,000 seeds, and `SEEDS=17..18` runs that range. With `FAULTS=1`, a history prints
 //! each fault and the state of the voters.
@@ -9,13 +10,14 @@ mod examples;
 mod faults;
 mod history;
 mod model;
+mod system;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cluster::Planted;
 use faults::Fault;
-use history::{Failure, Tally};
+use history::{Failure, History, Tally};
 use model::Violation;
 
 /// Each of these must happen, or the histories prove less than they claim.
@@ -43,40 +45,53 @@ const EXPECTED: [&str; 21] = [
     "full disks",
 ];
 
-fn seeds() -> Range<u64> {
+/// `quick` is their number in an ordinary run.
+fn seeds(quick: u64) -> Range<u64> {
     let Ok(range) = std::env::var("SEEDS") else {
-        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..28 };
+        return if std::env::var_os("SOAK").is_some() { 0..10_000 } else { 0..quick };
     };
     let ends = range.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
     ends.unwrap_or_else(|| panic!("SEEDS={range}: expected a range such as 17..18"))
 }
 
-#[test]
-fn histories_are_linearizable_and_tokens_only_rise() {
+/// Fails unless all seeds pass. `filter` selects the calling test.
+fn sweep(seeds: Range<u64>, filter: &str, run: impl Fn(u64) -> Result<History, Failure>) -> Tally {
     let (mut total, mut failed) = (Tally::new(), BTreeMap::new());
-    for seed in seeds() {
-        match history::run(seed, Planted::Nothing) {
+    for seed in seeds.clone() {
+        match run(seed) {
             Ok(history) => {
                 history.tally.iter().for_each(|(what, n)| *total.entry(what).or_default() += n);
             }
             Err(failure) => {
                 eprintln!("seed {seed}: {failure}");
-                let replay = "cargo test -p tidings --test histories linearizable -- --nocapture";
-                failed.insert(seed, format!("FAULTS=1 SEEDS={seed}..{} {replay}", seed + 1));
+                let replay = "cargo test -p tidings --test histories";
+                let range = format!("{seed}..{}", seed + 1);
+                failed.insert(seed, format!("FAULTS=1 SEEDS={range} {replay} {filter}"));
             }
         }
         if seed % 250 == 249 {
             eprintln!("up to seed {seed}: {} have failed", failed.len());
         }
     }
-    eprintln!("seeds {:?}: {total:#?}", seeds());
+    eprintln!("seeds {seeds:?}: {total:#?}");
     assert!(failed.is_empty(), "these commands replay the failures: {failed:#?}");
+    total
+}
+
+/// `rare` is expected only of the full count, and nothing of chosen seeds.
+fn assert_happened(total: &Tally, expected: &[&str], rare: &[&str]) {
     if std::env::var_os("SEEDS").is_none() {
-        let rare = std::env::var_os("SOAK").map(|_| &"expired sessions");
-        let expected = EXPECTED.iter().chain(rare);
-        let missing: Vec<_> = expected.filter(|what| !total.contains_key(*what)).collect();
+        let rare = rare.iter().filter(|_| std::env::var_os("SOAK").is_some());
+        let expected = expected.iter().chain(rare);
+        let missing: Vec<_> = expected.filter(|what| !total.contains_key(**what)).collect();
         assert!(missing.is_empty(), "no history has any {missing:?}");
     }
+}
+
+#[test]
+fn histories_are_linearizable_and_tokens_only_rise() {
+    let total = sweep(seeds(28), "linearizable", |seed| history::run(seed, Planted::Nothing));
+    assert_happened(&total, &EXPECTED, &["expired sessions"]);
 }
 
 #[test]

@@ -1,0 +1,203 @@
+//! What the disks hold of a key. This measures what an injected fault has destroyed, and asks no node.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tidings_store::record::{Record, Stamp, Value};
+use tidings_store::ring::{Member, Ring, StoreId};
+use tidings_store::slot::{Partition, Position};
+use tidings_store::{Bytes, Wire};
+
+use super::world::World;
+use crate::cluster::NAMES;
+
+/// One key on all disks at one moment.
+#[derive(Clone, Default)]
+pub(super) struct Copies {
+    /// For each machine, the timestamp of its value or tombstone. A tombstone that was collected
+    /// still counts, because its fence remains.
+    stamps: Vec<Stamp>,
+    owners: Vec<usize>,
+}
+
+/// A fault that has taken something from disks.
+pub(super) struct Blow {
+    pub(super) at: i64,
+    /// Its victims cannot know of it. A wiped or damaged store does.
+    pub(super) is_rollback: bool,
+    /// A victim follows another ring afterwards.
+    pub(super) takes_ring: bool,
+    /// For each key that existed.
+    before: Vec<Copies>,
+    after: Vec<Copies>,
+}
+
+impl Copies {
+    pub(super) fn any_has(&self, least: Stamp) -> bool {
+        self.stamps.iter().any(|stamp| *stamp >= least)
+    }
+
+    /// Then every quorum of undisturbed owners has it.
+    pub(super) fn majority_has(&self, least: Stamp) -> bool {
+        self.owners_with(least) >= MAJORITY
+    }
+
+    fn owners_with(&self, least: Stamp) -> usize {
+        self.owners.iter().filter(|&&owner| self.stamps[owner] >= least).count()
+    }
+}
+
+impl Blow {
+    /// Whether a disk had this timestamp or a later one, and has lost it.
+    pub(super) fn takes_one(&self, key: usize, least: Stamp) -> bool {
+        let Some(before) = self.before.get(key) else { return false };
+        let mut disks = before.stamps.iter().zip(&self.after[key].stamps);
+        disks.any(|(before, after)| *before >= least && *after < least)
+    }
+
+    pub(super) fn takes_last(&self, key: usize, least: Stamp) -> bool {
+        self.takes_one(key, least) && self.after[key].owners_with(least) == 0
+    }
+
+    pub(super) fn describe(&self, key: usize) -> Option<String> {
+        let what = if self.is_rollback { "rollback" } else { "loss" };
+        Some(format!("{}: {what} from {} to {}", self.at, self.before.get(key)?, self.after[key]))
+    }
+}
+
+impl World {
+    /// The owners are those from which this ring reads.
+    pub(super) fn copies(&self, key: &str, ring: Option<&Ring>) -> Copies {
+        let partition = Partition::of(key.as_bytes());
+        self.copies_at(key, ring.into_iter().flat_map(|it| it.read_layout().owners(partition)))
+    }
+
+    /// Runs a fault that destroys data, and notes what it has taken.
+    pub(super) fn strike(&self, is_rollback: bool, fault: impl FnOnce()) {
+        self.note_stamps();
+        let ring = self.latest_ring();
+        let keys = self.record().keys.clone();
+        let copies = || {
+            let owners = |key: &String| ring.owners(Partition::of(key.as_bytes()));
+            keys.iter().map(|key| self.copies_at(key, owners(key))).collect::<Vec<_>>()
+        };
+        let rings =
+            || (0..self.cluster.size()).map(|it| self.stored(it, &RING)).collect::<Vec<_>>();
+        let (before, rings_before, collected) = (copies(), rings(), self.collected());
+        fault();
+        let takes_ring = is_rollback && rings() != rings_before;
+        let takes_fence = is_rollback && self.collected() < collected;
+        self.cluster.count("rollbacks past a ring", takes_ring.into());
+        self.cluster.count("rollbacks past a collection", takes_fence.into());
+        let blow =
+            Blow { at: self.cluster.tick(), is_rollback, takes_ring, before, after: copies() };
+        self.record().blows.push(blow);
+    }
+
+    /// Call it before versions are destroyed, and at the end.
+    pub(super) fn note_stamps(&self) {
+        let keys = self.record().keys.clone();
+        for version in keys.iter().flat_map(|key| self.all_versions(key)).flatten().flatten() {
+            if let Some(Value::Bytes(bytes)) = Record::decode(&version).unwrap().value() {
+                let value = str::from_utf8(&bytes).unwrap().parse().unwrap();
+                let mut record = self.record();
+                let stamp = record.stamps.entry(value).or_default();
+                *stamp = generation(&version).max(*stamp);
+            }
+        }
+    }
+
+    /// How many tombstones the present disks have removed.
+    pub(super) fn collected(&self) -> u64 {
+        let keys = self.record().keys.clone();
+        let disks = keys.iter().flat_map(|key| self.all_versions(key));
+        disks.filter(|versions| collected(versions).is_some()).count() as u64
+    }
+
+    /// A key whose owners have different records, or a tombstone.
+    pub(super) fn unsettled(&self) -> Option<String> {
+        let ring = self.latest_ring();
+        let keys = self.record().keys.clone();
+        let is_settled = |key: &String| {
+            let owners = ring.owners(Partition::of(key.as_bytes()));
+            let stored = |owner| Some(self.stored(self.machine_of(owner)?, &place(key)));
+            let Some(all) = owners.map(stored).collect::<Option<Vec<_>>>() else { return false };
+            all.iter().all(|it| *it == all[0] && !it.as_ref().is_some_and(is_tombstone))
+        };
+        let key = keys.iter().find(|key| !is_settled(key))?;
+        Some(format!("{key} is {}", self.copies(key, Some(&ring))))
+    }
+
+    pub(super) fn latest_ring(&self) -> Arc<Ring> {
+        let known =
+            (0..self.cluster.size()).filter_map(|it| self.cluster.node(it)?.ring().current());
+        let known: Vec<_> = known.collect();
+        let mut record = self.record();
+        record.ring = record.ring.take().into_iter().chain(known).max_by_key(|ring| ring.epoch);
+        record.ring.clone().expect("the first ring comes before all faults")
+    }
+
+    fn copies_at<'a>(&self, key: &str, owners: impl Iterator<Item = &'a Member>) -> Copies {
+        let stamp = |versions: Vec<Option<Bytes>>| {
+            let last = versions.last().and_then(Option::as_ref).or(collected(&versions));
+            last.map(generation).unwrap_or_default()
+        };
+        Copies {
+            stamps: self.all_versions(key).map(stamp).collect(),
+            owners: owners.filter_map(|owner| self.machine_of(owner)).collect(),
+        }
+    }
+
+    /// `None` if no disk has the store of this member.
+    fn machine_of(&self, member: &Member) -> Option<usize> {
+        let machine = self.cluster.machine(&member.name);
+        let id = self.stored(machine, &tidings_store::io::notes::IDENTITY[1])?;
+        (StoreId::decode(&id).unwrap() == member.id).then_some(machine)
+    }
+
+    fn stored(&self, machine: usize, place: &[u8]) -> Option<Bytes> {
+        self.cluster.network.store_versions(NAMES[machine], place).pop().flatten()
+    }
+
+    fn all_versions(&self, key: &str) -> impl Iterator<Item = Vec<Option<Bytes>>> {
+        let (place, network) = (place(key), &self.cluster.network);
+        NAMES[..self.cluster.size()].iter().map(move |name| network.store_versions(name, &place))
+    }
+}
+
+/// The tombstone with which these versions have ended.
+fn collected(versions: &[Option<Bytes>]) -> Option<&Bytes> {
+    let last = versions.iter().flatten().next_back()?;
+    (versions.last() == Some(&None) && is_tombstone(last)).then_some(last)
+}
+
+fn is_tombstone(record: &Bytes) -> bool {
+    Record::decode(record).unwrap().is_tombstone()
+}
+
+/// On disk, a record begins with its version and this timestamp.
+fn generation(record: &Bytes) -> Stamp {
+    Stamp::decode(&record[1..17]).unwrap()
+}
+
+/// The key under which the disk has a record.
+fn place(key: &str) -> Vec<u8> {
+    [&Position::of(key.as_bytes()).0.to_be_bytes()[2..], key.as_bytes()].concat()
+}
+
+impl fmt::Display for Copies {
+    /// Owners have a star.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let disks = self.stamps.iter().enumerate().skip(1).map(|(machine, stamp)| {
+            let star = if self.owners.contains(&machine) { "*" } else { "" };
+            let ms = (stamp.time > 0).then(|| (stamp.time >> 16) as i64 - FIRST_WALL_MS);
+            format!("{star}{}:{}", NAMES[machine], ms.map_or("-".into(), |ms| ms.to_string()))
+        });
+        write!(f, "[{}]", disks.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// Of three owners.
+const MAJORITY: usize = 2;
+const RING: [u8; 4] = [0xFF, b'r', 0, 0];
+const FIRST_WALL_MS: i64 = 1_893_456_000_000;

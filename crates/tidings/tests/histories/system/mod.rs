@@ -1,0 +1,79 @@
+//! Histories of the whole system: gossip, Raft, the store and signatures, under faults that destroy
+//! data too. `docs/results/system.md` has the rules and their excuses.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `world` | the cluster, and the record of requests and faults |
+//! | `copies` | what the disks hold of a key |
+//! | `clients`, `disasters`, `operator` | those who act |
+//! | `rounds` | the course of a history |
+//! | `rules`, `strong` | the checks of the store and of the log |
+
+mod clients;
+mod copies;
+mod disasters;
+mod operator;
+mod rounds;
+mod rules;
+mod strong;
+mod world;
+
+use self::rounds::run;
+pub(crate) use self::rules::Rule;
+use crate::{assert_happened, seeds, sweep};
+
+/// Each of these must happen, or the histories prove less than they claim.
+const EXPECTED: &[&str] = &[
+    "signatures off",
+    "signatures warn",
+    "signatures required",
+    "acquisitions",
+    "store reads",
+    "store writes",
+    "store deletes",
+    "store expiries",
+    "store without quorum",
+    "tombstones collected",
+    "rollbacks",
+    "rollbacks past a collection",
+    "rollbacks of all stores",
+    "lost hosts",
+    "wipes",
+    "damaged stores",
+    "wrong clocks",
+    "one-way links",
+    "partitions",
+    "crashes",
+    "pauses",
+    "stalled disks",
+    "full disks",
+    "ring changes",
+    "recoveries",
+];
+
+const RARE: &[&str] = &[
+    "store with unknown outcome",
+    "forced commits",
+    "ring changes after a recovery",
+    "recoveries from a backup",
+    "tokens after a recovery",
+    "rollbacks past a ring",
+    "crashes of all voters",
+    "voter changes",
+    "stops",
+    "lossy periods",
+];
+
+#[test]
+fn the_whole_system_keeps_its_promises() {
+    let total = sweep(seeds(disasters::KINDS), "whole_system", |seed| run(seed, None));
+    assert_happened(&total, EXPECTED, RARE);
+}
+
+#[test]
+fn one_seed_gives_one_history_with_signatures_too() {
+    let outcome = || run(2, None).ok().map(|history| (history.events, history.tally));
+    let first = outcome();
+    assert!(first.as_ref().is_some_and(|(_, tally)| tally.contains_key("signatures required")));
+    assert!(first == outcome());
+}

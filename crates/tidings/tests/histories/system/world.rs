@@ -1,0 +1,144 @@
+//! The cluster of one history, and the record of its requests and faults.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tidings::Builder;
+use tidings::signatures::{Signatures, Signing};
+use tidings::testing::Snapshot;
+use tidings_proto::base::rng::Rng;
+use tidings_store::record::Stamp;
+use tidings_store::ring::Ring;
+
+use super::clients::Request;
+use super::copies::Blow;
+use super::strong::Round;
+use crate::cluster::{Cluster, NAMES, Planted};
+use crate::faults::Stage;
+
+pub(super) struct World {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) stage: Arc<Stage>,
+    record: Mutex<Record>,
+    _credentials: TempDir,
+}
+
+/// Times are those of [`Cluster::tick`].
+#[derive(Default)]
+pub(super) struct Record {
+    /// The keys of the store that clients have chosen so far.
+    pub(super) keys: Vec<String>,
+    pub(super) requests: Vec<Request>,
+    /// The last value that a client has chosen. Each is written once.
+    pub(super) value: u64,
+    /// The latest timestamp that each value has had on any disk.
+    pub(super) stamps: BTreeMap<u64, Stamp>,
+    pub(super) blows: Vec<Blow>,
+    pub(super) clocks: Vec<WrongClock>,
+    /// What has happened to the log, for each round so far.
+    pub(super) rounds: Vec<Round>,
+    /// Of all machines, at each of some moments.
+    pub(super) snapshots: Vec<Vec<Snapshot>>,
+    /// The latest ring that any node has known.
+    pub(super) ring: Option<Arc<Ring>>,
+    /// Of the log, from before the first fault.
+    pub(super) backup: Vec<u8>,
+    pub(super) dismisses_clients: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WrongClock {
+    pub(super) machine: usize,
+    pub(super) ahead_ms: i64,
+    pub(super) from: i64,
+    pub(super) until: i64,
+}
+
+const MODES: [(Signatures, &str); 3] = [
+    (Signatures::Off, "signatures off"),
+    (Signatures::Warn, "signatures warn"),
+    (Signatures::Require, "signatures required"),
+];
+
+impl World {
+    /// One plain node, and four or five that can vote and keep keys.
+    pub(super) async fn start(seed: u64, planted: Option<tidings_store::Fault>) -> Arc<World> {
+        let mut rng = Rng::from_u64(seed);
+        let machines = if rng.chance(0.3) { 6 } else { 5 };
+        let (mode, label) = MODES[seed as usize % MODES.len()];
+        let credentials = credentials();
+        let dir = credentials.path().to_owned();
+        let describe = move |machine: usize, node: Builder| {
+            let node = if machine > 0 { node.store() } else { node };
+            let node = node.tune_store(move |config| {
+                config.upkeep = UPKEEP;
+                config.fault = planted;
+            });
+            if mode == Signatures::Off {
+                return node;
+            }
+            let certificate = dir.join(format!("{}.cert", NAMES[machine]));
+            let signing = Signing::new(mode, certificate, dir.join("authorities.txt"));
+            node.keyring(dir.join("keyring")).signatures(signing)
+        };
+        let cluster = Cluster::new(rng, machines, Planted::Nothing, Box::new(describe)).await;
+        cluster.count(label, 1);
+        let stage = Stage::new(&cluster);
+        Arc::new(World { cluster, stage, record: Mutex::default(), _credentials: credentials })
+    }
+
+    pub(super) fn record(&self) -> MutexGuard<'_, Record> {
+        self.record.lock().unwrap()
+    }
+
+    /// The remaining machines that can vote and keep keys.
+    pub(super) fn servers(&self) -> Vec<usize> {
+        self.cluster.remaining().into_iter().filter(|&machine| machine > 0).collect()
+    }
+
+    /// So many of the servers, or all, in the order of their names.
+    pub(super) fn some_servers(&self, count: usize, rng: &mut Rng) -> Vec<usize> {
+        let mut servers = self.servers();
+        rng.shuffle(&mut servers);
+        servers.truncate(count);
+        servers.sort_unstable();
+        servers
+    }
+}
+
+impl Record {
+    pub(super) fn round(&mut self) -> &mut Round {
+        self.rounds.last_mut().expect("a round has begun")
+    }
+}
+
+pub(super) fn names(machines: &[usize]) -> Vec<String> {
+    machines.iter().map(|&machine| NAMES[machine].to_owned()).collect()
+}
+
+/// The keys are the same in every run, so that a seed repeats. Nodes refuse them in files that others
+/// can read, so this copies them.
+fn credentials() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &Path, content: &[u8]| {
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.write(true).create_new(true).open(dir.path().join(name));
+        file.unwrap().write_all(content).unwrap();
+    };
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/histories/system/credentials");
+    for entry in fs::read_dir(source).unwrap().map(Result::unwrap) {
+        write(entry.file_name().as_ref(), &fs::read(entry.path()).unwrap());
+    }
+    write("keyring".as_ref(), format!("{}\n", "0123456789abcdef".repeat(4)).as_bytes());
+    dir
+}
+
+/// Short, so that tombstones are collected between the faults.
+const UPKEEP: Duration = Duration::from_millis(1200);
