@@ -18,8 +18,11 @@ mod rules;
 mod strong;
 mod world;
 
+use tidings_store::Fault;
+
 use self::rounds::run;
 pub(crate) use self::rules::Rule;
+use crate::history::Failure;
 use crate::{assert_happened, seeds, sweep};
 
 /// Each of these must happen, or the histories prove less than they claim.
@@ -76,4 +79,28 @@ fn one_seed_gives_one_history_with_signatures_too() {
     let first = outcome();
     assert!(first.as_ref().is_some_and(|(_, tally)| tally.contains_key("signatures required")));
     assert!(first == outcome());
+}
+
+#[test]
+fn a_restored_owner_that_discards_before_it_copies_is_found() {
+    find(Fault::DiscardsFirst, 0, |it| matches!(it, Failure::Store(Rule::Kept, _)));
+}
+
+#[test]
+fn a_lifetime_that_counts_from_an_owners_clock_is_found() {
+    find(Fault::TakesSlowestClock, 0, |it| matches!(it, Failure::Store(Rule::Lifetime, _)));
+}
+
+#[test]
+fn a_change_that_no_command_can_finish_is_found() {
+    find(Fault::CountsLackingAsWhole, 0, |it| matches!(it, Failure::Stuck(_)));
+}
+
+/// `first` is a seed that shows the fault. Any change of the timing can move that to a later one.
+fn find(planted: Fault, first: u64, shows: impl Fn(&Failure) -> bool) {
+    let is_found = |&seed: &u64| {
+        run(seed, Some(planted)).is_err_and(|failure| shows(&failure)) && run(seed, None).is_ok()
+    };
+    let seed = (first..first + 500).find(is_found).expect("no seed shows the planted fault");
+    eprintln!("seed {seed} shows the planted fault {planted:?}");
 }

@@ -75,7 +75,6 @@ impl World {
 
     /// Returns when no change is under way, and all members are ready.
     pub(super) async fn mend_ring(&self) {
-        let since = Instant::now();
         loop {
             sleep(PAUSE).await;
             let Ok(status) = self.console().ring().status().await else { continue };
@@ -87,8 +86,7 @@ impl World {
                 return;
             }
             self.cluster.trace(&format!("the ring is not well yet: {status:?}"));
-            let is_waiting = since.elapsed() > PATIENCE;
-            if is_waiting || status.members.iter().any(|member| member.report.is_err()) {
+            if status.impasse.is_some() || status.members.iter().any(|it| it.report.is_err()) {
                 let staying = status.members.iter().filter(|member| !member.is_leaving);
                 let staying = staying.map(|member| self.cluster.machine(&member.name));
                 let mut members: Vec<_> = staying.filter(|&it| !self.cluster.is_lost(it)).collect();
@@ -96,8 +94,7 @@ impl World {
                 members
                     .extend(spares.take(3_usize.saturating_sub(members.len())).collect::<Vec<_>>());
                 let console = self.servers()[0];
-                let is_stuck = self.change_ring(console, &members, false).await;
-                if is_stuck || is_waiting {
+                if self.change_ring(console, &members, false).await {
                     self.change_ring(console, &members, true).await;
                 }
             }
