@@ -13,9 +13,9 @@ use crate::cluster::NAMES;
 use crate::faults::{Fault, Mishap, millis};
 
 #[derive(Clone, Copy, Debug)]
-enum Disaster {
+pub(super) enum Disaster {
     Ordinary(Fault),
-    Rollback,
+    Rollback(Victims),
     Damage,
     Wipe,
     LostHost,
@@ -25,9 +25,16 @@ enum Disaster {
     Recovery,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Victims {
+    One,
+    Some,
+    AllServers,
+}
+
 /// Those that are listed more often are more likely.
 const DISASTERS: [Disaster; 25] = [
-    Disaster::Rollback,
+    Disaster::Rollback(Victims::AllServers),
     Disaster::Damage,
     Disaster::Wipe,
     Disaster::LostHost,
@@ -40,9 +47,9 @@ const DISASTERS: [Disaster; 25] = [
     Disaster::Ordinary(Fault::Machine(Mishap::Pause)),
     Disaster::Ordinary(Fault::Machine(Mishap::StalledDisk)),
     Disaster::Ordinary(Fault::Machine(Mishap::FullDisk)),
-    Disaster::Rollback,
-    Disaster::Rollback,
-    Disaster::Rollback,
+    Disaster::Rollback(Victims::One),
+    Disaster::Rollback(Victims::Some),
+    Disaster::Rollback(Victims::Some),
     Disaster::Damage,
     Disaster::LostHost,
     Disaster::WrongClock,
@@ -74,6 +81,13 @@ impl World {
         self.cluster.trace("all faults have ended");
     }
 
+    /// Only these, all at once, when tombstones have been collected.
+    pub(super) async fn suffer_only(self: &Arc<Self>, script: &[Disaster]) {
+        sleep(Duration::from_secs(3)).await;
+        let plays = script.iter().map(|&it| self.clone().play(it, self.cluster.rng()));
+        plays.collect::<JoinSet<_>>().join_all().await;
+    }
+
     /// Until its task is ended.
     pub(super) async fn take_snapshots(self: Arc<Self>, mut rng: Rng) {
         loop {
@@ -87,7 +101,7 @@ impl World {
     async fn play(self: Arc<Self>, disaster: Disaster, mut rng: Rng) {
         match disaster {
             Disaster::Ordinary(fault) => return self.stage.clone().play(fault, rng).await,
-            Disaster::Rollback => self.roll_back(&mut rng).await,
+            Disaster::Rollback(victims) => self.roll_back(victims, &mut rng).await,
             Disaster::Damage => self.damage(&mut rng).await,
             Disaster::Wipe => self.wipe(false, &mut rng).await,
             Disaster::LostHost => self.wipe(true, &mut rng).await,
@@ -102,13 +116,17 @@ impl World {
         self.cluster.trace(&format!("end of {disaster:?}"));
     }
 
-    async fn roll_back(&self, rng: &mut Rng) {
-        let mut victims = match rng.below(10) {
-            0..3 => self.some_servers(1, rng),
-            3..5 => self.some_servers(2, rng),
-            5..6 => self.some_servers(3, rng),
-            6..9 => self.servers(),
-            _ => self.cluster.remaining(),
+    async fn roll_back(&self, victims: Victims, rng: &mut Rng) {
+        let mut victims = match victims {
+            Victims::One => self.some_servers(1, rng),
+            Victims::Some => {
+                let plain = rng.chance(0.3).then_some(0);
+                plain
+                    .into_iter()
+                    .chain(self.some_servers([2, 2, 3, 5][rng.index(4)], rng))
+                    .collect()
+            }
+            Victims::AllServers => self.servers(),
         };
         let _busy = self.seize(&mut victims, "rollback", rng).await;
         let voters: Vec<_> = victims.iter().filter(|&&it| self.cluster.has_voted(it)).collect();

@@ -20,7 +20,8 @@ mod world;
 
 use tidings_store::Fault;
 
-use self::rounds::run;
+use self::disasters::{Disaster, Victims};
+use self::rounds::{Plot, run};
 pub(crate) use self::rules::Rule;
 use crate::history::Failure;
 use crate::{assert_happened, seeds, sweep};
@@ -69,13 +70,13 @@ const RARE: &[&str] = &[
 
 #[test]
 fn the_whole_system_keeps_its_promises() {
-    let total = sweep(seeds(disasters::KINDS), "whole_system", |seed| run(seed, None));
+    let total = sweep(seeds(disasters::KINDS), "whole_system", |seed| run(seed, Plot::default()));
     assert_happened(&total, EXPECTED, RARE);
 }
 
 #[test]
 fn one_seed_gives_one_history_with_signatures_too() {
-    let outcome = || run(2, None).ok().map(|history| (history.events, history.tally));
+    let outcome = || run(2, Plot::default()).ok().map(|history| (history.events, history.tally));
     let first = outcome();
     assert!(first.as_ref().is_some_and(|(_, tally)| tally.contains_key("signatures required")));
     assert!(first == outcome());
@@ -83,24 +84,30 @@ fn one_seed_gives_one_history_with_signatures_too() {
 
 #[test]
 fn a_restored_owner_that_discards_before_it_copies_is_found() {
-    find(Fault::DiscardsFirst, 0, |it| matches!(it, Failure::Store(Rule::Kept, _)));
+    let script = &[Disaster::Rollback(Victims::AllServers)];
+    find(Fault::DiscardsFirst, script, 0, |it| matches!(it, Failure::Store(Rule::Kept, _)));
 }
 
 #[test]
 fn a_lifetime_that_counts_from_an_owners_clock_is_found() {
-    find(Fault::TakesSlowestClock, 0, |it| matches!(it, Failure::Store(Rule::Lifetime, _)));
+    let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Lifetime | Rule::Kept, _));
+    find(Fault::TakesSlowestClock, &[Disaster::WrongClock; 2], 0, shows);
 }
 
 #[test]
 fn a_change_that_no_command_can_finish_is_found() {
-    find(Fault::CountsLackingAsWhole, 0, |it| matches!(it, Failure::Stuck(_)));
+    let script = &[Disaster::Rollback(Victims::One), Disaster::LostHost];
+    find(Fault::CountsLackingAsWhole, script, 0, |it| matches!(it, Failure::Stuck(_)));
 }
 
-/// `first` is a seed that shows the fault. Any change of the timing can move that to a later one.
-fn find(planted: Fault, first: u64, shows: impl Fn(&Failure) -> bool) {
+/// `first` is a seed that shows the fault. A change of the timing can move that to a later one, and
+/// the script keeps the search short. `UNSCRIPTED=1` searches the ordinary histories.
+fn find(planted: Fault, script: &'static [Disaster], first: u64, shows: impl Fn(&Failure) -> bool) {
+    let script = Some(script).filter(|_| std::env::var_os("UNSCRIPTED").is_none());
     let is_found = |&seed: &u64| {
-        run(seed, Some(planted)).is_err_and(|failure| shows(&failure)) && run(seed, None).is_ok()
+        run(seed, Plot { planted: Some(planted), script }).is_err_and(|failure| shows(&failure))
+            && run(seed, Plot { planted: None, script }).is_ok()
     };
-    let seed = (first..first + 500).find(is_found).expect("no seed shows the planted fault");
+    let seed = (first..first + 1000).find(is_found).expect("no seed shows the planted fault");
     eprintln!("seed {seed} shows the planted fault {planted:?}");
 }

@@ -27,7 +27,8 @@ impl World {
         self.mend_ring().await;
     }
 
-    /// Returns when all voters work and agree. It recovers the log only if the faults call for that.
+    /// Returns when all voters work and agree. It recovers the log only if the status and the
+    /// faults both call for that.
     pub(super) async fn mend_log(&self, rng: &mut Rng) {
         let mut since = Instant::now();
         while agreement(&self.cluster).await.is_none() || !self.know_one_log() {
@@ -40,7 +41,10 @@ impl World {
                 let outcome = node.strong().set_voters(names(&self.some_servers(3, rng))).await;
                 self.cluster.trace(&format!("a change of the voters gives {outcome:?}"));
             }
-            if since.elapsed() > PATIENCE && self.record().round().may_need_recovery() {
+            let advice = status.map_or_else(|error| Some(error.to_string()), |it| it.remedy);
+            let is_advised = advice.is_some_and(|advice| advice.contains("consensus recover"));
+            let is_due = is_advised && since.elapsed() > PATIENCE;
+            if is_due && self.record().round().may_need_recovery() {
                 self.recover(has_leader, rng).await;
                 since = Instant::now();
             }

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::clients::Act;
+use super::disasters::Disaster;
 use super::operator::PAUSE;
 use super::rules;
 use super::strong::{self, Round};
@@ -20,10 +21,18 @@ use crate::history::{Failure, History, in_virtual_time, within};
 /// What the cluster has not achieved in time.
 type Reached = Result<(), &'static str>;
 
-pub(super) fn run(seed: u64, planted: Option<tidings_store::Fault>) -> Result<History, Failure> {
+/// The default has random faults, and plants none in the product.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Plot {
+    pub(super) planted: Option<tidings_store::Fault>,
+    /// The faults of a history with one round.
+    pub(super) script: Option<&'static [Disaster]>,
+}
+
+pub(super) fn run(seed: u64, Plot { planted, script }: Plot) -> Result<History, Failure> {
     let ((mut history, record, reached), panic) = in_virtual_time(async {
         let world = World::start(seed, planted).await;
-        let reached = world.play_rounds(seed).await;
+        let reached = world.play_rounds(seed, script).await;
         world.note_stamps();
         world.cluster.count("tombstones collected", world.collected());
         let record = std::mem::take(&mut *world.record());
@@ -42,7 +51,7 @@ pub(super) fn run(seed: u64, planted: Option<tidings_store::Fault>) -> Result<Hi
 }
 
 impl World {
-    async fn play_rounds(self: &Arc<Self>, seed: u64) -> Reached {
+    async fn play_rounds(self: &Arc<Self>, seed: u64, script: Option<&[Disaster]>) -> Reached {
         let mut rng = self.cluster.rng();
         within("is founded", self.found(&mut rng)).await?;
         self.latest_ring();
@@ -50,19 +59,26 @@ impl World {
             let (key, act) = (self.new_key(&mut rng), self.new_value(&mut rng));
             self.request(rng.index(self.cluster.size()), key, act).await;
         }
-        self.play_round(seed, &mut rng).await?;
+        if let Some(script) = script {
+            return self.play_round(self.suffer_only(script), &mut rng).await;
+        }
+        self.play_round(self.suffer(seed), &mut rng).await?;
         let is_recovered = !self.record().round().recoveries.is_empty();
         if rng.chance(if is_recovered { 0.3 } else { 0.1 }) {
             // That takes a minute, so few histories wait for it.
             if is_recovered && rng.chance(0.3) {
                 within("grants locks again", self.until_locks_are_granted()).await?;
             }
-            self.play_round(rng.u64(), &mut rng).await?;
+            self.play_round(self.suffer(rng.u64()), &mut rng).await?;
         }
         Ok(())
     }
 
-    async fn play_round(self: &Arc<Self>, seed: u64, rng: &mut Rng) -> Reached {
+    async fn play_round(
+        self: &Arc<Self>,
+        faults: impl Future<Output = ()>,
+        rng: &mut Rng,
+    ) -> Reached {
         let cluster = &self.cluster;
         let group = self.begin_round();
         let (mut strong, mut store) = (JoinSet::new(), JoinSet::new());
@@ -71,7 +87,7 @@ impl World {
             store.spawn(self.clone().use_store(machine, cluster.rng()));
         }
         let snapshots = tokio::spawn(self.clone().take_snapshots(cluster.rng()));
-        within("ends its faults", self.suffer(seed)).await?;
+        within("ends its faults", faults).await?;
         snapshots.abort();
         cluster.dismiss_clients();
         let strong = within("answers all strong requests", strong.join_all()).await?;
