@@ -61,8 +61,8 @@ const DISASTERS: [Disaster; 25] = [
     Disaster::Ordinary(Fault::VoterChange),
 ];
 
-/// So many seeds in a row from 0 have each of the main kinds.
-pub(super) const KINDS: u64 = 14;
+/// So many seeds in a row from 0 have each kind that the histories of strong keys lack.
+pub(super) const KINDS: u64 = 8;
 
 impl World {
     /// Returns when all faults have ended. The seed decides the last one.

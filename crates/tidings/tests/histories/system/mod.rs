@@ -36,7 +36,6 @@ const EXPECTED: &[&str] = &[
     "store writes",
     "store deletes",
     "store expiries",
-    "store without quorum",
     "tombstones collected",
     "rollbacks",
     "rollbacks past a collection",
@@ -46,16 +45,18 @@ const EXPECTED: &[&str] = &[
     "damaged stores",
     "wrong clocks",
     "one-way links",
+    "ring changes",
+    "recoveries",
+];
+
+/// The full count must have these too.
+const RARE: &[&str] = &[
+    "store without quorum",
     "partitions",
     "crashes",
     "pauses",
     "stalled disks",
     "full disks",
-    "ring changes",
-    "recoveries",
-];
-
-const RARE: &[&str] = &[
     "store with unknown outcome",
     "forced commits",
     "ring changes after a recovery",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::clients::Act;
 use super::disasters::Disaster;
@@ -60,7 +60,8 @@ impl World {
             self.request(rng.index(self.cluster.size()), key, act).await;
         }
         if let Some(script) = script {
-            return self.play_round(self.suffer_only(script), &mut rng).await;
+            let round = timeout(SCRIPT_TIME, self.play_round(self.suffer_only(script), &mut rng));
+            return round.await.map_err(|_| "recovers from the script")?;
         }
         self.play_round(self.suffer(seed), &mut rng).await?;
         let is_recovered = !self.record().round().recoveries.is_empty();
@@ -148,5 +149,7 @@ impl World {
     }
 }
 
+/// Waiting for a cluster that is stuck takes real time too.
+const SCRIPT_TIME: Duration = Duration::from_secs(40);
 /// Written before the first snapshot.
 const FIRST_KEYS: usize = 10;
