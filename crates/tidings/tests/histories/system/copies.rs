@@ -1,4 +1,4 @@
-//! What the disks hold of a key. This measures what an injected fault has destroyed, and asks no node.
+//! What the disks hold of a key. This measures what an injected fault has destroyed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -128,12 +128,15 @@ impl World {
         Some(format!("{key} is {}", self.copies(key, Some(&ring))))
     }
 
+    /// Of those that a node or a disk has. A rollback of all hosts can take a later one for good.
     pub(super) fn latest_ring(&self) -> Arc<Ring> {
-        let known =
-            (0..self.cluster.size()).filter_map(|it| self.cluster.node(it)?.ring().current());
-        let known: Vec<_> = known.collect();
+        let machines = 0..self.cluster.size();
+        let known = machines.clone().filter_map(|it| self.cluster.node(it)?.ring().current());
+        let stored = machines.filter_map(|it| self.stored(it, &RING));
+        let stored = stored.map(|bytes| Arc::new(Ring::decode(&bytes).unwrap()));
+        let latest = stored.chain(known).max_by_key(|ring| ring.epoch);
         let mut record = self.record();
-        record.ring = record.ring.take().into_iter().chain(known).max_by_key(|ring| ring.epoch);
+        record.ring = latest.or(record.ring.take());
         record.ring.clone().expect("the first ring comes before all faults")
     }
 

@@ -44,7 +44,7 @@ pub(super) struct Record {
     pub(super) rounds: Vec<Round>,
     /// Of all machines, at each of some moments.
     pub(super) snapshots: Vec<Vec<Snapshot>>,
-    /// The latest ring that any node has known.
+    /// The last result of `World::latest_ring`.
     pub(super) ring: Option<Arc<Ring>>,
     /// Of the log, from before the first fault.
     pub(super) backup: Vec<u8>,
