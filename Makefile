@@ -72,7 +72,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
 	./packaging/test-names
 	./packaging/test-build
-	./release/upgrade
+	./clients/restoring & restoring=$$!; ./release/upgrade; upgrade=$$?; wait $$restoring && exit $$upgrade # the first mostly waits
 
 test-clients: test-integrations
 
@@ -170,7 +170,7 @@ soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 10
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
 	$(MAKE) soak-store
 
-soak-store: $(if $(TIDINGS_BIN),,build) ## ten minutes of faults for five agents with a store (needs root); SECONDS=60 for less
+soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five agents with a store (needs root); SECONDS=60 for less
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/store-faults $(if $(SECONDS),--seconds $(SECONDS))
 
 results-store:              ## what hints, read repair and Merkle repair each contribute

@@ -84,16 +84,17 @@ fn of_consensus(alarm: &str) -> &'static str {
             "start another spare with `--voter`, or find out why the data directory was lost"
         }
         "consensus_voter_rolled_back" => {
-            "after restoring the disk of a voter, always delete `consensus.redb` before the \
-             start"
+            "run the command that `tidings consensus status` names, if any. Delete \
+             `consensus.redb` of a restored voter only while a majority was not restored"
         }
         "consensus_foreign_log" => {
             "compare `tidings consensus status` on the agents, choose one log, and start the \
              agents of the other with empty data directories"
         }
         "consensus_storage" => {
-            "free space or repair the disk; the agent tries again every 5 s. If the file is \
-             damaged, stop the agent and delete it"
+            "free space or repair the disk; the agent tries again every 5 s. It sets damaged \
+             files aside by itself. If it does not vote again, run the command that `tidings \
+             consensus status` names"
         }
         "consensus_nearly_full" => "delete strong keys that you do not need",
         "consensus_hidden_key" => {

@@ -197,15 +197,15 @@ impl Alarm {
                 f.write_str("start another spare with --voter")
             }
             Alarm::ConsensusVoterRolledBack { name } => {
-                write!(f, "the voter {name:?} has lost entries that it had acknowledged: ")?;
-                f.write_str("after restoring a disk, delete consensus.redb before the start")
+                write!(f, "the voter {name:?} has lost entries or contradicts the leader, ")?;
+                f.write_str("so a disk was rolled back: see `tidings consensus status`")
             }
             Alarm::ConsensusForeignLog { log } => {
                 write!(f, "the cluster has a second Raft log, {log}, which this node refuses: ")?;
                 f.write_str("compare `tidings consensus status` on the agents, and keep one log")
             }
             Alarm::ConsensusStorage { reason } => {
-                write!(f, "this node has stopped voting: {reason}: free or repair the disk")
+                write!(f, "a file of the Raft log has failed: {reason}")
             }
             Alarm::ConsensusNearlyFull { bytes } => {
                 write!(f, "strong keys and sessions take {} MiB, ", bytes >> 20)?;

@@ -57,7 +57,7 @@ async fn a_member_without_roles_does_not_replicate_and_forges_no_ring_and_no_fen
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_node_cannot_choose_a_ring_but_can_erase_the_store() {
+async fn a_store_node_chooses_no_ring_and_erases_nothing_by_a_false_fence() {
     let mut cluster = Cluster::founded(2, Require).await;
     cluster.start_liar("liar", &[Role::Store]).await;
     let forged = cluster.forged_ring();
@@ -72,7 +72,7 @@ async fn a_store_node_cannot_choose_a_ring_but_can_erase_the_store() {
         cluster.is_served(owner, "liar", Lie::Fence).await.unwrap();
     }
     pass(5).await;
-    assert_ne!(cluster.node("x").store().get("kept").await, Ok(Some(b"1".to_vec())));
+    assert_eq!(cluster.node("x").store().get("kept").await, Ok(Some(b"1".to_vec())));
 }
 
 #[tokio::test(start_paused = true)]
