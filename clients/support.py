@@ -22,7 +22,7 @@ PORTS = iter(range(20_000 + os.getpid() % 100 * 100, 32_768))
 PATIENCE = 30  # seconds until a client must have followed a change
 
 
-def skip(reason):
+def skip(reason: str) -> None:
     """Reports tests that this machine cannot run. CI has to run all of them."""
     if "CI" in os.environ:
         raise SystemExit(f"FAILED: CI must not skip tests: {reason}")
