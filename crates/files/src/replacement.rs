@@ -39,8 +39,12 @@ impl Replacement {
     /// For a locked directory: the private draft has this name, so crashes leave at most one.
     pub fn begin_as(path: &Path, draft: &str) -> io::Result<Replacement> {
         let target = resolve(path)?;
-        if_present(fs::remove_file(target.with_file_name(draft)))?;
-        Replacement::create(&target, draft, private::options())
+        // A draft that a crash has left would keep its mode.
+        let left = target.with_file_name(draft);
+        if left.is_file() {
+            fs::remove_file(left)?;
+        }
+        Replacement::create(&target, draft, &private::options())
     }
 
     /// The draft, open for reading and writing.
@@ -69,11 +73,11 @@ impl Replacement {
         self.finish()
     }
 
-    fn with_unused_name(path: &Path, options: OpenOptions) -> io::Result<Replacement> {
+    fn with_unused_name(path: &Path, mut options: OpenOptions) -> io::Result<Replacement> {
         let target = resolve(path)?;
         for attempt in 0..NAMES_MAX {
             let draft = format!(".tidings-{}-{attempt}", std::process::id());
-            match Replacement::create(&target, &draft, options.clone()) {
+            match Replacement::create(&target, &draft, options.create_new(true)) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 other => return other,
             }
@@ -81,10 +85,10 @@ impl Replacement {
         Err(io::Error::other("its folder has too many unfinished files: delete .tidings-*"))
     }
 
-    fn create(target: &Path, draft: &str, mut options: OpenOptions) -> io::Result<Replacement> {
+    fn create(target: &Path, draft: &str, options: &OpenOptions) -> io::Result<Replacement> {
         let folder = target.parent().ok_or(ErrorKind::NotFound)?.canonicalize()?;
         let draft = folder.join(draft);
-        let file = options.create_new(true).open(&draft)?;
+        let file = options.open(&draft)?;
         Ok(Replacement { file, folder, draft: Some(draft), target: target.to_owned() })
     }
 }

@@ -25,7 +25,8 @@ pub mod notes {
     /// Any other key may then be missing or have an earlier value, but none has a false one.
     pub const DAMAGE_FOUND: [u8; 4] = [0xFF, b'd', 0, 0];
     /// The store turns [`DAMAGE_FOUND`] into this at its start. The commit that deletes it says that
-    /// all partitions are repaired, so the damaged files are not needed any more.
+    /// all partitions are repaired, so the damaged files are not needed any more. After a forced
+    /// repair it stays, with an empty text.
     pub const DAMAGE_UNDER_REPAIR: [u8; 4] = [0xFF, b'e', 0, 0];
 }
 
@@ -295,6 +296,8 @@ pub struct Condition {
     pub lacking: Vec<Partition>,
     /// Those of them that it lacks because its files were damaged.
     pub damaged: Vec<Partition>,
+    /// The ring names this node, but with the id of a store that it has lost.
+    pub is_stranger: bool,
 }
 
 /// Counters since the start.
@@ -392,7 +395,7 @@ record!(Report {
     bytes,
     condition
 });
-record!(Condition { room, has_disk_failed, lacking, damaged });
+record!(Condition { room, has_disk_failed, lacking, damaged, is_stranger });
 record!(Room { disk_bytes, free_bytes, is_low });
 variants!(Error {
     1 NoRing, 2 NoQuorum(silent), 3 Unknown(silent), 4 Busy, 5 Invalid(text), 6 Edit(error),

@@ -416,6 +416,12 @@ impl Node {
         self.shared.registry.watch(false, self.shared.watch_buffer)
     }
 
+    /// The first alarms of this node. This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub fn first_alarms(&self) -> Vec<crate::watch::Change> {
+        crate::watch::locked(&self.shared.registry.first_alarms).clone()
+    }
+
     /// Follows all changes of members, beginning with a snapshot.
     pub fn watch_members(&self) -> Watch {
         self.shared.registry.watch(true, self.shared.watch_buffer)

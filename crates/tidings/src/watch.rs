@@ -76,7 +76,12 @@ pub struct Indexes {
 pub struct Watch {
     mailbox: Arc<Mailbox>,
     wakeup: mpsc::Sender<()>,
+    /// A start can raise alarms before anybody can watch.
+    pub(crate) first_alarms: Mutex<Vec<Change>>,
 }
+
+/// Later alarms are not kept.
+const FIRST_ALARMS_MAX: usize = 16;
 
 impl Watch {
     /// The next change, or `None` once the node has stopped and everything was read.
@@ -139,7 +144,9 @@ impl Registry {
     /// The registry, and the channel that wakes the loop.
     pub(crate) fn new() -> (Arc<Registry>, mpsc::Receiver<()>) {
         let (wakeup, rings) = mpsc::channel(1);
-        (Arc::new(Registry { new_subscribers: Mutex::default(), wakeup }), rings)
+        let registry =
+            Registry { new_subscribers: Mutex::default(), wakeup, first_alarms: Mutex::default() };
+        (Arc::new(registry), rings)
     }
 
     pub(crate) fn watch(&self, members_only: bool, capacity: usize) -> Watch {
@@ -178,6 +185,12 @@ impl Subscribers {
     /// Numbers an event and gives it to every reader that is not full.
     pub(crate) fn publish(&mut self, event: Event, at_ms: u64) {
         self.seq += 1;
+        if matches!(event, Event::Alarm(_)) {
+            let mut first = locked(&self.registry.first_alarms);
+            if first.len() < FIRST_ALARMS_MAX {
+                first.push(Change { seq: self.seq, at_ms, what: What::Event(event.clone()) });
+            }
+        }
         if self.mailboxes.is_empty() {
             return;
         }

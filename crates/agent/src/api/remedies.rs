@@ -116,7 +116,9 @@ fn store_remedy(alarm: &str) -> &'static str {
         "store_waiting" => {
             "start those owners, or run the command that `tidings ring status` names"
         }
-        "store_deletes_lost" => "repeat the deletes that matter, such as revoked sessions",
+        "store_deletes_lost" => {
+            "repeat the writes and deletes that matter, such as revoked sessions"
+        }
         "store_clock" => "set that clock, and run NTP on the host",
         "store_outdated" => {
             "nothing after a restore or a return to the ring; otherwise find out why the disk \

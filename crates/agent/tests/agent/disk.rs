@@ -188,7 +188,7 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     in_use(&peer, &["failed", "gone", "kept", "maintained"]);
     disk.fill();
     // The database frees a few pages at times, which would be enough for the file of services.
-    std::os::unix::fs::symlink("/dev/full", disk.path("data/services.new")).unwrap();
+    fs::create_dir(disk.path("data/services.new")).unwrap();
     // The disk works again only when it takes this value, which is larger than its free pages.
     assert_eq!(peer.put("/v1/kv/large", &vec![0; 500_000]).status, 200);
     eventually("the disk fails", || (agent.get("/readyz").status == 503).then_some(()));
@@ -199,7 +199,10 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     unfinished(register_web(&agent, "new"), "other nodes do not see");
     assert_eq!(agent.put("/v1/agent/check/fail/service:failed", b"").status, 200);
     assert_eq!(agent.put("/v1/agent/check/pass/service:kept", b"").status, 200);
-    unfinished(agent.put("/v1/agent/service/deregister/gone", b""), "services.json: No space left");
+    unfinished(
+        agent.put("/v1/agent/service/deregister/gone", b""),
+        "services.json: Is a directory",
+    );
     let maintain = "/v1/agent/service/maintenance/maintained?enable=true";
     unfinished(agent.put(maintain, b""), "in effect, but a restart would undo it");
     fs::write(files.path().join("filed.json"), r#"{"name": "web", "id": "filed"}"#).unwrap();
@@ -207,7 +210,7 @@ fn only_healthy_services_stay_in_use_while_the_disk_is_full() {
     in_use(&peer, &["kept"]);
 
     disk.free();
-    fs::remove_file(disk.path("data/services.new")).unwrap();
+    fs::remove_dir(disk.path("data/services.new")).unwrap();
     in_use(&peer, &["filed", "kept", "new"]);
     eventually("the changes are saved", || {
         let saved = fs::read_to_string(disk.path("data/services.json")).unwrap();
@@ -225,13 +228,15 @@ fn a_file_of_services_that_hangs_delays_no_change_of_health() {
     for id in ["failed", "gone", "kept"] {
         assert_eq!(register_web(&agent, id).status, 200);
     }
-    // Opening a pipe waits until somebody reads it.
-    assert!(
-        Command::new("mkfifo").arg(dir.path().join("services.new")).status().unwrap().success()
-    );
+    // A write to a full pipe waits until somebody reads it.
+    let draft = dir.path().join("services.new");
+    assert!(Command::new("mkfifo").arg(&draft).status().unwrap().success());
+    let mut pipe = fs::File::options().read(true).write(true).open(&draft).unwrap();
+    std::io::Write::write_all(&mut pipe, &[0; 64 << 10]).unwrap();
     assert_eq!(agent.put("/v1/agent/service/deregister/gone", b"").status, 503);
     assert_eq!(agent.put("/v1/agent/check/fail/service:failed", b"").status, 200);
     in_use(&agent, &["kept"]);
+    assert!(draft.exists(), "the write still hangs");
 }
 
 /// Registers a healthy instance of `web`.

@@ -243,6 +243,12 @@ impl Node {
             room: self.room,
             has_disk_failed: self.has_disk_failed(),
             damaged: damaged.collect(),
+            is_stranger: !self.is_member()
+                && self
+                    .ring
+                    .iter()
+                    .flat_map(|it| it.members())
+                    .any(|it| it.name == *self.peers.name()),
             lacking,
         };
         report.condition = condition.into();

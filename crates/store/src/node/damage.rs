@@ -6,6 +6,7 @@ use std::io;
 use super::Node;
 use crate::io::Trouble;
 use crate::message::Mark;
+use crate::ring::Ring;
 use crate::shelf::Note;
 use crate::slot::Partition;
 
@@ -17,8 +18,16 @@ impl Node {
             self.shelf.set_text(Note::DamageFound, None);
             self.shelf.set_text(Note::DamageUnderRepair, Some(&reason));
         }
-        self.damage = self.shelf.text(Note::DamageUnderRepair)?;
+        self.damage = self.shelf.text(Note::DamageUnderRepair)?.filter(|text| !text.is_empty());
         Ok(())
+    }
+
+    /// After a forced repair, the damaged files may hold the only trace of some writes. An empty note
+    /// keeps them.
+    pub(super) fn keep_damaged_files(&mut self, ring: &Ring) {
+        if ring.has_abandoned(self.id) && self.damage.take().is_some() {
+            self.shelf.set_text(Note::DamageUnderRepair, Some(""));
+        }
     }
 
     /// Takes note of the records in which the shelf has found damage.

@@ -58,7 +58,9 @@ pub(crate) struct Node {
     pub(crate) to_copy: BTreeSet<Partition>,
     /// Whether it has compared sums with the other owners since its start.
     pub(crate) is_warm: bool,
-    /// Whether it has done so with every one of them, and so knows the latest fences.
+    /// The members with which it could not do so yet. They may have writes that its disk has lost.
+    pub(crate) unheard: BTreeSet<StoreId>,
+    /// Whether it has compared all partitions with every owner, and so knows the latest fences.
     pub(crate) has_heard_all: bool,
     /// Whether another node has asked for a comparison.
     pub(crate) should_compare: bool,
@@ -119,6 +121,7 @@ impl Node {
             outputs: Vec::new(),
             to_copy: BTreeSet::new(),
             is_warm: false,
+            unheard: BTreeSet::new(),
             has_heard_all: false,
             started_ms: now.wall_ms,
             should_compare: false,
@@ -155,6 +158,7 @@ impl Node {
             _ => {
                 self.shelf.set_note(Note::Ring, &ring);
                 self.gain_partitions(&ring);
+                self.keep_damaged_files(&ring);
                 self.follow(ring);
             }
         }

@@ -115,7 +115,9 @@ impl Node {
         let standing = self.standing(partition);
         match standing.is_owned {
             true if standing.stored.is_lacking => Trust::Lacking,
-            true if !self.is_warm => Trust::Warming,
+            true if !self.is_warm || self.unheard.iter().any(|&id| self.owns(id, partition)) => {
+                Trust::Warming
+            }
             _ => Trust::Whole,
         }
     }

@@ -6,49 +6,67 @@ use super::pull::Source;
 use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::io::Refusal;
 use crate::message::{Answer, Question};
-use crate::node::Task;
+use crate::node::{Node, Task};
 use crate::ring::Ring;
 
 /// After so many attempts, a node that has started stops waiting for an owner that is not ready.
-const WARMING_ATTEMPTS: usize = 60;
+const WARMING_ATTEMPTS: u32 = 60;
 
 pub(crate) async fn run(task: Task) {
-    for attempt in 0..WARMING_ATTEMPTS {
-        let ring = ready(&task).await;
-        if !task.node().config.merkle_repair || compare_with_all(&task, &ring).await {
-            break;
-        }
-        // Nodes that start together are soon ready.
-        task.pause(INTERVAL.min(INTERVAL / 20 * (1 + attempt as u32))).await;
+    let ring = ready(&task).await;
+    if !task.node().config.merkle_repair {
+        return warm(&mut task.node(), true);
     }
-    task.node().is_warm = true;
-    task.node().tasks.rouse();
-    while task.node().config.merkle_repair {
+    let own = task.node().id;
+    task.node().unheard = ring.members().map(|it| it.id).filter(|&id| id != own).collect();
+    let mut attempts = 0;
+    loop {
+        let ring = ready(&task).await;
+        compare_with_all(&task, &ring).await;
+        attempts = if can_hear_more(&task.node(), &ring) { attempts + 1 } else { 0 };
+        let is_hopeful = attempts < WARMING_ATTEMPTS;
+        warm(&mut task.node(), attempts == 0 || !is_hopeful);
+        // Nodes that start together are soon ready.
+        task.pause(INTERVAL.min(INTERVAL / 20 * attempts)).await;
         let pause = upkeep_pause(&mut task.node());
         let due = task.now() + pause;
         while task.now() < due && !std::mem::take(&mut task.node().should_compare) {
-            task.rest(due.since(task.now())).await;
+            if is_hopeful && can_hear_more(&task.node(), &ring) {
+                break;
+            }
+            task.rest(due.since(task.now()).min(INTERVAL)).await;
         }
-        compare_with_all(&task, &*ready(&task).await).await;
     }
 }
 
-/// Returns false if an owner has answered, but the comparison has not ended.
-async fn compare_with_all(task: &Task, ring: &Ring) -> bool {
-    let (mut is_complete, mut has_heard_all) = (true, true);
+/// Whether a member is up with which this node has not compared since its start.
+fn can_hear_more(node: &Node, ring: &Ring) -> bool {
+    ring.members().any(|it| node.unheard.contains(&it.id) && !is_down(node, it))
+}
+
+fn warm(node: &mut Node, is_warm: bool) {
+    if std::mem::replace(&mut node.is_warm, is_warm) != is_warm {
+        node.tasks.rouse();
+    }
+}
+
+async fn compare_with_all(task: &Task, ring: &Ring) {
+    let mut has_heard_all = true;
     for member in ring.members() {
         let is_own = member.id == task.node().id;
-        if is_own || task.node().shared_with(member.id).next().is_none() {
-            continue;
-        }
         let is_down = is_down(&task.node(), member);
-        let compared = match is_down {
-            true => Err(Refusal::Silent),
-            false => compare(Source { task, member, epoch: ring.epoch }).await,
+        let shares = !is_own && task.node().shared_with(member.id).next().is_some();
+        let compared = if !shares {
+            Ok(())
+        } else if is_down {
+            Err(Refusal::Silent)
+        } else {
+            compare(Source { task, member, epoch: ring.epoch }).await
         };
         has_heard_all &= compared.is_ok();
-        is_complete &=
-            matches!(compared, Ok(()) | Err(Refusal::Silent | Refusal::Stranger | Refusal::Full));
+        if matches!(compared, Ok(()) | Err(Refusal::Stranger | Refusal::Full)) {
+            task.node().unheard.remove(&member.id);
+        }
     }
     has_heard_all &= task.node().missing().is_empty();
     if has_heard_all && !task.node().has_heard_all {
@@ -57,7 +75,6 @@ async fn compare_with_all(task: &Task, ring: &Ring) -> bool {
         let is_cleared = clear_fresh(task).await.is_ok();
         task.node().has_heard_all = is_cleared;
     }
-    is_complete
 }
 
 async fn clear_fresh(task: &Task) -> Result<(), Refusal> {

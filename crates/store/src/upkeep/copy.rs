@@ -22,9 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(task: Task) {
     let (mut failures, mut waits_since) = (0, None);
+    let mut progress = Progress::default();
     loop {
         let ring = ready(&task).await;
-        let mut progress = Progress::default();
         let is_outdated = |&it: &Partition| task.node().standing(it).stored.is_outdated;
         let outdated: Vec<_> = Partition::all().filter(is_outdated).collect();
         for group in outdated.chunks(GROUP) {
@@ -39,9 +39,14 @@ pub(crate) async fn run(task: Task) {
                 copy(&task, &ring, group, &mut progress).await;
             }
         }
-        report(&mut task.node(), progress, &mut waits_since);
         // The first attempt often comes before the other owners have the ring.
         failures = if outdated.is_empty() && missing.is_empty() { 0 } else { failures + 1 };
+        // One restore takes several attempts, and should raise one alarm with the total.
+        if failures % 10 == 0 {
+            report_losses(&mut task.node(), &mut progress);
+        }
+        task.node().end_damage();
+        report_wait(&mut task.node(), &mut progress, &mut waits_since);
         task.rest(if failures == 0 { Duration::MAX } else { INTERVAL / 20 * failures.min(20) })
             .await;
     }
@@ -93,15 +98,18 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
     }
 }
 
-fn report(node: &mut Node, progress: Progress, waits_since: &mut Option<Time>) {
-    let Progress { reduced, uncertain, waiting, awaited } = progress;
-    if reduced > 0 {
-        node.report(Trouble::Outdated { records: reduced });
+fn report_losses(node: &mut Node, progress: &mut Progress) {
+    if let records @ 1.. = std::mem::take(&mut progress.reduced) {
+        node.report(Trouble::Outdated { records });
     }
-    if !uncertain.is_empty() {
-        node.report(Trouble::DeletesLost { partitions: uncertain.len() });
+    if let partitions @ 1.. = std::mem::take(&mut progress.uncertain).len() {
+        node.report(Trouble::DeletesLost { partitions });
     }
-    node.end_damage();
+}
+
+fn report_wait(node: &mut Node, progress: &mut Progress, waits_since: &mut Option<Time>) {
+    let waiting = std::mem::take(&mut progress.waiting);
+    let awaited = std::mem::take(&mut progress.awaited);
     // A full node fails to copy because of its own disk, and has an alarm for that.
     let waits = !waiting.is_empty() && !node.room.is_low && !node.has_disk_failed();
     *waits_since = waits.then(|| waits_since.unwrap_or(node.now.mono));

@@ -27,7 +27,7 @@ pub(super) enum Verdict {
     Waits(Vec<Arc<str>>),
 }
 
-/// What one attempt to repair all partitions has done, and what it has left.
+/// What the repair of partitions has done and left, until that is reported.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Records that have lost parts which were deleted elsewhere.

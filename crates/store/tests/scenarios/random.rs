@@ -9,6 +9,8 @@ use tidings_store::io::{Error, Trouble};
 use crate::history::Call;
 use crate::scenario::Scenario;
 
+const OUTDATED: &str = "nodes that discard outdated records";
+
 #[test]
 fn random_scenarios_break_no_rule() {
     let chosen = chosen_seeds();
@@ -37,7 +39,10 @@ fn random_scenarios_break_no_rule() {
         panic!("{failed:?} fail. To replay one: SEEDS={seed}..{} {replay}", seed + 1);
     }
     if chosen.is_none() {
-        assert_eq!(reached.values().filter(|&&count| count > 0).count(), 20, "{reached:#?}");
+        // One seed in fifty takes this path. The short run has `restores` for it.
+        reached.retain(|&path, _| is_soak || path != OUTDATED);
+        let taken = reached.values().filter(|&&count| count > 0).count();
+        assert_eq!(taken, 19 + usize::from(is_soak), "{reached:#?}");
     }
 }
 
@@ -81,10 +86,7 @@ fn paths(
         ("records pulled", world.count(|it| it.records_pulled)),
         ("strays delivered", world.count(|it| it.strays_delivered)),
         ("tombstones removed", world.count(|it| it.tombstones_removed)),
-        (
-            "nodes that discard outdated records",
-            troubles(|it| matches!(it, Trouble::Outdated { .. })),
-        ),
+        (OUTDATED, troubles(|it| matches!(it, Trouble::Outdated { .. }))),
         ("disks that recover", troubles(|it| *it == Trouble::DiskRecovered)),
     ];
     counts.into_iter().chain(events.clone())

@@ -24,6 +24,7 @@ fn owners_that_are_all_rolled_back_keep_their_keys_and_say_that_deletes_are_lost
         snapshots.into_iter().enumerate().for_each(|(node, it)| world.roll_back(node, it));
         world.run(ms(1000));
         let kept = world.get(3, "{a}kept");
+        world.run(ms(1000));
         (kept, world.troubles.contains(&Trouble::DeletesLost { partitions: 1 }))
     };
     assert_eq!(run(None), (Ok(text("value")), true));
@@ -47,6 +48,8 @@ fn a_delete_holds_if_only_the_latest_snapshot_has_its_fence() {
             assert_eq!(world.get(3, "{a}deleted").ok(), (node == latest).then_some(None));
         }
         assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
+        world.run(ms(2000));
+        assert!(world.troubles.contains(&Trouble::Outdated { records: 1 }));
     }
 }
 
@@ -97,6 +100,24 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
         assert_eq!(run(None, errors_ms), Ok(text("value")));
         assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
     }
+}
+
+#[test]
+fn reads_see_the_latest_snapshot_as_soon_as_its_owner_returns() {
+    let mut world = World::cluster(1, Config::default(), 3, 0);
+    let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
+    let keys = Vec::from_iter((0..20).map(|number| format!("key{number}")));
+    for key in &keys {
+        world.set(3, key, "value").unwrap();
+    }
+    world.run(ms(100));
+    world.crash(2);
+    snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
+    world.run(ms(5000));
+    world.start(2);
+    world.run(ms(6));
+    keys.iter().rev().for_each(|key| assert_eq!(world.get(0, key), Ok(text("value"))));
+    assert!(world.run_until(ms(1000), |world| world.store(1).report().keys == 20));
 }
 
 #[test]
@@ -156,6 +177,8 @@ fn two_damaged_members_wait_for_the_command_that_merges_what_is_readable() {
         assert_eq!(world.force(), waits);
         world.run(ms(5000));
         assert_eq!((world.ring().step(), world.get(0, "{a}last")), (None, Ok(text("value"))));
+        let is_kept = world.snapshot(2).contains_key(&notes::DAMAGE_UNDER_REPAIR[..]);
+        assert_eq!(is_kept, waits, "only a forced repair keeps the damaged files");
         let alarms = world.troubles.iter().any(|it| matches!(it, Trouble::DeletesLost { .. }));
         waits && alarms
     };

@@ -98,8 +98,12 @@ fn commit(agent: &Client, change: &Change, no_wait: bool, output: &Json) -> Resu
         return Ok(());
     }
     let plan: Plan = read_json(&json)?;
-    block_on(waiting::until_settled(agent, Some(&plan), output))
-        .map_err(|failure| failure.after("the change goes on, but cannot be followed"))
+    block_on(waiting::until_settled(agent, Some(&plan), output)).map_err(|failure| {
+        match plan.changes {
+            true => failure.after("the change goes on, but cannot be followed"),
+            false => failure,
+        }
+    })
 }
 
 fn show<T: serde::de::DeserializeOwned>(

@@ -90,6 +90,7 @@ fn member(member: &Member, epoch: u64) -> Vec<String> {
         Some(Report { damaged: true, lacking, .. }) => {
             format!("damaged, lacks {}", counted(lacking, "partition"))
         }
+        Some(Report { lacking: left @ 1.., .. }) => format!("lacks {}", counted(left, "partition")),
         Some(Report { to_copy: left @ 1.., .. }) => {
             format!("copies {}", counted(left, "partition"))
         }

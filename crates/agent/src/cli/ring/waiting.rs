@@ -48,6 +48,9 @@ pub(super) async fn until_settled(
         tokio::time::sleep(POLL_PAUSE).await;
     };
     progress.erase();
+    if let Some(remedy) = status.remedy.filter(|_| committed.is_some_and(|plan| !plan.changes)) {
+        return Err(Failure::Failed(plain(&remedy)));
+    }
     if has_waited || committed.is_some_and(|plan| plan.changes) {
         say(&format!("The layout is in force, at epoch {}.", status.epoch))?;
     }

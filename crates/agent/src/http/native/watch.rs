@@ -30,7 +30,13 @@ const LINES_PER_TURN: usize = 16;
 
 /// Passes the changes from the node to the watchers and the journal until the node stops.
 pub(crate) async fn follow(app: Arc<App>, mut changes: Watch) {
+    let mut is_first = true;
     while let Some(change) = changes.next().await {
+        // The first change is a snapshot, and the watch has no alarm from before it.
+        if std::mem::take(&mut is_first) {
+            let earlier = app.node.first_alarms().into_iter().filter(|it| it.seq <= change.seq);
+            earlier.for_each(|alarm| app.journal.note(&alarm));
+        }
         app.journal.note(&change);
         app.feed.add(&change, &mut app.writers());
         tokio::task::consume_budget().await;

@@ -223,7 +223,7 @@ impl Alarm {
     fn describe_store(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Alarm::StoreDisk { reason } => {
-                write!(f, "the store cannot use its disk: {reason}: free or repair the disk")
+                write!(f, "the store cannot use its disk: {reason}")
             }
             Alarm::StoreDamaged { slot } => {
                 write!(f, "records of slot {slot} have changed on disk: check the disk")
@@ -235,7 +235,10 @@ impl Alarm {
                 write!(f, "the cluster has a second ring, {ring}, which this node refuses")
             }
             Alarm::StoreFileDamaged { reason } => {
-                write!(f, "the store was damaged, and copies its partitions again: {reason}")
+                write!(
+                    f,
+                    "the store is damaged, and counts in no quorum until it is repaired: {reason}"
+                )
             }
             Alarm::StoreFull { disk_bytes, free_bytes } => write!(
                 f,
@@ -251,8 +254,8 @@ impl Alarm {
             ),
             Alarm::StoreDeletesLost { partitions } => write!(
                 f,
-                "deleted keys may have returned in {partitions} partitions, because no owner has \
-                 their latest state"
+                "the latest writes of {partitions} partitions may be lost, and deleted keys may have \
+                 returned"
             ),
             Alarm::StoreClock { name, by, is_ahead } => {
                 let side = if *is_ahead { "ahead" } else { "behind" };

@@ -30,7 +30,10 @@ pub enum PlanError {
     NoWeight(Arc<str>),
     #[error("two members are named {0:?}: expected different names")]
     SameName(Arc<str>),
-    #[error("{0:?} and {1:?} have the same store id: was a data directory copied?")]
+    #[error(
+        "{0:?} and {1:?} have the same store id: if a data directory was copied, stop the copy and \
+         move its store/ away"
+    )]
     SameId(Arc<str>, Arc<str>),
 }
 

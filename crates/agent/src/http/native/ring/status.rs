@@ -68,6 +68,7 @@ pub(in crate::http::native) fn summary(app: &App) -> Option<Summary> {
 fn trouble(condition: &Condition) -> Option<&'static str> {
     let all = [
         (condition.has_disk_failed, "cannot use its disk"),
+        (condition.is_stranger, "has lost its store"),
         (!condition.damaged.is_empty(), "is damaged"),
         (!condition.lacking.is_empty(), "has lost writes"),
         (condition.room.is_low, "refuses additions"),
@@ -101,7 +102,10 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
     let silent = survey.members.iter().filter(|(_, report)| report.is_err());
     let silent = BTreeSet::from_iter(silent.map(|(member, _)| member.id));
     let remedy = remedy(survey, nodes);
-    let delays = survey.members.iter().filter_map(|(member, report)| {
+    // Where a plain commit would be refused, the remedy names the one that works.
+    let is_plain =
+        |it: &&(Member, Result<_, _>)| remedy.is_none() || it.1 != Err(Refusal::Stranger);
+    let delays = survey.members.iter().filter(is_plain).filter_map(|(member, report)| {
         Some(delay(ring, member, &nodes.silence(member, *report.as_ref().err()?), &silent))
     });
     api::Status {
@@ -144,7 +148,7 @@ fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
             format!("`tidings ring commit --force` merges what is readable on {}", names(&damaged))
         }
         _ => format!(
-            "start {}, or give up the writes that only they have with \
+            "start {}, or give up the writes that are only there with \
              `tidings ring commit{removals} --force`",
             names(&absent)
         ),

@@ -42,9 +42,13 @@ fn counters(stats: Stats) -> [(&'static str, &'static str, u64); 11] {
 }
 
 fn gauges(report: &Report) -> [(&'static str, &'static str, u64); 13] {
-    let Condition { room, has_disk_failed, lacking, damaged } =
+    let Condition { room, has_disk_failed, lacking, damaged, is_stranger } =
         report.condition.0.clone().unwrap_or_default();
-    let is_ready = report.is_loaded && report.is_warm && !has_disk_failed && lacking.is_empty();
+    let is_ready = report.is_loaded
+        && report.is_warm
+        && !has_disk_failed
+        && lacking.is_empty()
+        && !is_stranger;
     [
         ("ready", "1 while it has compared its disk, and counts in all quorums.", is_ready.into()),
         ("keys", "Keys in the partitions that this agent owns.", report.keys),
