@@ -76,12 +76,7 @@ pub struct Indexes {
 pub struct Watch {
     mailbox: Arc<Mailbox>,
     wakeup: mpsc::Sender<()>,
-    /// A start can raise alarms before anybody can watch.
-    pub(crate) first_alarms: Mutex<Vec<Change>>,
 }
-
-/// Later alarms are not kept.
-const FIRST_ALARMS_MAX: usize = 16;
 
 impl Watch {
     /// The next change, or `None` once the node has stopped and everything was read.
@@ -132,7 +127,12 @@ impl Drop for Watch {
 pub(crate) struct Registry {
     new_subscribers: Mutex<NewSubscribers>,
     wakeup: mpsc::Sender<()>,
+    /// A start can raise alarms before anybody can watch.
+    pub(crate) first_alarms: Mutex<Vec<Change>>,
 }
+
+/// Later alarms are not kept.
+const FIRST_ALARMS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 struct NewSubscribers {
