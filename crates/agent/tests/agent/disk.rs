@@ -232,7 +232,7 @@ fn a_file_of_services_that_hangs_delays_no_change_of_health() {
     let draft = dir.path().join("services.new");
     assert!(Command::new("mkfifo").arg(&draft).status().unwrap().success());
     let mut pipe = fs::File::options().read(true).write(true).open(&draft).unwrap();
-    std::io::Write::write_all(&mut pipe, &[0; 64 << 10]).unwrap();
+    pipe.write_all(&[0; 64 << 10]).unwrap();
     assert_eq!(agent.put("/v1/agent/service/deregister/gone", b"").status, 503);
     assert_eq!(agent.put("/v1/agent/check/fail/service:failed", b"").status, 200);
     in_use(&agent, &["kept"]);
