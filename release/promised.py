@@ -177,6 +177,8 @@ class Api:
                     named = part["inner"].get("use", part)
                     inner = path if named.get("is_glob") else f"{path}::{named['name']}"
                     yield from self.exported(crate, part, inner)
+            case "macro", _ if path.startswith("tidings_proto::wire_"):
+                return  # they belong to `wire::record`, but Rust exports macros at the root
             case "struct" | "enum", _:
                 yield f"{path} = {crate.name(item['id'])}"
                 yield from crate.facts(item, crate.name(item["id"]))

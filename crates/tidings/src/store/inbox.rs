@@ -21,6 +21,7 @@ pub(super) enum Arrival {
     Command(Command, Replier),
     /// With the rights of its sender, and its share of the bytes that may wait here.
     Packet(Vec<u8>, Rights, OwnedSemaphorePermit),
+    #[cfg_attr(not(any(feature = "disk", feature = "testing")), expect(dead_code))]
     Persisted(Result<(), String>),
     #[cfg_attr(not(feature = "disk"), expect(dead_code))]
     Room(Room),

@@ -200,6 +200,8 @@ pub enum Alarm {
     },
     /// This node had no data and has started a cluster without a majority of its seeds. If the
     /// others run, there are two clusters until they meet. [`Config::seed_majority`] prevents this.
+    ///
+    /// [`Config::seed_majority`]: crate::config::Config::seed_majority
     StartedAlone {
         /// The seeds that have answered, including this node if it is one.
         answered: usize,
@@ -207,6 +209,8 @@ pub enum Alarm {
         seeds: usize,
     },
     /// This node has no data and is not ready, because of [`Config::seed_majority`].
+    ///
+    /// [`Config::seed_majority`]: crate::config::Config::seed_majority
     TooFewSeeds {
         /// The seeds that have answered, including this node if it is one.
         answered: usize,
