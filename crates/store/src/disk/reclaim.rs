@@ -207,7 +207,7 @@ fn size_on_disk(key: &[u8], value: &[u8]) -> u64 {
 }
 
 /// Less is not worth a compaction.
-const DEAD_BYTES_MIN: u64 = MEMTABLE_BYTES / 4;
+pub(super) const DEAD_BYTES_MIN: u64 = MEMTABLE_BYTES / 4;
 /// The pause between two surveys is this, and a second for each so many bytes of the store.
 const REST: Duration = Duration::from_millis(if cfg!(test) { 300 } else { 20_000 });
 const SURVEYED_BYTES_PER_SECOND: u64 = 4 << 20;

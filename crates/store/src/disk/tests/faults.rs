@@ -39,13 +39,18 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 fn the_commits_after_a_zeroed_sector_are_salvaged() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, mut writer) = open(dir.path()).unwrap();
-    (0..200).for_each(|key| writer.commit(&[([key].into(), Some([7; 100].into()))]).unwrap());
+    let (reader, mut writer) = open(dir.path()).unwrap();
+    // So few commits stay in one journal, however slow the disk is: they are not worth a compaction.
+    (0..40).for_each(|key| writer.commit(&[([key].into(), Some([7; 100].into()))]).unwrap());
+    let engine = reader.shared.view().engine.clone().unwrap();
+    assert!(engine.tree.stored_bytes() < reclaim::DEAD_BYTES_MIN);
+    drop(engine);
     writer.close();
-    edit(&journal_of(dir.path()), |bytes| bytes[8192..][..512].fill(0));
+    drop(reader);
+    edit(&journal_of(dir.path()), |bytes| bytes[2048..][..512].fill(0));
     let (mut reader, _writer) = open(dir.path()).unwrap();
     assert!(damage_of(&mut reader).unwrap().starts_with("records/1.jnl is damaged at byte"));
-    assert!((196..200).contains(&scanned(&mut reader, &[], &[0xFF], usize::MAX).len()));
+    assert!((36..40).contains(&scanned(&mut reader, &[], &[0xFF], usize::MAX).len()));
 }
 
 #[test]
