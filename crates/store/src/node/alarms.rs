@@ -15,6 +15,9 @@ const REPETITION: Duration = Duration::from_secs(60);
 
 impl Node {
     pub(crate) fn raise_alarms(&mut self) {
+        if let partitions @ 1.. = std::mem::take(&mut self.forgotten_fences) {
+            self.report(Trouble::DeletesLost { partitions });
+        }
         let (causes, now) = (self.causes(), self.now.mono);
         let has_cause = |kind| causes.iter().any(|cause| discriminant(cause) == kind);
         self.raised.retain(|&(kind, due)| now < due && has_cause(kind));

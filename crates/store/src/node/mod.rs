@@ -78,6 +78,8 @@ pub(crate) struct Node {
     /// Why commits fail, or why the files cannot be opened.
     disk_failure: Option<String>,
     raised: Raised,
+    /// Since the last alarm about that.
+    forgotten_fences: usize,
     clocks: Clocks,
     standings: Vec<Standing>,
     calls: Calls,
@@ -133,6 +135,7 @@ impl Node {
             damage: None,
             disk_failure: None,
             raised: Raised::new(),
+            forgotten_fences: 0,
             clocks: Clocks::default(),
             standings,
             calls: Calls::new(rng.u64() >> 16),

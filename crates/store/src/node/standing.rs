@@ -165,6 +165,13 @@ impl Node {
         }
     }
 
+    /// For a node outside the ring, once every owner has shown that it lacks the fence. Owners take no
+    /// fence from a node that may not replicate, which would refuse their answers for ever.
+    pub(crate) fn forget_fence(&mut self, partition: Partition) {
+        self.change(partition, |stored| stored.fence = Fence::default());
+        self.forgotten_fences += 1;
+    }
+
     /// Fails if this node may not use its records of the partition for this scope.
     pub(crate) fn admit(&self, scope: Scope) -> Result<(), Refusal> {
         if self.is_fenced(scope) {

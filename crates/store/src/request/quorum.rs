@@ -95,6 +95,9 @@ impl Request<'_> {
                 return Err(Stop::Fenced);
             } else if node.epoch() != ring.epoch && !is_late {
                 return Ok(None);
+            } else if quorum.all_lack_fence() && !node.is_member() && !is_late {
+                node.forget_fence(scope.partition);
+                return Err(Stop::Fenced);
             } else if is_late || quorum.is_hopeless(&node) {
                 return Err(Stop::Silent(quorum.silent(is_late)));
             }
@@ -190,6 +193,13 @@ impl<'a> Quorum<'a> {
 
     fn has_unasked_owner(&self) -> bool {
         self.writes && self.voices.iter().any(|it| it.is_owner() && it.state == State::Unasked)
+    }
+
+    /// Only for a round that is not fenced itself: then the fence that an answer has missed is this
+    /// node's.
+    fn all_lack_fence(&self) -> bool {
+        let mut owners = self.voices.iter().filter(|voice| voice.is_owner());
+        owners.all(|voice| matches!(voice.state, State::Refused { why: Refusal::Fenced, .. }))
     }
 
     fn is_hopeless(&self, node: &Node) -> bool {

@@ -2,8 +2,8 @@
 //!
 //! Some of them may have been deleted, and others may be last copies. The node that has named the
 //! later fence proves nothing, because it may hold no records, or be rolled back itself. So this node
-//! changes nothing until enough owners have answered. It then drops a part of a record only if an
-//! owner vouches for a later mark and lacks that part. Everything else stays.
+//! changes nothing until enough owners have answered. It then drops a part of a value only if an
+//! owner vouches for a later mark and lacks that part. Everything else stays, tombstones too.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -188,6 +188,10 @@ async fn gather(
 
 /// What is left of a record if tombstones up to `time` were removed, and the witnesses have `theirs`.
 fn remainder(own: &Encoded, theirs: Option<&Encoded>, time: u64) -> Option<Encoded> {
+    // Until this node vouches, its tombstone is its only proof of the delete.
+    if own.is_tombstone() {
+        return Some(theirs.map_or_else(|| own.clone(), |theirs| own.joined(theirs)));
+    }
     let Some(theirs) = theirs else { return own.after(time).map(Encoded::new) };
     // A tombstone that covered anything later would have covered a part of their record too.
     let rest = own.after(time.min(theirs.oldest().time.saturating_sub(1)));

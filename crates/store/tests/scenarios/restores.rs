@@ -32,6 +32,46 @@ fn owners_that_are_all_rolled_back_keep_their_keys_and_say_that_deletes_are_lost
 }
 
 #[test]
+fn a_node_without_roles_gives_up_a_fence_only_when_every_owner_lacks_it() {
+    let mut world = cluster(None, 3);
+    world.machines[3].is_restricted = true;
+    let snapshots = [0, 1, 2].map(|node| world.snapshot(node));
+    collect(&mut world, "{a}deleted");
+    (0..3).for_each(|node| world.crash(node));
+    for (node, snapshot) in snapshots.into_iter().enumerate() {
+        assert!(world.get(3, "{a}deleted").is_err());
+        world.roll_back(node, snapshot);
+        world.run(ms(3000));
+    }
+    assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
+    world.set(3, "{a}new", "value").unwrap();
+    world.run(ms(2000));
+    assert!(world.troubles.contains(&Trouble::DeletesLost { partitions: 1 }));
+}
+
+#[test]
+fn a_tombstone_that_is_salvaged_stays_while_its_owner_waits_to_copy() {
+    let mut world = cluster(None, 3);
+    let before = world.snapshot(0);
+    world.strict(3, "{a}deleted", Operation::Delete).unwrap();
+    world.run(ms(20));
+    let with_tombstone = world.snapshot(2);
+    let record = |world: &World| world.store(2).record(b"{a}deleted").unwrap();
+    assert!(record(&world).is_some() && world.run_until(ms(10_000), |it| record(it).is_none()));
+    world.run(ms(100));
+    salvage(&mut world, 2, with_tombstone);
+    // The other two lose the delete at the moment at which this owner has given up its tombstone.
+    assert!(world.run_until(ms(20_000), |world| record(world).is_none()));
+    world.run(ms(2));
+    world.crash(1);
+    world.roll_back(0, before);
+    world.run(ms(5000));
+    world.force();
+    world.run(ms(5000));
+    assert_eq!(world.get(3, "{a}deleted"), Ok(None));
+}
+
+#[test]
 fn a_delete_holds_if_only_the_latest_snapshot_has_its_fence() {
     for latest in 0..3 {
         let mut world = cluster(None, 3);

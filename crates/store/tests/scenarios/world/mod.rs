@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
 use tidings_proto::{Now, Time};
-use tidings_store::io::{Command, Error, Input, Output, Reply, Stats, Trouble};
+use tidings_store::io::{Command, Error, Input, Output, Reply, Rights, Stats, Trouble};
 use tidings_store::ring::{Ring, StoreId};
 use tidings_store::{Config, Disk, Store};
 
@@ -55,6 +55,8 @@ pub(crate) struct Machine {
     pub(crate) clock_error_ms: i64,
     pub(crate) paused_until: Time,
     pub(crate) is_full: bool,
+    /// It has a certificate without roles.
+    pub(crate) is_restricted: bool,
     /// The longest further time that a commit takes.
     pub(crate) disk_delay: Duration,
     /// Counts its starts.
@@ -271,6 +273,10 @@ impl World {
                 if self.machines[node].life % 2 == 1 {
                     self.schedule(ms(1), from, Event::Broken { peer: node });
                 }
+            }
+            Event::Packet { from, packet } if self.machines[from].is_restricted => {
+                let rights = Rights { replicates: false, spreads_rings: false };
+                self.input(node, Input::Restricted(&packet, rights));
             }
             Event::Packet { packet, .. } => self.input(node, Input::Packet(&packet)),
             Event::Broken { peer } => {
