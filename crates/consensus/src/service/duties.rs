@@ -27,6 +27,7 @@ impl Shared {
             self.run_timers(&member),
             self.spread_directory(&member),
             self.spread_ring(&member),
+            self.find_divergence(&member),
             self.watch_leader(&member),
             self.raise_alarms(&member),
             self.repair_voters(&member),

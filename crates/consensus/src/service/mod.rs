@@ -10,6 +10,7 @@
 mod answering;
 mod backup;
 mod contact;
+mod divergence;
 mod duties;
 mod forwarding;
 mod founding;

@@ -111,7 +111,11 @@ impl Shared {
     }
 
     /// The voter takes a new id, and is then replaced as a wiped one is.
-    async fn discard_rolled_back(&self, member: &Member, voter: &Voter) -> Result<(), Refusal> {
+    pub(super) async fn discard_rolled_back(
+        &self,
+        member: &Member,
+        voter: &Voter,
+    ) -> Result<(), Refusal> {
         self.cluster.alarm(Trouble::VoterRolledBack { name: voter.name.clone() });
         member.confirm().await?;
         let discard = Request::Discard { log: member.founding.log, voter: voter.id, begun: true };
@@ -183,6 +187,12 @@ impl Shared {
             let progress = status.progress.iter().find(|progress| progress.id == learner.id);
             if progress.is_some_and(|progress| progress.matched >= goal) {
                 return Ok(());
+            }
+            // It was a learner before the voters were rolled back, and has what they have lost.
+            if progress.is_some_and(|progress| progress.rolled_back) {
+                self.discard_rolled_back(member, learner).await?;
+                let reason = format!("the new voter {:?} had another history", learner.name);
+                return Err(blocked(reason).into());
             }
             let silence = progress.and_then(|it| it.silence).unwrap_or_else(|| began.elapsed());
             if silence > self.beats(2 * VOTER_SILENCE_BEATS) {

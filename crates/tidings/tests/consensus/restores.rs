@@ -1,9 +1,12 @@
 //! All voters lose their logs, or are rolled back to different moments.
 
+use std::time::Duration;
+
 use tidings::strong;
 use tidings_consensus::model::Scope;
 use tidings_consensus::raft::MemoryDisk;
 use tidings_consensus::service::Consistency;
+use tokio::time::sleep;
 
 use crate::cluster::{Cluster, VOTERS, blocked, bytes, conflict, names, pass, until};
 
@@ -119,6 +122,57 @@ async fn voters_that_were_rolled_back_to_different_moments_agree_again() {
         check_agree(&cluster).await;
         assert_eq!(cluster.status().await.remedy, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_ahead_in_the_leaders_own_term_is_replaced_without_a_write() {
+    let mut was_ahead = false;
+    for seed in 0..4 {
+        let mut cluster = Cluster::founded(seed).await;
+        let copies = VOTERS.map(|name| cluster.disk(name).copy());
+        restart(&mut cluster, &VOTERS).await;
+        cluster.set("x", "s/lost", "v").await;
+        pass(2).await;
+        let (leader, [ahead, other]) = cluster.roles().await;
+        let term = cluster.status().await.term;
+        crash_all(&cluster);
+        for (name, copy) in VOTERS.iter().zip(&copies).filter(|(name, _)| **name != ahead) {
+            roll_back(&mut cluster, name, copy).await;
+        }
+        was_ahead |= cluster.roles().await.0 == leader && cluster.status().await.term == term;
+        cluster.start(ahead).await;
+        cluster.until_healthy(&VOTERS).await;
+        let all = || Scope { key: bytes("s/"), is_prefix: true };
+        let read = async |name| cluster.on(name).read(all(), Consistency::Stale, None).await;
+        assert_eq!(read(ahead).await.unwrap().entries, read(other).await.unwrap().entries);
+    }
+    assert!(was_ahead, "no seed elects the same leader in the same term");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_with_entries_that_the_restored_voters_lack_is_admitted() {
+    let mut cluster = Cluster::founded(8).await;
+    let copies = ["a", "b"].map(|name| (name, cluster.disk(name).copy()));
+    cluster.set("x", "s/lost", "v").await;
+    pass(1).await;
+    cluster.network.erase_disk("c");
+    cluster.start("c").await;
+    let has_copied = || cluster.on("c").counters().voter.is_some_and(|it| it.keys == 2);
+    for _ in (0..30_000).take_while(|_| !has_copied()) {
+        sleep(Duration::from_millis(1)).await;
+    }
+    cluster.network.pause("c");
+    ["a", "b", "x"].iter().for_each(|name| cluster.network.crash(name));
+    for (name, copy) in &copies {
+        roll_back(&mut cluster, name, copy).await;
+    }
+    wipe(&mut cluster, &["x"]).await;
+    for value in 0..10 {
+        cluster.set("a", &format!("s/new/{value}"), "v").await;
+    }
+    cluster.network.resume("c");
+    pass(15).await;
+    check_agree(&cluster).await;
 }
 
 async fn restart(cluster: &mut Cluster, voters: &[&str]) {

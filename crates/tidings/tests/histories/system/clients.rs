@@ -101,7 +101,11 @@ impl World {
         let name = self.record().keys[key].clone();
         let copies = || self.copies(&name, node.ring().current().as_deref());
         let (before, began) = (copies(), self.cluster.tick());
-        let (outcome, what) = match (send(&node.store(), &name, act).await, act) {
+        let result = send(&node.store(), &name, act).await;
+        if let Err(error) = &result {
+            self.cluster.trace(&format!("{act:?} of {name} at {}: {error}", NAMES[machine]));
+        }
+        let (outcome, what) = match (result, act) {
             (Ok(outcome), Act::Get) => (outcome, "store reads"),
             (Ok(outcome), Act::Set { .. }) => (outcome, "store writes"),
             (Ok(outcome), Act::Delete) => (outcome, "store deletes"),
