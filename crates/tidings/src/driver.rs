@@ -514,7 +514,9 @@ impl Driver {
 
     fn due(&self) -> Option<Instant> {
         let core = self.clock.instant(self.renewal.next_deadline(&self.core));
-        let due = [core, self.key_watch.due(), self.accept_after].into_iter();
+        // A turn skips these while a new identity is stored, so they would stay due without pause.
+        let others = [self.key_watch.due(), self.accept_after];
+        let due = others.into_iter().filter(|_| !self.renewal.is_storing()).chain([core]);
         #[cfg(feature = "consensus")]
         let due = due.chain([self.consensus.due()]);
         due.flatten().min()
