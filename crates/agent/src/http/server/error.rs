@@ -60,8 +60,11 @@ impl IntoResponse for ApiError {
             return session::stale(&self.missing, &self.text);
         }
         let kind = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
-        let mut response = (self.status, kind, self.text).into_response();
-        if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+        let is_too_large = self.status == StatusCode::PAYLOAD_TOO_LARGE;
+        // OpenTofu and Terraform split their state only if the refusal has the words "too large".
+        let text = if is_too_large { format!("too large: {}", self.text) } else { self.text };
+        let mut response = (self.status, kind, text).into_response();
+        if is_too_large {
             // The rest of the body may never be read.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
