@@ -121,6 +121,8 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     let about = AgentInfo::new(&loaded.settings, http);
+    #[cfg(feature = "dns")]
+    let about = AgentInfo { dns: dns.as_ref().map(Dns::addr), ..about };
     let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
         .map_err(|error| Failure::Failed(format!("services: {error}")))?;
     let mut handlers = Handlers::new(node.clone(), Arc::clone(&registrar), http);

@@ -13,7 +13,8 @@ fn members_have_the_tags_that_consul_prints() {
     let members = agent.get("/v1/agent/members?segment=_all").json();
     let this = agent.get("/v1/agent/self").json();
     let expected = json!({
-        "build": env!("CARGO_PKG_VERSION"), "dc": "dc1", "id": this["Config"]["NodeID"],
+        "build": format!("1.8.0+tidings.{}:", env!("CARGO_PKG_VERSION")),
+        "dc": "dc1", "id": this["Config"]["NodeID"],
         "rack": "r1", "role": "node", "segment": "", "vsn": "3",
     });
     assert_eq!(members[0]["Tags"], expected);

@@ -14,12 +14,15 @@ use tidings::stats::Stats;
 use tidings_proto::View;
 
 use super::coordinates::Coord;
-use super::members::MemberRecord;
+use super::members::{MemberRecord, VERSION};
 use super::shape::uuid;
 use crate::config::contact;
 use crate::http::server::query::Query;
 use crate::http::server::reload::reloaded;
 use crate::http::server::{ApiError, App, json};
+
+/// Consul's number for a port that is not open.
+const NO_PORT: i32 = -1;
 
 /// The answer of `/v1/agent/self`.
 #[derive(Serialize)]
@@ -51,6 +54,15 @@ struct Config<'a> {
 struct DebugConfig<'a> {
     #[serde(rename = "HTTPAddrs")]
     http_addrs: [String; 1],
+    #[serde(rename = "DNSAddrs")]
+    dns_addrs: Vec<String>,
+    #[serde(rename = "DNSPort")]
+    dns_port: i32,
+    /// Nomad keeps jobs that need a service mesh away from a node without this port.
+    #[serde(rename = "GRPCPort")]
+    grpc_port: i32,
+    #[serde(rename = "ConnectEnabled")]
+    connect_enabled: bool,
     #[serde(rename = "SerfAdvertiseAddrLAN")]
     gossip_addr: SocketAddr,
     #[serde(rename = "DataDir")]
@@ -65,7 +77,8 @@ pub(super) async fn this_agent(
         |view: &View<'_>, counters: &Stats| (view.me(), Coord::own(view), stats(view, counters));
     let (me, coord, mut stats) = app.node.query(read).await?;
     stats.insert("agent", [("profile", app.about.profile())].into());
-    let datacenter = app.datacenter();
+    let (datacenter, dns) = (app.datacenter(), app.about.dns);
+    let dns_addrs = dns.iter().flat_map(|addr| [format!("tcp://{addr}"), format!("udp://{addr}")]);
     let answer = ThisAgent {
         config: Config {
             datacenter,
@@ -74,10 +87,14 @@ pub(super) async fn this_agent(
             node_id: uuid(me.id.as_u128()),
             server: false,
             revision: "",
-            version: env!("CARGO_PKG_VERSION"),
+            version: VERSION,
         },
         debug_config: DebugConfig {
             http_addrs: [format!("tcp://{}", app.about.http)],
+            dns_addrs: dns_addrs.collect(),
+            dns_port: dns.map_or(NO_PORT, |addr| addr.port().into()),
+            grpc_port: NO_PORT,
+            connect_enabled: false,
             gossip_addr: me.addr,
             data_dir: app.about.data_dir.as_deref(),
         },

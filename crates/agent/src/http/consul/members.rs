@@ -14,6 +14,10 @@ use super::shape::uuid;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
+/// Clients compare this with versions of Consul, so our own is only its build metadata. Nomad runs
+/// jobs with services from 1.8.0 on, and takes metadata that contains "ent" for Consul Enterprise.
+pub(super) const VERSION: &str = concat!("1.8.0+tidings.", env!("CARGO_PKG_VERSION"));
+
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct MemberRecord {
@@ -57,7 +61,9 @@ impl MemberRecord {
     /// Adds the tags that Consul's tools read. The member's own tags of these names stay.
     pub(super) fn new(member: &Member, datacenter: &str) -> MemberRecord {
         // Members announce only their protocol, not their release.
-        let build = if member.protocol == PROTOCOL { env!("CARGO_PKG_VERSION") } else { "unknown" };
+        // Nomad expects a colon, after which Consul has its revision.
+        let own = format!("{VERSION}:");
+        let build = if member.protocol == PROTOCOL { own.as_str() } else { "unknown" };
         let mut tags = member.tags.clone();
         for (name, value) in [
             ("build", build),

@@ -56,6 +56,8 @@ pub(crate) struct App {
 /// Facts about the agent itself. Only a reload changes some of them.
 pub(crate) struct AgentInfo {
     pub(crate) http: SocketAddr,
+    /// Where DNS queries are answered, if anywhere.
+    pub(crate) dns: Option<SocketAddr>,
     pub(crate) cluster: String,
     pub(crate) datacenter: String,
     pub(crate) profile: Mutex<String>,
@@ -148,6 +150,7 @@ impl AgentInfo {
     pub(crate) fn new(settings: &Settings, http: SocketAddr) -> AgentInfo {
         AgentInfo {
             http,
+            dns: None,
             cluster: settings.gossip.cluster.clone(),
             datacenter: settings.datacenter.clone(),
             profile: Mutex::new(settings.profile.clone()),
