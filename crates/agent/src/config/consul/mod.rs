@@ -3,6 +3,7 @@
 //! Only values that become settings are ever shown, so secrets stay out of the result.
 
 mod rules;
+mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -78,7 +79,10 @@ impl Translation<'_> {
             _ if !adds && self.last[key] != value => return Err(needless("it is set again later")),
             Rule::Needless(why) => return Err(needless(why)),
             Rule::Unsupported(_) if is_off(value) => return Err(needless("it is off")),
-            Rule::Unsupported(instead) => return Err(unsupported(instead)),
+            Rule::Unsupported(instead) => {
+                let idle = switches::why_idle(key, |switch| self.is_on(switch));
+                return Err(idle.map_or_else(|| unsupported(instead), needless));
+            }
             Rule::Becomes(ours @ "dns_recursors") => self.extend(ours, texts(value)?)?,
             Rule::Becomes(ours) => self.set(ours, &single(value)?)?,
             Rule::Special(kind) => self.special(kind, value)?,
@@ -167,6 +171,10 @@ impl Translation<'_> {
         let instead = "cloud auto-join and templates are left out of `join`; add a DNS name of \
                        some agents";
         if automatic { Err(unsupported(instead)) } else { Ok(shown) }
+    }
+
+    fn is_on(&self, key: &str) -> bool {
+        self.last.get(key).is_some_and(|value| !is_off(value))
     }
 
     /// The address in the first of these settings that is given.

@@ -38,8 +38,12 @@ pub(super) const BLOCKS: [&str; 6] =
     ["acl", "addresses", "dns_config", "dns_config.soa", "http_config", "ports"];
 
 pub(super) fn find(key: &str) -> Option<Rule> {
+    RULES.iter().find(|(names, _)| is_among(names, key)).map(|(_, rule)| *rule)
+}
+
+pub(super) fn is_among(names: &str, key: &str) -> bool {
     let matches = |name: &str| name.strip_suffix('*').map_or(name == key, |it| key.starts_with(it));
-    RULES.iter().find(|(names, _)| names.split(' ').any(matches)).map(|(_, rule)| *rule)
+    names.split(' ').any(matches)
 }
 
 /// The known setting whose name is closest to an unknown one, if any is close.
