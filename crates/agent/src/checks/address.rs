@@ -46,8 +46,18 @@ pub(super) fn url(url: String) -> String {
 }
 
 fn with_host(target: String) -> String {
+    let target = without_needless_brackets(&target).unwrap_or(target);
     let is_empty = target.starts_with(':') && !target.starts_with("::");
     if is_empty { format!("127.0.0.1{target}") } else { target }
+}
+
+/// Go allows brackets around any host, but resolvers and servers only around an IPv6 address.
+fn without_needless_brackets(target: &str) -> Option<String> {
+    let (authority, path) = target.split_at(target.find(['/', '?', '#']).unwrap_or(target.len()));
+    let (user, socket) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    let (host, port) = socket.strip_prefix('[')?.split_once(']')?;
+    let ends_there = port.is_empty() || port.starts_with(':');
+    (ends_there && !host.contains(':')).then(|| format!("{user}{host}{port}{path}"))
 }
 
 fn unbracketed(host: &str) -> &str {
@@ -109,5 +119,19 @@ mod tests {
             assert_eq!(read("TCP", bad), (bad.to_owned(), 1));
         }
         assert_eq!(url("http://:80/a://:b".to_owned()), "http://127.0.0.1:80/a://:b");
+    }
+
+    #[test]
+    fn only_an_ipv6_address_keeps_its_brackets() {
+        for (given, meant) in [
+            ("[127.0.0.1]:9998/health", "127.0.0.1:9998/health"),
+            ("u:p@[db]/[a]?b=@[c]", "u:p@db/[a]?b=@[c]"),
+            ("[]:80", "127.0.0.1:80"),
+            ("[::1]:80", "[::1]:80"),
+            ("[a]b:80", "[a]b:80"),
+            ("db/[a]", "db/[a]"),
+        ] {
+            assert_eq!(url(format!("http://{given}")), format!("http://{meant}"));
+        }
     }
 }

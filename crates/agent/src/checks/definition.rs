@@ -194,13 +194,7 @@ impl CheckDefinition {
             Some(id) => id,
             None => fields.id("ID")?.unwrap_or_else(|| id.to_owned()),
         };
-        let initial = match fields.text("Status")? {
-            None => None,
-            Some(text) => Some(
-                Health::parse(&text.trim().to_lowercase())
-                    .ok_or_else(|| fields.refuse("Status", "passing, warning or critical"))?,
-            ),
-        };
+        let initial = initial_health(fields, source)?;
         let interval = fields.duration("Interval")?;
         if interval.is_none() && probe.is_periodic() {
             return Err(fields.refuse("Interval", "the time between two checks, such as \"10s\""));
@@ -252,6 +246,20 @@ impl CheckDefinition {
 pub(super) fn admit(service: &Service, checks: impl Iterator<Item = Check>) -> Result<(), Error> {
     let checks: BTreeMap<String, Check> = checks.map(|check| (check.id.clone(), check)).collect();
     Service { checks: checks.into_values().collect(), ..service.clone() }.check_limits()
+}
+
+/// Consul refuses an unknown status only over HTTP, and GitLab's files have the status `failing`.
+fn initial_health(fields: &Fields, source: Source) -> Result<Option<Health>, String> {
+    const EXPECTED: &str = "passing, warning or critical";
+    let Some(text) = fields.text("Status")? else { return Ok(None) };
+    match (Health::parse(&text.trim().to_lowercase()), source) {
+        (Some(health), _) => Ok(Some(health)),
+        (None, Source::File { .. }) => {
+            fields.warn("Status", &format!("{EXPECTED}; the check starts as critical"));
+            Ok(Some(Health::Critical))
+        }
+        (None, Source::Http | Source::Saved) => Err(fields.refuse("Status", EXPECTED)),
+    }
 }
 
 /// These work here, but not if the client ever meets Consul.

@@ -15,7 +15,7 @@ use super::hcl::parse as parse_hcl;
 #[derive(Clone, Debug)]
 pub(super) struct Content {
     pub(super) document: Value,
-    /// Fields that a JSON object has more than once. The document has the last of each.
+    /// Fields that an object has more than once. The document has the last of each.
     pub(super) repeated: Vec<String>,
     /// Whether it has comments and nothing else. That is how people switch a service off.
     pub(super) only_comments: bool,
@@ -31,14 +31,17 @@ pub(super) fn read(path: &Path) -> Result<Content, String> {
     let text = crate::text::read(path).map_err(|error| error.to_string())?;
     // Only JSON can begin with a brace, and Consul accepts it in files that are called HCL.
     let format = if text.trim_start().starts_with('{') { String::new() } else { extension(path) };
-    let document: Value = match format.as_str() {
-        "toml" => toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?,
+    let (document, repeated): (Value, Vec<String>) = match format.as_str() {
+        "toml" => {
+            (toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?, Vec::new())
+        }
         "hcl" => parse_hcl(&text)?,
         _ => return parse_json(&text).map_err(|error| error.to_string()),
     };
     let is_empty = document.as_object().is_some_and(serde_json::Map::is_empty);
     let only_comments = is_empty && !text.trim().is_empty();
-    Ok(Content { document, repeated: Vec::new(), only_comments })
+    let repeated = repeated.iter().map(|path| short(path)).collect();
+    Ok(Content { document, repeated, only_comments })
 }
 
 /// The extension in lower case.
@@ -47,7 +50,7 @@ pub(super) fn extension(path: &Path) -> String {
 }
 
 #[cfg(not(feature = "hcl"))]
-fn parse_hcl(_: &str) -> Result<Value, String> {
+fn parse_hcl(_: &str) -> Result<(Value, Vec<String>), String> {
     Err("this agent was built without HCL: expected the feature `hcl`".to_owned())
 }
 

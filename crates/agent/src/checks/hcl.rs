@@ -7,8 +7,9 @@ use hcl::{Expression, ObjectKey};
 use serde_json::map::Entry;
 use serde_json::{Map, Value};
 
-/// A block is an object. The values of a repeated name form one list.
-pub(crate) fn parse(text: &str) -> Result<Value, String> {
+/// A block is an object. Repeated blocks and lists form one list, and of repeated single values the
+/// last one counts. Returns the document, and the paths of the values that were replaced.
+pub(crate) fn parse(text: &str) -> Result<(Value, Vec<String>), String> {
     let body = hcl::parse(&rewrite(text)?).map_err(|error| match error {
         hcl::Error::Parse(error) => {
             format!("line {}: {}", error.location().line(), error.message())
@@ -16,7 +17,8 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
         error => error.to_string(),
     })?;
     let file = body.into_attributes().next().ok_or("expected attributes or blocks")?;
-    value(file.expr, "")
+    let mut replaced = Vec::new();
+    Ok((value(file.expr, "", &mut replaced)?, replaced))
 }
 
 /// Where the rewriting is within an object or a list.
@@ -157,24 +159,58 @@ fn token(text: &str) -> Result<(usize, Option<String>), &'static str> {
 
 /// Between `${` and `}`, quotes and backslashes are ordinary characters.
 fn string(text: &str) -> Result<(usize, String), &'static str> {
-    let (mut out, mut braces, mut is_escaped) = ('"'.to_string(), 0, false);
-    for (at, c) in text.char_indices().skip(1) {
-        match c {
-            '\n' if braces == 0 => break,
-            _ if std::mem::take(&mut is_escaped) => out.push(c),
-            '"' if braces == 0 => return Ok((at + 1, out + "\"")),
-            '\\' if braces == 0 => {
-                is_escaped = true;
-                out.push(c);
+    // Several escapes can form one character, so this collects bytes.
+    let (mut bytes, mut braces, mut at) = (Vec::new(), 0, 1);
+    while let Some(&byte) = text.as_bytes().get(at) {
+        match byte {
+            b'\n' if braces == 0 => break,
+            b'"' if braces == 0 => {
+                let mut out = '"'.to_string();
+                String::from_utf8_lossy(&bytes).chars().for_each(|c| put_char(c, &mut out));
+                return Ok((at + 1, out + "\""));
+            }
+            b'\\' if braces == 0 => {
+                at += unescape(&text[at + 1..], &mut bytes).ok_or(ESCAPE_EXPECTED)?;
             }
             _ => {
-                braces += usize::from(c == '{' && (braces > 0 || text[..at].ends_with('$')));
-                braces -= usize::from(c == '}' && braces > 0);
-                put_char(c, &mut out);
+                braces += usize::from(byte == b'{' && (braces > 0 || text[..at].ends_with('$')));
+                braces -= usize::from(byte == b'}' && braces > 0);
+                bytes.push(byte);
             }
         }
+        at += 1;
     }
     Err("this string never ends")
+}
+
+const ESCAPE_EXPECTED: &str =
+    r"expected an escape such as \n, \x41 or \u00e9, or \\ for a backslash";
+
+/// Reads what follows a backslash, which is one of Go's escapes or a slash. Returns its length.
+fn unescape(text: &str, bytes: &mut Vec<u8>) -> Option<usize> {
+    let number = |digits: std::ops::Range<usize>, radix| {
+        text.get(digits)?.chars().try_fold(0, |sum, c| Some(sum * radix + c.to_digit(radix)?))
+    };
+    let (length, byte) = match *text.as_bytes().first()? {
+        letter @ (b'u' | b'U') => {
+            let length = if letter == b'u' { 5 } else { 9 };
+            bytes.extend(char::from_u32(number(1..length, 16)?)?.to_string().bytes());
+            return Some(length);
+        }
+        b'x' => (3, u8::try_from(number(1..3, 16)?).ok()?),
+        b'0'..=b'7' => (3, u8::try_from(number(0..3, 8)?).ok()?),
+        b'a' => (1, 0x07),
+        b'b' => (1, 0x08),
+        b'f' => (1, 0x0c),
+        b'n' => (1, b'\n'),
+        b'r' => (1, b'\r'),
+        b't' => (1, b'\t'),
+        b'v' => (1, 0x0b),
+        sign @ (b'\\' | b'"' | b'/') => (1, sign),
+        _ => return None,
+    };
+    bytes.push(byte);
+    Some(length)
 }
 
 /// The lines between `<<END` and `END`. After `<<-END`, they lose the indentation of that last line.
@@ -202,15 +238,15 @@ fn put_char(c: char, out: &mut String) {
     }
 }
 
-fn value(expression: Expression, name: &str) -> Result<Value, String> {
+fn value(expression: Expression, path: &str, replaced: &mut Vec<String>) -> Result<Value, String> {
     let unknown =
-        || format!("{name:?}: expected a string, a number, true, false, a list or a block");
+        || format!("{path:?}: expected a string, a number, true, false, a list or a block");
     Ok(match expression {
         Expression::Bool(flag) => flag.into(),
         Expression::String(text) => text.into(),
         Expression::Number(number) => serde_json::to_value(number).map_err(|_| unknown())?,
         Expression::Array(items) => {
-            items.into_iter().map(|item| value(item, name)).collect::<Result<_, _>>()?
+            items.into_iter().map(|item| value(item, path, replaced)).collect::<Result<_, _>>()?
         }
         Expression::Object(items) => {
             let mut object = Map::new();
@@ -219,12 +255,35 @@ fn value(expression: Expression, name: &str) -> Result<Value, String> {
                     return Err(unknown());
                 };
                 let (_offset, name) = key.split_once(' ').ok_or_else(unknown)?;
-                add(&mut object, name, value(item, name)?);
+                let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+                let new = value(item, &path, replaced)?;
+                match object.get_mut(name) {
+                    Some(old) if is_single(old) && is_single(&new) && !is_list(&path) => {
+                        *old = new;
+                        replaced.push(path);
+                    }
+                    _ => add(&mut object, name, new),
+                }
             }
             object.into()
         }
         _ => return Err(unknown()),
     })
+}
+
+fn is_single(value: &Value) -> bool {
+    !value.is_array() && !value.is_object()
+}
+
+/// Whether a field is a list of strings, which can be given one by one.
+fn is_list(path: &str) -> bool {
+    let path = path.to_lowercase().replace('_', "");
+    let (parent, name) = path.rsplit_once('.').unwrap_or(("", path.as_str()));
+    match parent.rsplit('.').next() {
+        Some("header") => true,
+        Some("meta" | "nodemeta") => false,
+        _ => ["tags", "args", "scriptargs", "retryjoin", "startjoin", "recursors"].contains(&name),
+    }
 }
 
 fn add(object: &mut Map<String, Value>, name: &str, new: Value) {
@@ -247,6 +306,34 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn parse(text: &str) -> Result<Value, String> {
+        super::parse(text).map(|(document, _)| document)
+    }
+
+    #[test]
+    fn strings_have_the_escapes_of_go() {
+        let read = |written: &str| parse(&format!("x = \"{written}\""));
+        for (written, meant) in [
+            (r"\x41\101\u0041\U0001F600", "AAA😀"),
+            (r"\a\b\f\n\r\t\v\\\/", "\x07\x08\x0c\n\r\t\x0b\\/"),
+            (r"\xc3\xa9 \303\251 \xff", "é é \u{fffd}"),
+            (r"\x24{a} \x22", "${a} \""),
+        ] {
+            assert_eq!(read(written).unwrap()["x"], meant, "{written}");
+        }
+        for bad in [r"\q", r"\x4", r"\x+4", r"\400", r"\ud800", r"\UFFFFFFFF", r"\é", r"\xé"] {
+            assert!(read(bad).unwrap_err().starts_with("line 1: expected an escape"), "{bad}");
+        }
+    }
+
+    #[test]
+    fn the_last_of_repeated_values_counts_except_in_lists() {
+        let text = r#"s { port = 1 port = 2 tags = "a" tags = "b" header { X = "c" X = "d" } }"#;
+        let service = json!({ "port": 2, "tags": ["a", "b"], "header": { "X": ["c", "d"] } });
+        let expected = (json!({ "s": service }), vec!["s.port".to_owned()]);
+        assert_eq!(super::parse(text), Ok(expected));
+    }
 
     #[test]
     fn all_spellings_of_hcl_1_give_the_same_document() {
@@ -311,8 +398,9 @@ mod tests {
 
     #[test]
     fn random_text_causes_no_panic() {
-        let pieces: Vec<&str> =
-            "{|}|[|]|=|,|\"|\\|${|<<-E\n|E|\n| |é|a|0|-|#|/*|*/|b=\"c\"|d{".split('|').collect();
+        let pieces: Vec<&str> = "{|}|[|]|=|,|\"|\\|${|<<-E\n|E|\n| |é|a|0|-|#|/*|*/|x|1|b=\"c\"|d{"
+            .split('|')
+            .collect();
         let mut accepted = 0;
         for seed in 0..20_000u32 {
             let hash = blake3::hash(&seed.to_le_bytes());

@@ -172,7 +172,7 @@ const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
     true => "IP:PORT such as 127.0.0.1:6379, or off",
     false => "off, or a build with the store: run `make build`, then use target/release/tidings",
 };
-const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits and dashes";
+const DATACENTER_EXPECTED: &str = "1 to 64 letters, digits, dashes and underscores";
 const JOIN_EXPECTED: &str = "HOST:PORT such as 10.0.0.7:7946";
 const LEVEL_EXPECTED: &str = "off, error, warn, info, debug or trace";
 const KEYRING_EXPECTED: &str = "the path of a file that `tidings keygen FILE` makes";
@@ -234,7 +234,8 @@ fn read_gossip_allow(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_datacenter(settings: &mut Settings, text: &str) -> Option<()> {
-    let is_name = |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
+    let is_name =
+        |text: &&str| text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
     let fits = (1..=64).contains(&text.len());
     settings.datacenter = Some(text).filter(|text| fits && is_name(text))?.to_owned();
     Some(())

@@ -167,6 +167,13 @@ mod tests {
     }
 
     #[test]
+    fn a_datacenter_may_have_an_underscore() {
+        let domain = Domain::new("consul", "gitlab_consul").unwrap();
+        let name = host_name("postgresql.service.gitlab_consul.consul").unwrap();
+        assert_eq!(domain.subject(&name), Some(Subject::Service("postgresql".to_owned())));
+    }
+
+    #[test]
     fn the_service_is_the_last_label_before_it_is_a_longer_name() {
         let all: Vec<_> = readings("a.b.c").collect();
         assert_eq!(all, [(Some("a.b"), "c"), (Some("a"), "b.c"), (None, "a.b.c")]);
