@@ -14,10 +14,10 @@ def install() -> Path:
     return from_conda_forge("consul", VERSION)
 
 
-def from_conda_forge(package: str, version: str) -> Path:
+def from_conda_forge(package: str, version: str, command: str | None = None) -> Path:
     """Returns the program of a package, which is installed first if necessary."""
     name = f"{package}-{version}"
-    program = Path(INSTALLED, name, "bin", package)
+    program = Path(INSTALLED, name, "bin", command or package)
 
     def fetch(to: Path) -> None:
         if not shutil.which("micromamba"):
