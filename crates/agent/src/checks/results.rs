@@ -6,22 +6,20 @@ use std::time::Duration;
 use tidings::services::Health;
 use tokio::sync::Notify;
 
-use super::registrar::warn;
-use super::state::{Running, State, Subject, Task, service_id};
+use super::state::{Running, State, Task, service_id};
 use super::{CheckDefinition, Probe, Registrar, cut, runner};
 use crate::os;
 
 /// While services report, the agent saves the time this often. So after a restart, it knows for how
 /// long no service has reported.
 pub(super) const REPORTS_SAVED_EVERY: Duration = Duration::from_secs(1);
-const NO_TTL: &str = "a client reports its health, but it has no TTL: its next run decides";
 
 /// Why a report of a service does not count.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unreported {
     Unknown,
-    /// The agent runs this check itself, and has found this worse result.
-    Contradicted(Health),
+    /// The agent runs this check itself. It is of this type.
+    NoTtl(&'static str),
 }
 
 impl Registrar {
@@ -36,16 +34,10 @@ impl Registrar {
         recorded: Option<Health>,
     ) {
         let id = definition.id.clone();
-        let (health, output, found) = match (&definition.probe, state.checks().get(&id)) {
-            (Probe::Impossible { why, .. }, _) => {
-                (Health::Critical, (*why).to_owned(), Some(Health::Critical))
-            }
-            (probe, Some(old)) => (
-                old.health,
-                old.output.clone(),
-                old.found.filter(|_| old.definition.probe == *probe),
-            ),
-            _ => (recorded.or(definition.initial).unwrap_or_default(), String::new(), None),
+        let (health, output) = match (&definition.probe, state.checks().get(&id)) {
+            (Probe::Impossible { why, .. }, _) => (Health::Critical, (*why).to_owned()),
+            (_, Some(old)) => (old.health, old.output.clone()),
+            _ => (recorded.or(definition.initial).unwrap_or_default(), String::new()),
         };
         self.node.services().set_output(service_id(owner), &id, health, &output);
         let old = state.checks().get(&id).filter(|old| old.owner == owner);
@@ -60,7 +52,6 @@ impl Registrar {
             health,
             output,
             recent,
-            found,
             successes: 0,
             failures: 0,
             reported,
@@ -79,17 +70,10 @@ impl Registrar {
     ) -> Result<(), Unreported> {
         let mut state = self.state();
         let running = state.checks().get(id).ok_or(Unreported::Unknown)?;
-        if matches!(running.definition.probe, Probe::Ttl(_)) {
-            running.reported.notify_one();
-        } else if let Some(found) = running.found.filter(|found| *found > health) {
-            return Err(Unreported::Contradicted(found));
-        } else {
-            let subject = Subject::Check(id.to_owned());
-            let mut warnings = state.warnings.get(&subject).cloned().unwrap_or_default();
-            warnings.retain(|warning| warning != NO_TTL);
-            warnings.push(NO_TTL.to_owned());
-            warn(&mut state, subject, warnings);
+        if !matches!(running.definition.probe, Probe::Ttl(_)) {
+            return Err(Unreported::NoTtl(running.definition.probe.kind()));
         }
+        running.reported.notify_one();
         self.count(&mut state, id, health, output);
         if let Some(saver) = self.saver.as_ref().filter(|it| it.is_older_than(REPORTS_SAVED_EVERY))
         {
@@ -100,10 +84,7 @@ impl Registrar {
 
     /// Notes a result that the agent has found.
     pub(super) fn note(self: &Arc<Registrar>, id: &str, result: Health, output: String) {
-        let mut state = self.state();
-        let Some(running) = state.check_mut(id) else { return };
-        running.found = Some(result);
-        self.count(&mut state, id, result, output);
+        self.count(&mut self.state(), id, result, output);
     }
 
     /// Counts one result of a check, and publishes it if the health changes.
@@ -150,6 +131,10 @@ impl Running {
     /// The health after one more result, once enough of them agree.
     fn count(&mut self, result: Health) -> Health {
         let definition = &self.definition;
+        // An expired TTL or a changed alias gives one result, and no more would follow.
+        if !definition.probe.is_periodic() {
+            return result;
+        }
         if result != Health::Critical {
             (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
             return if self.successes >= definition.passing_after { result } else { self.health };

@@ -54,8 +54,6 @@ pub(super) struct Running {
     pub(super) health: Health,
     pub(super) output: String,
     pub(super) recent: Recent,
-    /// The last result that the agent has found itself.
-    pub(super) found: Option<Health>,
     /// Results in a row that were good or bad.
     pub(super) successes: u16,
     pub(super) failures: u16,

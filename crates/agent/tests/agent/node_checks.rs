@@ -13,11 +13,11 @@ fn checks_of_the_node_keep_their_health_over_a_restart() {
     let (dir, bind) = (tempfile::tempdir().unwrap(), free_address());
     let (data, file) = (dir.path().join("data"), dir.path().join("checks.json"));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let checks = json!({ "checks": [
+    let mut checks = json!({ "checks": [
         { "name": "file-up", "ttl": "1h" },
         { "name": "file-down", "ttl": "1h", "status": "passing" },
         // Its one run after a restart is too few to make it passing again.
-        { "name": "tcp", "tcp": listener.local_addr().unwrap().to_string(), "interval": "1h",
+        { "name": "tcp", "tcp": listener.local_addr().unwrap().to_string(), "interval": "100ms",
           "success_before_passing": 3 },
     ] });
     fs::write(&file, checks.to_string()).unwrap();
@@ -28,8 +28,11 @@ fn checks_of_the_node_keep_their_health_over_a_restart() {
     put(&agent, "agent/check/register", &json!({ "Name": "up", "TTL": "1h" }));
     let down = json!({ "Name": "down", "TTL": "1h", "Status": "passing" });
     put(&agent, "agent/check/register", &down);
-    let reports = ["pass/tcp"; 3].into_iter();
-    for report in reports.chain(["pass/up", "pass/file-up", "fail/down", "fail/file-down"]) {
+    let passes = || get(&agent, "agent/checks")["tcp"]["Status"] == "passing";
+    eventually("three runs have passed", || passes().then_some(()));
+    checks["checks"][2]["interval"] = "1h".into();
+    fs::write(file, checks.to_string()).unwrap();
+    for report in ["pass/up", "pass/file-up", "fail/down", "fail/file-down"] {
         put(&agent, &format!("agent/check/{report}"), &Value::Null);
     }
     // This returns when the earlier writes are on the disk too.

@@ -86,7 +86,7 @@ fn an_empty_host_is_this_host_and_no_report_hides_a_failure() {
         &json!({ "Name": "web", "Check": { "TCP": target, "Interval": "200ms" } }),
     );
     eventually("it passes", || (health(&agent, "id/web") == "200 passing").then_some(()));
-    assert_eq!(put(&agent, "check/pass/service:web"), 200);
+    assert_eq!(put(&agent, "check/pass/service:web"), 500);
     drop(listener);
     eventually("it fails", || (health(&agent, "id/web") == "503 critical").then_some(()));
     let refused = agent.put("/v1/agent/check/pass/service:web", b"");

@@ -164,9 +164,9 @@ async fn report(app: &App, id: &str, health: Health, output: String) -> Result<R
     app.registrar.report(id, health, output).map_err(|refusal| match refusal {
         Unreported::Unknown => unknown("check", id),
         // Clients of Consul recognise this status and the start of the text.
-        Unreported::Contradicted(found) => ApiError::internal(format!(
-            "CheckID {id:?} does not have associated TTL: this agent runs it, and its result is {}",
-            found.as_str()
+        Unreported::NoTtl(kind) => ApiError::internal(format!(
+            "CheckID {id:?} does not have associated TTL: this agent runs it as a check of the \
+             type {kind}; use maintenance mode to take a service out of use"
         )),
     })?;
     published(app, app.registrar.service_of(id).as_deref()).await?;
