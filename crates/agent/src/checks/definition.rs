@@ -7,7 +7,7 @@ use tidings::services::{Check, Health, Weights};
 use tidings::{Error, Service};
 
 use super::document::{Fields, short};
-use super::{address, mesh, probe};
+use super::{address, mesh, probe, unsupported};
 use crate::outbound::{Trust, Verification};
 
 /// A service with the checks that its agent runs.
@@ -142,6 +142,8 @@ impl Definition {
         let Some(name) = fields.word("Name")? else {
             return Err(fields.refuse("Name", "the name of the service"));
         };
+        unsupported::check_namespace(fields, source)?;
+        unsupported::check_port(fields, source)?;
         let id = match fields.id("ID")? {
             Some(id) => id,
             None => fields.id("Name")?.unwrap_or_default(),
@@ -189,6 +191,7 @@ impl CheckDefinition {
         id: &str,
         name: &str,
     ) -> Result<CheckDefinition, String> {
+        unsupported::check_namespace(fields, source)?;
         let probe = probe::read(fields, source)?;
         let id = match fields.id("CheckID")? {
             Some(id) => id,

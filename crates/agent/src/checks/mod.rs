@@ -11,6 +11,7 @@ mod formats;
 mod hcl;
 mod mesh;
 mod probe;
+mod unsupported;
 
 // What is registered.
 mod certified;
@@ -40,6 +41,7 @@ pub(crate) use formats::read_document;
 pub(crate) use registrar::Registrar;
 pub(crate) use results::Unreported;
 pub(crate) use store::Saved;
+pub(crate) use unsupported::check_namespace;
 pub(crate) use views::CheckView;
 
 /// Bytes of a check's output that are kept. The rest is cut off.

@@ -50,7 +50,7 @@ pub(crate) fn start(
         // A task like the connections, so the runtime treats them equally.
         let _ = tokio::spawn(serve(
             listener,
-            Pipeline::new(app, routes(), kv::consul::quick_read),
+            Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read),
             files_max,
         ))
         .await;

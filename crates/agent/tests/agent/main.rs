@@ -17,6 +17,7 @@ mod cli;
 mod cluster;
 mod connections;
 mod consul_agent;
+mod consul_parameters;
 mod consul_programs;
 mod coordinates;
 #[cfg(target_os = "linux")]

@@ -138,9 +138,7 @@ fn stats(
 pub(super) async fn join(
     State(app): State<Arc<App>>,
     Path(addr): Path<String>,
-    query: Query,
 ) -> Result<Response, ApiError> {
-    refuse_wan(&query, "a join would merge both clusters and their keys")?;
     let expected = || ApiError::bad(format!("address {addr:?}: expected HOST:PORT"));
     let target = contact(&addr).ok_or_else(expected)?;
     let addrs: Vec<_> = match target.parse() {
@@ -180,7 +178,6 @@ pub(super) async fn force_leave(
     Path(name): Path<String>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    refuse_wan(&query, "this would remove a member of the cluster itself")?;
     app.node.force_leave(name, query.has("prune")).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -189,17 +186,4 @@ pub(super) async fn force_leave(
 pub(super) async fn reload(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     reloaded(&app, false).await?;
     Ok(StatusCode::OK.into_response())
-}
-
-/// With `wan`, Consul changes the pool that links its datacenters, even for `wan=false`. There is no
-/// such pool here, and the caller does not mean this cluster.
-fn refuse_wan(query: &Query, harm: &str) -> Result<(), ApiError> {
-    if !query.has("wan") {
-        return Ok(());
-    }
-    let text = format!(
-        "?wan is not implemented: there is no WAN pool, so {harm}; run one cluster per datacenter, \
-         or one for all with the profile `wan`"
-    );
-    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text))
 }

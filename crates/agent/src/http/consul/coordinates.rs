@@ -94,7 +94,7 @@ async fn read(app: &App, query: &Query) -> Result<ReadResult<Vec<Placed>>, ApiEr
     query.check_common(app.datacenter())?;
     let base = app.index_base;
     // All members are in the segment without a name.
-    let is_empty = query.bytes("segment").is_some_and(|name| !name.is_empty());
+    let is_empty = query.bytes("segment").is_some_and(|name| !matches!(name, b"" | b"_all"));
     let known = move |view: &View<'_>, _: &_| {
         let signature = view.member_index();
         let value = if is_empty { Vec::new() } else { placed(view) };

@@ -12,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use tidings::NodeId;
 
+use super::filter::{Element, Filter};
 use super::shape::uuid;
 use crate::http::server::blocking::{self, IndexKind, ReadResult, Wait};
 use crate::http::server::query::{Query, path_bytes};
@@ -85,9 +86,11 @@ pub(super) async fn events(
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let name = query.text("name").filter(|name| !name.is_empty());
+    let filter = Filter::parse(&query, Element::Event)?;
     let read = || {
         let mut events = app.journal.events();
         events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
+        events.retain(|it| filter.is_empty() || filter.admits(&listed(it)));
         let index = events.last().map_or(1, |it| event_index(it.event.origin, it.event.seq));
         ReadResult { index, signature: index, value: events }
     };

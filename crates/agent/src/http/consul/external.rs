@@ -12,7 +12,7 @@ use tidings::Service;
 use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
 
 use super::lookup::may_look_up;
-use crate::checks::Fields;
+use crate::checks::{Fields, Source, check_namespace};
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, body_within, json};
 
@@ -64,6 +64,7 @@ async fn request(app: &App, query: &Query, body: Body) -> Result<(String, Fields
         let text = format!("No path to datacenter: {other:?} is not {:?}", app.datacenter());
         return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }
+    check_namespace(&fields, Source::Http).map_err(ApiError::bad)?;
     ignore(&fields, &["WriteRequest", "Token"]); // some clients repeat their token here
     may_look_up(app, query).await?;
     Ok((node, fields))
@@ -98,6 +99,7 @@ fn service(fields: &Fields) -> Result<Service, String> {
     let Some(name) = fields.text("Service")? else {
         return Err(fields.refuse("Service", "the name of the service"));
     };
+    check_namespace(fields, Source::Http)?;
     let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
     let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(id);
     (service.tags, service.meta) = (fields.texts("Tags")?, fields.map("Meta")?);
@@ -122,6 +124,7 @@ fn service(fields: &Fields) -> Result<Service, String> {
 }
 
 fn check(fields: &Fields) -> Result<Check, String> {
+    check_namespace(fields, Source::Http)?;
     let name = fields.text("Name")?;
     let Some(id) = fields.text("CheckID")?.or(name.clone()) else {
         return Err(fields.refuse("CheckID", "an ID or a name for the check"));

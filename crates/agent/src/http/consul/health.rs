@@ -54,7 +54,7 @@ fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// The checks of a node and its services.
 fn node(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.node().iter().flat_map(|host| checks_on(wanted.app, host)))
+    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted.app, host)))
 }
 
 /// All checks with this result, or `any`. Consul also knows the state `unknown`, which none has.

@@ -10,6 +10,7 @@ use serde::Serialize;
 use tidings::{Member, Status};
 use tidings_proto::membership::facts::PROTOCOL;
 
+use super::filter::{Element, Filter};
 use super::shape::uuid;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
@@ -39,10 +40,7 @@ pub(super) async fn members(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    if let Some(segment) = query.text("segment").filter(|name| !matches!(&**name, "" | "_all")) {
-        let text = format!("segment {segment:?}: expected none, as there are no network segments");
-        return Err(ApiError::internal(text));
-    }
+    let filter = Filter::parse(&query, Element::Member)?;
     // Consul takes every value as true, except an empty one.
     let wan = query.bytes("wan").is_some_and(|value| !value.is_empty());
     let (members, datacenter) = (app.node.members(), app.datacenter());
@@ -54,7 +52,8 @@ pub(super) async fn members(
             record
         }
     };
-    json(&members.iter().map(record).collect::<Vec<_>>(), query.pretty())
+    let records = members.iter().map(record).filter(|record| filter.admits(record));
+    json(&records.collect::<Vec<_>>(), query.pretty())
 }
 
 impl MemberRecord {

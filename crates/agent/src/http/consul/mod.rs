@@ -13,6 +13,7 @@ mod local_health;
 mod lookup;
 mod members;
 mod monitor;
+mod parameters;
 mod selection;
 mod services;
 #[cfg(feature = "consensus")]
@@ -31,6 +32,7 @@ use axum::{Router, middleware};
 use super::kv;
 use super::server::{App, gzip};
 
+pub(super) use parameters::check as check_parameters;
 pub(super) use unimplemented::no_endpoint;
 
 pub(super) fn routes() -> Router<Arc<App>> {

@@ -88,7 +88,7 @@ impl<'a> Selection<'a> {
     }
 
     /// The node with this name: exactly, or else in any case. A member comes before an external node.
-    pub(super) fn node(&self) -> Option<Arc<Host>> {
+    fn node(&self) -> Option<Arc<Host>> {
         let (members, lower) = (self.app.node.members(), self.name.to_lowercase());
         let listed = || members.iter().filter(|member| is_listed(member));
         let exact = listed().find(|member| member.name == self.name);

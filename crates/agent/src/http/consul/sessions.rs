@@ -15,6 +15,7 @@ use tidings_consensus::{Error, state};
 
 use super::bodies::Refusal;
 use super::bodies::session::{self, NODE_IS_ALIVE};
+use super::shape::uuid;
 use crate::http::server::blocking::Wait;
 use crate::http::server::budget::{Footprint, StrongRead};
 use crate::http::server::query::{Query, path_bytes};
@@ -160,7 +161,7 @@ fn size(session: &Session) -> usize {
     size_of::<Session>() + texts.chain(&spec.service_checks).map(String::len).sum::<usize>()
 }
 
-/// A name as its member spells it, because clients may write it in any case.
+/// A name as its member spells it, because clients may write it in any case, or give the ID.
 fn member_name(app: &App, name: String) -> String {
     if name == app.node.name() {
         return name;
@@ -168,6 +169,7 @@ fn member_name(app: &App, name: String) -> String {
     let (members, lower) = (app.node.members(), name.to_lowercase());
     let exact = members.iter().find(|member| member.name == name);
     let member = exact.or_else(|| members.iter().find(|it| it.name.to_lowercase() == lower));
+    let member = member.or_else(|| members.iter().find(|it| uuid(it.id.as_u128()) == lower));
     member.map_or(name, |member| member.name.to_string())
 }
 

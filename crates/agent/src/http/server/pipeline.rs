@@ -15,28 +15,37 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
 use super::budget::Budget;
-use super::{App, error, guard};
+use super::{ApiError, App, error, guard};
+
+/// Refuses a request for its parameters.
+type Check = fn(&Parts) -> Result<(), ApiError>;
 
 /// Gives a small answer to a GET without the router, if it can.
 type Shortcut = fn(&App, &Uri) -> Option<Response>;
 
 pub(crate) struct Pipeline {
     app: Arc<App>,
+    check: Check,
     shortcut: Shortcut,
     budget: Budget,
     router: TowerToHyperService<Router>,
 }
 
 impl Pipeline {
-    pub(crate) fn new(app: Arc<App>, routes: Router<Arc<App>>, shortcut: Shortcut) -> Pipeline {
+    pub(crate) fn new(
+        app: Arc<App>,
+        routes: Router<Arc<App>>,
+        check: Check,
+        shortcut: Shortcut,
+    ) -> Pipeline {
         let router = TowerToHyperService::new(routes.with_state(Arc::clone(&app)));
-        Pipeline { app, shortcut, budget: Budget::new(), router }
+        Pipeline { app, check, shortcut, budget: Budget::new(), router }
     }
 
     /// The boxes keep the future small, which is copied several times for every request.
     pub(super) async fn answer(&self, request: Request<Incoming>) -> Response {
         let (head, body) = request.into_parts();
-        if let Err(refusal) = guard::check(&self.app, &head) {
+        if let Err(refusal) = guard::check(&self.app, &head).and_then(|()| (self.check)(&head)) {
             return Box::pin(guard::refuse(refusal, Body::new(body))).await;
         }
         if head.method == Method::GET

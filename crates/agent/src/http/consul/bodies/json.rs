@@ -21,6 +21,15 @@ pub(super) fn or_default<'de, T: Deserialize<'de> + Default, A: MapAccess<'de>>(
     Ok(from.next_value::<Option<T>>()?.unwrap_or_default())
 }
 
+/// Reads `Namespace` or `Partition`. To ignore another one would mix the data of several.
+pub(super) fn only_default<'de, A: MapAccess<'de>>(from: &mut A) -> Result<(), A::Error> {
+    let name: String = or_default(from)?;
+    match name.is_empty() || name.eq_ignore_ascii_case("default") {
+        true => Ok(()),
+        false => Err(A::Error::custom("expected \"default\", as there is no other")),
+    }
+}
+
 /// A body without the byte order mark that some editors put before a file.
 pub(super) fn unmarked(body: &[u8]) -> &[u8] {
     body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)

@@ -9,7 +9,7 @@ use tidings_consensus::model::{Behavior, SessionSpec};
 use tidings_settings::duration;
 
 use super::Refusal;
-use super::json::{AnyCase, Object, or_default, short, unmarked};
+use super::json::{AnyCase, Object, only_default, or_default, short, unmarked};
 
 /// The check that fails when its node does.
 pub(crate) const NODE_IS_ALIVE: &str = "serfHealth";
@@ -93,6 +93,7 @@ impl Object for Asked {
                 self.lock_delay =
                     given.map(|it| lock_delay(&it).ok_or_else(expected)).transpose()?;
             }
+            "namespace" | "partition" => only_default(from)?,
             // Clients send whole sessions, with their IDs and indexes.
             _ => _ = from.next_value::<IgnoredAny>()?,
         }
@@ -104,6 +105,7 @@ impl Object for ServiceCheck {
     fn read<'de, A: MapAccess<'de>>(&mut self, name: &str, from: &mut A) -> Result<(), A::Error> {
         match name {
             "id" => self.id = or_default(from)?,
+            "namespace" => only_default(from)?,
             _ => _ = from.next_value::<IgnoredAny>()?,
         }
         Ok(())

@@ -11,7 +11,7 @@ use tidings_consensus::limits::{
 use tidings_consensus::model::{Operation, SessionId};
 
 use super::Refusal;
-use super::json::{AnyCase, Object, or_default, short, unmarked};
+use super::json::{AnyCase, Object, only_default, or_default, short, unmarked};
 
 const VERBS: &str = "set, cas, lock, unlock, get, get-or-empty, get-tree, delete, delete-cas, \
     delete-tree, check-index, check-session or check-not-exists";
@@ -156,7 +156,7 @@ impl Object for KeyStep {
             "flags" => self.flags = or_default(from)?,
             "index" => self.index = or_default(from)?,
             "session" => self.session = or_default(from)?,
-            "namespace" | "partition" => _ = from.next_value::<IgnoredAny>()?,
+            "namespace" | "partition" => only_default(from)?,
             // A misspelt Index or Session would change what the operation guards against.
             _ => {
                 let expected = "unknown field: expected Verb, Key, Value, Flags, Index or Session";

@@ -10,6 +10,8 @@ pub(in crate::http::consul) enum Element {
     CatalogEntry,
     /// A service with its node and checks.
     HealthEntry,
+    Member,
+    Event,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -59,6 +61,9 @@ const CHECK: &str = "Node CheckID Name Status Notes Output ServiceID ServiceName
     CreateIndex:number ModifyIndex:number";
 const CATALOG_ENTRY: &str = "ID Node Address Datacenter TaggedAddresses:map TaggedAddresses.* \
     NodeMeta:map NodeMeta.* ServiceName PeerName CreateIndex:number ModifyIndex:number";
+const MEMBER: &str = "Name Addr Port:number Tags:map Tags.* Status:number ProtocolMin:number \
+    ProtocolMax:number ProtocolCur:number DelegateMin:number DelegateMax:number DelegateCur:number";
+const EVENT: &str = "ID Name NodeFilter ServiceFilter TagFilter Version:number LTime:number";
 
 impl Element {
     /// Finds a field. The error lists the known ones, the closest first.
@@ -90,6 +95,8 @@ impl Element {
             Element::Node => &[("", NODE)],
             Element::Service => &[("", SERVICE), ("", SERVICE_ALONE), ("Proxy.", PROXY)],
             Element::Check => &[("", CHECK)],
+            Element::Member => &[("", MEMBER)],
+            Element::Event => &[("", EVENT)],
             Element::CatalogEntry => {
                 &[("", CATALOG_ENTRY), ("Service", SERVICE), ("ServiceProxy.", PROXY)]
             }

@@ -63,6 +63,10 @@ impl Filter {
         parsed.map(|expression| Filter(Some(expression))).map_err(refused)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
     pub(super) fn admits(&self, element: &impl Serialize) -> bool {
         let as_json = || serde_json::to_value(element).expect("the keys of all maps are text");
         self.0.as_ref().is_none_or(|expression| expression.holds(&as_json()))
