@@ -3,9 +3,10 @@
 //! Every index here is a *strong index*: the base of the log plus the position in it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::SessionId;
-use tidings_proto::wire::record::{Bytes, record, variants};
+use tidings_proto::wire::record::{Appended, Bytes, record, variants};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -39,6 +40,17 @@ pub struct Listing {
     /// The `modify_index` of one key that exists; otherwise the last index that was applied.
     pub index: u64,
     pub entries: Vec<Arc<Entry>>,
+    /// Only a stale read has one.
+    pub age: Appended<Age>,
+}
+
+/// How far the copy of a voter may be behind the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Age {
+    /// The copy has all writes that were complete this long ago.
+    pub behind: Duration,
+    /// The voter has just heard from a leader with a majority.
+    pub knows_leader: bool,
 }
 
 /// A step of a transaction, with the meaning of Consul's verb. Each sees the earlier ones.
@@ -145,7 +157,8 @@ impl Scope {
 record!(Entry { key, value, flags, create_index, modify_index, lock_index, holder });
 record!(Holder { session, token });
 record!(Scope { key, is_prefix });
-record!(Listing { index, entries });
+record!(Listing { index, entries, age });
+record!(Age { behind, knows_leader });
 record!(Failed { operation, why });
 variants!(Operation {
     1 Set { key, value, flags },

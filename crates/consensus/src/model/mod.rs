@@ -10,7 +10,7 @@ mod status;
 pub use browse::{Browsed, Glimpse, Lock, LockSearch, Locks, Pick};
 pub use command::{Command, DecidedRing, Outcome};
 pub use directory::{Directory, Founding, LogId, Prefix, Voter, VoterId};
-pub use keys::{Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};
+pub use keys::{Age, Entry, Failed, Failure, Holder, Listing, Operation, Scope, Transacted};
 pub use sessions::{Behavior, Session, SessionId, SessionSpec, Sessions};
 pub use status::{Loss, Recovered, Role, Status, VoterStatus};
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_proto::wire::record::{Decoded, Reader, Wire, record, variants};
+use tidings_proto::wire::record::{Appended, Decoded, Reader, Wire, record, variants};
 
 /// Written like a UUID, as in Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +50,8 @@ pub struct Sessions {
     /// The last index at which any session began or ended, and at least the base of the log.
     pub index: u64,
     pub sessions: Vec<Arc<Session>>,
+    /// Only a stale read has one.
+    pub age: Appended<super::Age>,
 }
 
 impl SessionId {
@@ -95,5 +97,5 @@ record!(SessionSpec {
     behavior
 });
 record!(Session { id, spec, create_index });
-record!(Sessions { index, sessions });
+record!(Sessions { index, sessions, age });
 variants!(Behavior { 1 Release, 2 Delete });

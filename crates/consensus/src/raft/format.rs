@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::EntryPayload;
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
@@ -124,7 +125,7 @@ macro_rules! as_on_the_wire {
 }
 
 as_on_the_wire!(bool, u64, Bytes, Checksum, VoterId, Founding, Loss);
-as_on_the_wire!(Arc<Command>, BTreeMap<VoterId, String>);
+as_on_the_wire!(Arc<Command>, BTreeMap<VoterId, String>, Duration, wire::Appended<bool>);
 
 impl<T: Format> Format for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {

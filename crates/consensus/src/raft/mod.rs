@@ -2,6 +2,7 @@
 
 #[allow(private_interfaces, reason = "its aliases of the types of openraft name `Types`")]
 mod format;
+mod freshness;
 mod network;
 mod replica;
 mod runtime;

@@ -34,11 +34,16 @@ impl Shared {
             Request::Stale { log, read } => {
                 let member = self.seat.copy_of(log).ok_or(Refusal::NotVoter)?;
                 match read {
-                    Some(read) => member.read(read, false).await,
+                    Some(read) => member.read(self, read, false).await,
                     None => Ok(Answer::Done),
                 }
             }
             // These are rare, so their futures should not enlarge those of all others.
+            Request::Relay { log, task } => Box::pin(self.relay(log, task, from)).await,
+            Request::Relayed { log, task, origin } => {
+                Box::pin(self.take_relayed((log, task), origin, from)).await
+            }
+            Request::RelayHello { log, name } => Box::pin(self.relay_hello(log, &name)).await,
             Request::Hello => Box::pin(self.hello()).await,
             Request::Learn(directory) => Box::pin(self.confirm(directory, from)).await,
             Request::Salvage { log, voter } => Box::pin(self.salvage_own(log, voter)).await,

@@ -2,11 +2,15 @@
 //!
 //! Each confirmed contact extends a lease, counted from the moment of sending. The leader ends the
 //! sessions of a failed node only after a longer silence, so their holders notice first.
+//!
+//! If the leader cannot be reached but a follower can, the contact and all requests go through that
+//! follower until the leader answers again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -27,9 +31,21 @@ pub(super) struct Contact {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Leader {
+    /// The voter that takes the requests.
     pub(super) name: Arc<str>,
+    /// That voter does not lead, but passes them on.
+    pub(super) is_relay: bool,
     pub(super) log: LogId,
     pub(super) term: u64,
+}
+
+/// How a voter is asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Direct,
+    /// A follower waits a little, in case that it is elected.
+    Patient,
+    Relayed,
 }
 
 /// Keeps the contact up.
@@ -48,6 +64,15 @@ struct State {
     answered: BTreeMap<String, Instant>,
 }
 
+impl Leader {
+    pub(super) fn request(&self, task: Task) -> Request {
+        match self.is_relay {
+            true => Request::Relay { log: self.log, task },
+            false => Request::Leader { log: self.log, task },
+        }
+    }
+}
+
 impl Contact {
     /// The leader has answered a request.
     pub(super) fn heard_from(&self, leader: &Leader) {
@@ -63,8 +88,18 @@ impl Contact {
 
     /// Completes when a leader of a later term, or of a later log, is confirmed.
     pub(super) async fn replaced(&self, leader: &Leader) {
+        self.next_instead(leader, false).await;
+    }
+
+    /// Also completes when the same leader is confirmed on another path.
+    pub(super) async fn moved(&self, leader: &Leader) {
+        self.next_instead(leader, true).await;
+    }
+
+    async fn next_instead(&self, leader: &Leader, path_counts: bool) {
         let began = Instant::now();
         let is_later = |(known, heard): &(Leader, Instant)| match known.log == leader.log {
+            true if known.term == leader.term => path_counts && known != leader && *heard > began,
             true => known.term > leader.term,
             false => *heard > began,
         };
@@ -138,21 +173,27 @@ impl Shared {
     async fn run_contact(self: Arc<Self>) {
         loop {
             let (known, began) = (self.recent_leader(), Instant::now());
-            let asked =
-                async { self.touch(&known.as_ref()?.name, known.as_ref()?.log, false).await };
+            let asked = async {
+                let Leader { name, log, is_relay, .. } = known.as_ref()?;
+                self.touch(name, *log, if *is_relay { Way::Relayed } else { Way::Direct }).await
+            };
             if !matches!(timeout(self.beats(DOUBT_BEATS), asked).await, Ok(Some(()))) {
                 locked(&self.contact.state).leader = None;
-                self.search().await;
+                self.search(&[Way::Patient, Way::Relayed]).await;
             }
-            while self.recent_leader().is_some() {
+            while let Some(leader) = self.recent_leader() {
+                let direct = leader.is_relay.then(|| self.search(&[Way::Patient]));
                 tokio::select! {
                     biased;
                     () = sleep_until(began + self.beats(CONTACT_BEATS)) => break,
                     () = self.contact.needed.notified() => {}
+                    Some(()) = OptionFuture::from(direct) => {}
                 }
             }
             let mut state = locked(&self.contact.state);
-            if state.interests == 0 && state.had_sessions.is_none() {
+            // Without this task, a busy node would never go back to the direct path.
+            let is_relayed = state.leader.as_ref().is_some_and(|(leader, _)| leader.is_relay);
+            if state.interests == 0 && state.had_sessions.is_none() && !is_relayed {
                 state.lease = None;
                 return;
             }
@@ -160,18 +201,24 @@ impl Shared {
     }
 
     /// Asks all voters until one is confirmed as leader, the voters change, or a lease has passed.
-    async fn search(&self) {
+    async fn search(&self, ways: &[Way]) {
         let changed = self.knowledge.next_change();
         let directory = self.knowledge.directory();
         let voters = directory.iter().flat_map(|it| it.voters.iter().map(|v| (v, it.founding.log)));
-        let ask = async |name: &str, log| {
-            while self.touch(name, log, true).await.is_none() {
-                sleep(self.heartbeat).await;
+        let ask = async |name: &str, log, way| {
+            let pause = if way == Way::Relayed { self.beats(DOUBT_BEATS) } else { self.heartbeat };
+            // A leader that can be reached has answered before any voter is asked to relay.
+            if way == Way::Relayed {
+                sleep(pause).await;
+            }
+            while self.touch(name, log, way).await.is_none() {
+                sleep(pause).await;
             }
         };
         let mut asking = FuturesUnordered::new();
         for (voter, log) in voters {
-            asking.push(ask(&voter.name, log));
+            let is_useful = |way: &&Way| **way != Way::Relayed || voter.name != self.cluster.name();
+            asking.extend(ways.iter().filter(is_useful).map(|way| ask(&voter.name, log, *way)));
         }
         tokio::select! {
             biased;
@@ -181,11 +228,14 @@ impl Shared {
         }
     }
 
-    /// Returns something if a majority has confirmed this voter as leader.
-    async fn touch(&self, name: &str, log: LogId, patient: bool) -> Option<()> {
+    /// Returns something if a majority has confirmed this voter as leader, or the one that it follows.
+    async fn touch(&self, name: &str, log: LogId, way: Way) -> Option<()> {
+        let (patient, is_relay) = (way == Way::Patient, way == Way::Relayed);
         let task = Task::Contact { node: self.cluster.name().to_owned(), patient };
-        let sent = Instant::now();
-        let reply = self.ask(name, Request::Leader { log, task }, self.beats(LEASE_BEATS)).await;
+        let (leader, sent) = (Leader { name: name.into(), is_relay, log, term: 0 }, Instant::now());
+        // A relay may be waiting for a leader that has died, and would find the next one sooner.
+        let limit = self.beats(if is_relay { 2 * CONTACT_BEATS } else { LEASE_BEATS });
+        let reply = self.ask(name, leader.request(task), limit).await;
         let (directory, now) = (self.knowledge.directory()?, Instant::now());
         let mut state = locked(&self.contact.state);
         if let Ok(Err(Refusal::NotLeader)) = reply {
@@ -197,7 +247,7 @@ impl Shared {
         }
         let heard = directory.voters.iter().filter(|voter| !silent.contains(&voter.name));
         state.answered = heard.map(|voter| (voter.name.clone(), now)).collect();
-        state.leader = Some((Leader { name: name.into(), log, term }, now));
+        state.leader = Some((Leader { term, ..leader }, now));
         state.lease = state.lease.max(Some(sent));
         match has_sessions {
             true => state.had_sessions = state.had_sessions.max(Some(sent)),

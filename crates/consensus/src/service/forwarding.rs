@@ -85,7 +85,7 @@ impl Shared {
         task: Task,
         began: Instant,
     ) -> Result<Reply, Lost> {
-        let request = Request::Leader { log: leader.log, task };
+        let request = leader.request(task);
         let hopeless = async {
             sleep(self.beats(DOUBT_BEATS)).await;
             let _interest = self.keep_contact(began);
@@ -151,11 +151,11 @@ impl Shared {
             Task::Read(Read { wait: Some(wait), .. }) => wait.limit,
             _ => Duration::ZERO,
         };
-        let request = Request::Leader { log: leader.log, task };
+        let request = leader.request(task);
         let reply = tokio::select! {
             biased;
             reply = self.ask(&leader.name, request, wait + self.beats(COPY_BEATS)) => reply,
-            () = self.contact.replaced(leader) => return None,
+            () = self.contact.moved(leader) => return None,
         };
         match reply {
             Ok(Ok(answer)) => {
@@ -237,6 +237,7 @@ impl Shared {
         let is_known = self.knowledge.directory()?.founding.log == log;
         (is_known && self.own.may(Right::Vote)).then(|| Leader {
             name: self.cluster.name().into(),
+            is_relay: false,
             log,
             term,
         })

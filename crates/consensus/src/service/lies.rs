@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Consensus;
-use super::messages::{Request, Task};
+use super::messages::{Origin, Request, Task};
 use super::survey::explain;
 use super::times::LEASE_BEATS;
 use crate::Error;
@@ -23,15 +23,31 @@ pub enum Lie {
     Propose(Command),
     /// A sign of life of the node with this name.
     Lives(String),
+    /// Asks the receiver to relay one of the last two.
+    Relay(Box<Lie>),
+    /// Claims to relay one of them for a voter.
+    Relayed(Box<Lie>),
 }
 
 impl Consensus {
     /// Sends a request on the lane that is open to all. Fails unless the receiver takes it.
     pub async fn lie(&self, to: &str, lie: Lie) -> Result<(), Error> {
+        let request = self.forge(to, lie)?;
+        explain(to, self.0.ask(to, request, self.0.beats(4 * LEASE_BEATS)).await).map(drop)
+    }
+
+    fn forge(&self, to: &str, lie: Lie) -> Result<Request, Error> {
         let directory = self.0.directory()?;
         let listed = directory.voters.iter().find(|voter| voter.name == to);
         let (log, voter) = (directory.founding.log, listed.map_or(VoterId(0), |voter| voter.id));
-        let request = match lie {
+        let task = |lie: Box<Lie>| match self.forge(to, *lie)? {
+            Request::Leader { task, .. } => Ok(task),
+            _ => Err(Error::Invalid { reason: "only a task can be relayed".to_owned() }),
+        };
+        let origin = Origin { is_checked: true, votes: true, operates: true, advances: true };
+        Ok(match lie {
+            Lie::Relay(lie) => Request::Relay { log, task: task(lie)? },
+            Lie::Relayed(lie) => Request::Relayed { log, task: task(lie)?, origin },
             Lie::Leads(leader, term) => {
                 Request::Raft { log, voter, message: crate::raft::heartbeat(leader, term).into() }
             }
@@ -44,8 +60,7 @@ impl Consensus {
             Lie::Lives(node) => {
                 Request::Leader { log, task: Task::Contact { node, patient: false } }
             }
-        };
-        explain(to, self.0.ask(to, request, self.0.beats(4 * LEASE_BEATS)).await).map(drop)
+        })
     }
 
     /// Whether a member accepts a stream on this lane.

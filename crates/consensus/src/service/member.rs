@@ -17,7 +17,7 @@ use crate::Error;
 use crate::cluster::{Party, Right};
 use crate::machine::locked;
 use crate::model::{
-    Command, Directory, Founding, Listing, Outcome, SessionId, Sessions, Voter, VoterId,
+    Age, Command, Directory, Founding, Listing, Outcome, SessionId, Sessions, Voter, VoterId,
 };
 use crate::raft::{RaftError, Replica, ReplicaStatus};
 use crate::state::State;
@@ -61,7 +61,7 @@ impl Member {
                 let transacted = self.state(|state| state.evaluate(&operations))?;
                 Ok(Answer::Outcome(Outcome::Transacted(transacted)))
             }
-            Task::Read(read) => self.read(read, true).await,
+            Task::Read(read) => self.read(shared, read, true).await,
             Task::Renew(id) => self.renew(id).await,
             Task::Contact { node, patient } => self.contact(&node, patient).await,
             Task::Directory => {
@@ -85,13 +85,19 @@ impl Member {
     }
 
     /// With `confirmed`, the answer is linearizable.
-    pub(super) async fn read(&self, Read { of, wait }: Read, confirmed: bool) -> Reply {
+    pub(super) async fn read(
+        &self,
+        shared: &Shared,
+        Read { of, wait }: Read,
+        confirmed: bool,
+    ) -> Reply {
         let end = Instant::now() + wait.map_or(Duration::ZERO, |wait| wait.limit.min(WAIT_MAX));
         loop {
             let deposed = self.replica.next_change();
             if confirmed {
                 self.confirm().await?;
             }
+            let age = Appended((!confirmed).then(|| self.age(shared)));
             let machine = self.replica.machine();
             let change = wait.map(|_| match &of {
                 Subject::Keys { scope, .. } => machine.next_change(scope),
@@ -101,7 +107,9 @@ impl Member {
                 check_open(state, &of)?;
                 let changed = wait.is_none_or(|wait| has_changed(state, &of, wait.index));
                 let is_due = changed || Instant::now() >= end;
-                Ok::<_, Error>(is_due.then(|| Answer::Found { found: find(state, &of), changed }))
+                Ok::<_, Error>(
+                    is_due.then(|| Answer::Found { found: find(state, &of, age), changed }),
+                )
             })?;
             match (answer, change) {
                 (Some(answer), _) => return Ok(answer),
@@ -113,6 +121,17 @@ impl Member {
                 },
             }
         }
+    }
+
+    fn age(&self, shared: &Shared) -> Age {
+        if self.replica.leading().is_some() {
+            return Age { behind: Duration::ZERO, knows_leader: true };
+        }
+        // After a restart, all that is certain is that the copy is no older than the log.
+        let of_log =
+            || Duration::from_micros(shared.cluster.wall_us().abs_diff(self.founding.base));
+        let behind = self.replica.age().unwrap_or_else(of_log);
+        Age { behind, knows_leader: self.replica.knows_leader() }
     }
 
     async fn renew(&self, id: SessionId) -> Reply {
@@ -201,6 +220,7 @@ impl Member {
         let leads = matches!(timeout(patience, confirmed).await, Ok(Some(_)));
         let ReplicaStatus { learners, term, last, applied, .. } = self.replica.status();
         let directory = Appended(self.directory());
+        let stalled_for = Appended(directory.0.as_ref().map(|_| self.replica.stalled_for()));
         self.state(|state| Copy {
             founding: self.founding.clone(),
             begun: self.has_begun(),
@@ -214,6 +234,7 @@ impl Member {
             bytes: state.bytes(),
             withholds_locks: state.withholds_locks(),
             directory,
+            stalled_for,
         })
     }
 
@@ -258,13 +279,13 @@ fn has_changed(state: &State, subject: &Subject, index: u64) -> bool {
         }
 }
 
-fn find(state: &State, subject: &Subject) -> Found {
+fn find(state: &State, subject: &Subject, age: Appended<Age>) -> Found {
     match subject {
         Subject::Keys { scope, .. } => {
             let entries = state.entries(scope);
             let single = entries.first().filter(|_| !scope.is_prefix);
             let index = single.map_or(state.index(), |entry| entry.modify_index);
-            Found::Keys(Listing { index, entries })
+            Found::Keys(Listing { index, entries, age })
         }
         Subject::Sessions(scope) => {
             let all = state.sessions();
@@ -275,7 +296,7 @@ fn find(state: &State, subject: &Subject) -> Found {
                     all.filter(|session| session.spec.node == *node).cloned().collect()
                 }
             };
-            Found::Sessions(Sessions { index: state.sessions_index(), sessions })
+            Found::Sessions(Sessions { index: state.sessions_index(), sessions, age })
         }
         Subject::Browse { prefix, pick, .. } => Found::Browsed(state.browse(prefix, pick)),
         Subject::Locks(search) => Found::Locks(state.locks(search)),

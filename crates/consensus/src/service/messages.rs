@@ -1,6 +1,7 @@
 //! What nodes ask each other, and the frames that carry it on a stream.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{SessionScope, Wait};
 use crate::Error;
@@ -54,6 +55,32 @@ pub(super) enum Request {
         log: LogId,
         read: Option<Read>,
     },
+    /// Asks a follower to pass a task on to its leader.
+    Relay {
+        log: LogId,
+        task: Task,
+    },
+    /// What that follower sends. An older leader cannot read it, and so does nothing.
+    Relayed {
+        log: LogId,
+        task: Task,
+        origin: Origin,
+    },
+    /// Asks a voter for the [`Hello`] of another one.
+    RelayHello {
+        log: LogId,
+        name: String,
+    },
+}
+
+/// The rights of the node for which a voter relays a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    /// The voter requires signatures, so it has taken the rights from a certificate.
+    pub(super) is_checked: bool,
+    pub(super) votes: bool,
+    pub(super) operates: bool,
+    pub(super) advances: bool,
 }
 
 /// What only the leader can do.
@@ -172,6 +199,8 @@ pub(super) struct Copy {
     pub(super) withholds_locks: bool,
     /// The directory as this copy has it, whatever gossip says.
     pub(super) directory: Appended<Directory>,
+    /// How long its entries have waited for the disk without a flush.
+    pub(super) stalled_for: Appended<Duration>,
 }
 
 /// A message on a stream is one byte for its kind, the number of its call, and its content.
@@ -227,7 +256,11 @@ variants!(Request {
     7 Raft { log, voter, message },
     8 Leader { log, task },
     9 Stale { log, read },
+    10 Relay { log, task },
+    11 Relayed { log, task, origin },
+    12 RelayHello { log, name },
 });
+record!(Origin { is_checked, votes, operates, advances });
 variants!(Task {
     1 Propose(command),
     2 Evaluate(operations),
@@ -271,5 +304,6 @@ record!(Copy {
     sessions,
     bytes,
     withholds_locks,
-    directory
+    directory,
+    stalled_for
 });

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
 //! | both ends of a request | the `rights` of its sender |
-//! | a voter | its file (`seat`), its answers (`member`), its `duties`, `timers` and `voters` |
+//! | a voter | its file (`seat`), its answers (`member`, `relay`), its `duties`, `timers` and `voters` |
 //! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, `remedy`, all by `survey` |
 
 mod answering;
@@ -23,6 +23,7 @@ mod messages;
 mod options;
 mod prefixes;
 mod recovery;
+mod relay;
 mod remedy;
 mod rights;
 mod seat;

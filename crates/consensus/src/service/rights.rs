@@ -63,6 +63,9 @@ impl Request {
     fn needs(&self) -> Option<(Right, &'static str)> {
         match self {
             Request::Hello | Request::Stale { .. } => None,
+            // The relay checks the task itself, as if it were the leader.
+            Request::Relay { .. } | Request::RelayHello { .. } => None,
+            Request::Relayed { .. } => Some((Right::Vote, "a request for another member")),
             Request::Raft { .. } => Some((Right::Vote, RAFT)),
             Request::Learn(_) => Some((Right::Operate, PREFIXES)),
             Request::Accept { .. } | Request::Initialize { .. } => Some((Right::Operate, FOUNDING)),

@@ -1,11 +1,14 @@
 //! Collects the status of the log from its voters, and the counters of this node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::timeout;
 
 use super::messages::{Answer, Copy, Hello, Request};
 use super::times::{LEASE_BEATS, VOTER_SILENCE_BEATS};
@@ -20,7 +23,8 @@ pub(super) type Greeted = (String, Option<Arc<Hello>>);
 impl Shared {
     pub(super) async fn status(&self, patience: Duration) -> Result<Status, Error> {
         let before = self.knowledge.directory();
-        let hellos = self.greet_voters(patience).await?;
+        let mut hellos = self.greet_voters(patience).await?;
+        let relays = self.greet_unreached(&mut hellos, patience / 8).await?;
         let directory = self.directory()?;
         let copies = hellos.iter().filter_map(|(name, hello)| {
             let copy = hello.as_ref()?.copy.as_ref()?;
@@ -32,8 +36,17 @@ impl Shared {
         let mut voters: Vec<VoterStatus> =
             hellos.iter().flat_map(|greeted| rows(&directory, leader, greeted)).collect();
         voters.sort_by(|a, b| a.voter.name.cmp(&b.voter.name));
+        let hanging = hanging_disks(&hellos);
+        let unwritable = without_disks(&voters, &hanging);
+        for row in voters.iter_mut().filter(|row| row.trouble.is_none()) {
+            let (name, me) = (&row.voter.name, self.cluster.name());
+            let disk =
+                hanging.get(name).map(|it| format!("has waited {}s for its disk", it.as_secs()));
+            let path = |relay| format!("answers only through {relay:?}: check its link to {me:?}");
+            row.trouble = disk.or_else(|| relays.get(name).map(path));
+        }
         let remedy = match leader {
-            Some((_, copy)) => remedy::with_leader(before.as_deref(), copy),
+            Some((_, copy)) => remedy::with_leader(before.as_deref(), copy).or(unwritable),
             None => Some(remedy::without_leader(&directory, &hellos)),
         };
         Ok(Status {
@@ -73,6 +86,40 @@ impl Shared {
         self.directory().map(|_| hellos)
     }
 
+    /// Greets the voters that have not answered through those that have. Returns the relay of each
+    /// that answers now.
+    async fn greet_unreached(
+        &self,
+        greeted: &mut [Greeted],
+        patience: Duration,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let directory = self.directory()?;
+        let (mut reached, mut unreached) = (Vec::new(), Vec::new());
+        for (at, (name, hello)) in greeted.iter().enumerate() {
+            if name != self.cluster.name() && directory.voters.iter().any(|it| it.name == *name) {
+                if hello.is_some() { &mut reached } else { &mut unreached }
+                    .push((at, name.clone()));
+            }
+        }
+        let (log, mut asking) = (directory.founding.log, FuturesUnordered::new());
+        for (at, name) in &unreached {
+            for (_, relay) in &reached {
+                let hello = timeout(patience, self.greet_through(relay, log, name));
+                asking.push(async move { (*at, relay, hello.await) });
+            }
+        }
+        let mut relays = BTreeMap::new();
+        while relays.len() < unreached.len()
+            && let Some((at, relay, hello)) = asking.next().await
+        {
+            if let Ok(Some(hello)) = hello {
+                greeted[at].1 = Some(hello);
+                relays.insert(greeted[at].0.clone(), relay.clone());
+            }
+        }
+        Ok(relays)
+    }
+
     pub(super) fn counters(&self) -> Counters {
         let voter = self.seat.member().map(|member| {
             let (status, leads) = (member.replica.status(), member.replica.leading().is_some());
@@ -94,6 +141,25 @@ impl Shared {
         });
         Counters { voter, ..crate::machine::locked(&self.counters).clone() }
     }
+}
+
+/// With the time for which each has flushed nothing.
+fn hanging_disks(greeted: &[Greeted]) -> BTreeMap<&String, Duration> {
+    let stalls = greeted
+        .iter()
+        .filter_map(|(name, hello)| Some((name, hello.as_ref()?.copy.as_ref()?.stalled_for.0?)));
+    stalls.filter(|(_, stalled_for)| *stalled_for >= HANGS_AFTER).collect()
+}
+
+/// The remedy if there is a leader, but too few disks work for a write to commit.
+fn without_disks(rows: &[VoterStatus], hanging: &BTreeMap<&String, Duration>) -> Option<String> {
+    let voting = || rows.iter().filter(|row| matches!(row.role, Role::Leader | Role::Follower));
+    let works =
+        |row: &&VoterStatus| row.trouble.is_none() && !hanging.contains_key(&row.voter.name);
+    (!hanging.is_empty() && 2 * voting().filter(works).count() <= voting().count()).then(|| {
+        let names: Vec<String> = hanging.keys().map(|name| format!("{name:?}")).collect();
+        format!("writes fail until a majority can flush: check the disks of {}", names.join(", "))
+    })
 }
 
 /// A wiped voter has two rows until it is replaced: its old id, and its new one.
@@ -144,3 +210,6 @@ fn lost(new: VoterId, loss: Option<&Loss>) -> String {
         Some(Loss::Damaged { reason }) => format!("has lost its log: {reason}"),
     }
 }
+
+/// This is less than a write waits, so the status explains each that has failed.
+const HANGS_AFTER: Duration = Duration::from_secs(2);

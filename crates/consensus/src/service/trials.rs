@@ -39,7 +39,7 @@ mod tests {
     use crate::Error;
     use crate::model::{Bytes, Command, Directory, Founding, LogId, Scope, Voter, VoterId};
     use crate::service::Wait;
-    use crate::service::messages::{Answer, Hello, Read, Refusal, Subject, Task};
+    use crate::service::messages::{Answer, Hello, Origin, Read, Refusal, Subject, Task};
 
     fn samples() -> Vec<Vec<u8>> {
         let (log, voter, key) = (LogId(1), VoterId(2), Bytes::from(&b"locks/"[..]));
@@ -64,7 +64,11 @@ mod tests {
             copy: None,
             loss: crate::model::Loss::Damaged { reason: "consensus.redb".to_owned() }.into(),
         };
+        let origin = Origin { is_checked: true, votes: false, operates: false, advances: true };
         let requests = [
+            Request::Relay { log, task: Task::Directory },
+            Request::Relayed { log, task: Task::Propose(close.clone()), origin },
+            Request::RelayHello { log, name: "a".to_owned() },
             Request::Learn(directory.clone()),
             Request::Raft { log, voter, message: key },
             Request::Leader { log, task: Task::Read(read) },

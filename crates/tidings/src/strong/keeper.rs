@@ -208,7 +208,10 @@ impl Wish {
             let why = match transacted.map_err(Error::of)? {
                 Transacted::Done { index, results } => {
                     let holder = Holder { session, token: index };
-                    return Ok(Some((holder, Listing { index, entries: results })));
+                    return Ok(Some((
+                        holder,
+                        Listing { index, entries: results, age: Default::default() },
+                    )));
                 }
                 Transacted::Failed(mut failed) => failed.pop().map(|failed| failed.why),
             };

@@ -3,7 +3,9 @@
 
 mod cluster;
 mod founding;
+mod links;
 mod node;
+mod pauses;
 mod prefixes;
 mod recovery;
 mod restores;

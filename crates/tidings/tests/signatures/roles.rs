@@ -2,6 +2,7 @@
 
 mod cluster;
 mod raft;
+mod relays;
 mod store;
 
 use tidings::signatures::Signatures::{Require, Warn};

@@ -129,7 +129,7 @@ async fn read(app: &App, scope: SessionScope, query: &Query) -> Result<Response,
     let records = found.sessions.into_iter().map(|session| record(&session));
     let body = chunks::json_list(records, query.pretty()).map_err(ApiError::internal)?;
     let mut response = strong::listed(body, footprint);
-    response.headers_mut().extend(strong::headers(found.index, consistency));
+    response.headers_mut().extend(strong::headers(found.index, consistency, found.age.0));
     response.extensions_mut().insert(StrongRead);
     Ok(response)
 }

@@ -13,11 +13,11 @@ use super::render::{Found, entry_record, readable, render};
 use super::{gossip, strong};
 use crate::api::kv::Entry;
 use crate::api::writers::Writers;
-use crate::http::server::blocking::{self, Wait};
+use crate::http::server::blocking::Wait;
 use crate::http::server::budget::{Footprint, StrongRead};
 use crate::http::server::keys::Scope;
 use crate::http::server::query::Query;
-use crate::http::server::strong::consistency;
+use crate::http::server::strong::{consistency, headers};
 use crate::http::server::{ApiError, App, json};
 
 enum Either {
@@ -112,7 +112,8 @@ async fn read_both(
     let status = StatusCode::INTERNAL_SERVER_ERROR;
     gossip::check_synced(app, scope).await.map_err(|error| ApiError { status, ..error })?;
     let gossiped = app.keys.now().read(scope);
-    let headers = blocking::headers(app.sums.report(scope.key, gossiped.index, logged.index));
+    let index = app.sums.report(scope.key, gossiped.index, logged.index);
+    let headers = headers(index, Consistency::Stale, logged.age.0);
     let visible = gossiped.entries.iter().filter(|entry| !strong::is_strong(app, &entry.key));
     let mut entries: Vec<_> = visible.cloned().map(Either::Gossip).collect();
     entries.extend(logged.entries.into_iter().map(Either::Strong));

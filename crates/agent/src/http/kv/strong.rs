@@ -50,7 +50,7 @@ pub(super) async fn read(
 ) -> Result<Response, ApiError> {
     let consistency = consistency(query, Consistency::Linearizable);
     let listing = list(app, scope, consistency, wait).await?;
-    let mut headers = headers(listing.index, consistency);
+    let mut headers = headers(listing.index, consistency, listing.age.0);
     if let Some(holder) =
         listing.entries.first().filter(|_| !scope.is_prefix).and_then(|e| e.holder)
     {

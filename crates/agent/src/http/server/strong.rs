@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
+use tidings_consensus::model::Age;
 use tidings_consensus::service::Consistency;
 
 use super::body::json_body;
@@ -43,11 +44,18 @@ pub(crate) fn consistency(query: &Query, default: Consistency) -> Consistency {
 }
 
 /// The headers of an answer from the log.
-pub(crate) fn headers(index: u64, consistency: Consistency) -> HeaderMap {
+pub(crate) fn headers(index: u64, consistency: Consistency, age: Option<Age>) -> HeaderMap {
     const EFFECTIVE: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
     let mut headers = blocking::headers(index);
     if consistency == Consistency::Linearizable {
         headers.insert(EFFECTIVE, const { HeaderValue::from_static("consistent") });
+    }
+    // A client that reads stale asks the leader again if the copy is too old.
+    if let Some(Age { behind, knows_leader }) = age {
+        let milliseconds = u64::try_from(behind.as_millis()).unwrap_or(u64::MAX);
+        let known = if knows_leader { "true" } else { "false" };
+        headers.insert("x-consul-lastcontact", milliseconds.into());
+        headers.insert("x-consul-knownleader", HeaderValue::from_static(known));
     }
     headers
 }

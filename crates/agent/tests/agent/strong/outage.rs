@@ -50,6 +50,13 @@ fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
     }
     eventually("the survivor answers", || (stale(&x) == "v").then_some(()));
     assert_eq!(get(&x, "/v1/kv/?keys").json(), json!(["plain", "s/k"]));
+    for path in ["/v1/kv/s/k?stale", "/v1/kv/?keys&stale", "/v1/session/list?stale"] {
+        eventually("the answer admits its age", || {
+            let answer = x.get(path);
+            let age: u64 = answer.header("x-consul-lastcontact")?.parse().unwrap();
+            (age > 1000 && answer.header("x-consul-knownleader") == Some("false")).then_some(())
+        });
+    }
 
     voters.restart(1);
     eventually("the quorum is back", || (x.put("/v1/kv/s/k", b"w").status == 200).then_some(()));

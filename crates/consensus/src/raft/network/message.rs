@@ -1,9 +1,11 @@
 //! The messages between replicas, and the checks that keep absurd ones away from openraft.
 
+use std::time::Duration;
+
 use crate::limits::{MESSAGE_BYTES_MAX, STATE_BYTES_MAX};
 use crate::model::VoterId;
 use crate::raft::format::{Checksum, Entry, EntryId, Format, SnapshotMeta, Vote};
-use tidings_proto::wire::record::{Bytes, record, variants};
+use tidings_proto::wire::record::{Appended, Bytes, record, variants};
 
 /// The entries of one message. The rest is room for the other fields and for the envelope.
 pub(crate) const ENTRIES_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 4096;
@@ -12,7 +14,6 @@ const SNAPSHOT_BYTES_MAX: u64 = 2 * STATE_BYTES_MAX;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Request {
-    /// Without entries, it is a heartbeat.
     Append(Append),
     PreVote(Candidacy),
     Vote(Candidacy),
@@ -31,6 +32,9 @@ pub(super) struct Append {
     pub(super) previous: Option<EntryId>,
     pub(super) committed: Option<EntryId>,
     pub(super) entries: Vec<Entry>,
+    /// Only a heartbeat has this: whether its leader has a majority. A message without entries can
+    /// also ask whether the log matches, and the answer to that has to wait for the disk.
+    pub(super) has_majority: Appended<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -69,6 +73,10 @@ pub(super) enum Reply {
     /// The receiver has another history than the sender, so some disks were rolled back. Releases up
     /// to 0.3 take this for no reply.
     Diverged,
+    /// The answer to a heartbeat while the disk is busy. It confirms the vote, and no entry.
+    Flushing {
+        stalled_for: Duration,
+    },
 }
 
 variants!(Format for Request {
@@ -78,7 +86,7 @@ variants!(Format for Request {
     4 Snapshot(part),
     5 HandOver { vote, to, last },
 });
-record!(Format for Append { vote, previous, committed, entries });
+record!(Format for Append { vote, previous, committed, entries, has_majority });
 record!(Format for Candidacy { vote, last, invited });
 record!(Format for Part { vote, meta, checksum, length, offset, bytes });
 variants!(Format for Reply {
@@ -87,6 +95,7 @@ variants!(Format for Reply {
     3 Superseded { vote },
     4 Voted { vote, granted, last },
     5 Diverged,
+    6 Flushing { stalled_for },
 });
 
 impl Request {
@@ -123,6 +132,15 @@ impl Request {
 }
 
 impl Append {
+    pub(super) fn empty(vote: Vote) -> Append {
+        let has_majority = Appended(None);
+        Append { vote, previous: None, committed: None, entries: Vec::new(), has_majority }
+    }
+
+    pub(super) fn is_heartbeat(&self) -> bool {
+        self.entries.is_empty() && self.has_majority.0.is_some()
+    }
+
     /// The entry with which the receiver's log agrees after this message.
     pub(super) fn last(&self) -> Option<EntryId> {
         self.entries.last().map(|entry| entry.log_id).or(self.previous)
@@ -177,7 +195,7 @@ fn term(entry: EntryId) -> u64 {
 #[cfg(feature = "_trials")]
 pub(crate) fn heartbeat(leader: VoterId, term: u64) -> Vec<u8> {
     let vote = Vote::new_committed(term, leader);
-    Request::Append(Append { vote, previous: None, committed: None, entries: Vec::new() }).encode()
+    Request::Append(Append::empty(vote)).encode()
 }
 
 /// For the fuzz target: decodes any bytes as a message, and says whether they are one.

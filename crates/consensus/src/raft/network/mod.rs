@@ -1,5 +1,6 @@
 //! Carries Raft's messages over [`Peers`], in our own encoding.
 
+mod heartbeats;
 mod message;
 mod receiving;
 mod sending;

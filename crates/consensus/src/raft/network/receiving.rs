@@ -10,14 +10,17 @@ use openraft::raft::{
 };
 use tokio::time::Instant;
 
+use super::heartbeats::Heartbeats;
 use super::message::{Append, Candidacy, ENTRIES_BYTES_MAX, Part, Reply, Request, agree};
 use crate::machine::locked;
 use crate::raft::format::{Checksum, EntryId, Format, Snapshot, SnapshotParts, Vote};
+use crate::raft::freshness::Freshness;
 use crate::raft::storage::Log;
 use crate::raft::{Raft, Types};
 
-#[derive(Default)]
 pub(crate) struct Inbox {
+    pub(in crate::raft) freshness: Freshness,
+    heartbeats: Heartbeats,
     /// There is room for one snapshot.
     arriving: Mutex<Option<Arriving>>,
     installed: AtomicU64,
@@ -39,6 +42,11 @@ struct Known {
 }
 
 impl Inbox {
+    pub(crate) fn new(heartbeat: Duration) -> Inbox {
+        let (freshness, arriving, installed) = Default::default();
+        Inbox { freshness, heartbeats: Heartbeats::new(heartbeat), arriving, installed }
+    }
+
     /// `None`: the message was malformed, absurd or in the name of another voter, or Raft has
     /// stopped.
     pub(crate) async fn answer(
@@ -55,6 +63,9 @@ impl Inbox {
             return None;
         }
         let reply = match request {
+            Request::Append(append) if append.entries.is_empty() => {
+                Box::pin(self.take_empty(raft, log, append)).await?
+            }
             Request::Append(append) => take_entries(raft, log, append).await?,
             Request::PreVote(candidacy) => voted(raft.pre_vote(candidacy.into()).await.ok()?),
             Request::Vote(candidacy) => voted(raft.vote(candidacy.into()).await.ok()?),
@@ -75,6 +86,24 @@ impl Inbox {
     /// Frees a snapshot of which no part has arrived for this long.
     pub(crate) fn expire(&self, limit: Duration) {
         locked(&self.arriving).take_if(|arriving| arriving.last_part.elapsed() > limit);
+    }
+
+    async fn take_empty(&self, raft: &Raft, log: &Log, append: Append) -> Option<Reply> {
+        let Append { vote, committed, has_majority, .. } = append;
+        let reply = match append.is_heartbeat() {
+            true => {
+                self.heartbeats.answer(raft, log, vote, take_entries(raft, log, append)).await?
+            }
+            false => take_entries(raft, log, append).await?,
+        };
+        // An older leader does not say whether it has a majority.
+        if let Some(committed) = committed.filter(|_| has_majority.0 != Some(false))
+            && matches!(reply, Reply::Accepted | Reply::Flushing { .. })
+        {
+            let applied = raft.metrics().borrow_watched().last_applied;
+            self.freshness.note(committed.index, applied.map_or(0, |entry| entry.index));
+        }
+        Some(reply)
     }
 
     async fn take_part(&self, raft: &Raft, part: Part) -> Option<Reply> {

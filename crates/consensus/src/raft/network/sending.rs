@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub(crate) struct Links {
     log: Log,
     heartbeat: Duration,
     acknowledged: Arc<Mutex<Acknowledged>>,
+    has_majority: Arc<AtomicBool>,
 }
 
 /// The way to one replica, for one task of openraft.
@@ -55,13 +57,24 @@ struct Acknowledged {
 struct Follower {
     holds: Option<EntryId>,
     rolled_back: bool,
+    /// How long its disk had flushed nothing, according to its last answer.
+    stalled_for: Duration,
 }
 
 type Sent<T> = Result<T, RPCError<Types>>;
 
 impl Links {
     pub(crate) fn new(peers: Arc<dyn Peers>, log: Log, heartbeat: Duration) -> Links {
-        Links { peers, log, heartbeat, acknowledged: Arc::default() }
+        Links { peers, log, heartbeat, acknowledged: Arc::default(), has_majority: Arc::default() }
+    }
+
+    /// Heartbeats carry this, so that followers know the age of their copies.
+    pub(crate) fn set_has_majority(&self, has: bool) {
+        self.has_majority.store(has, Ordering::Relaxed);
+    }
+
+    pub(crate) fn stalled_for(&self, term: u64, id: VoterId) -> Duration {
+        self.follower(term, id, |follower| follower.stalled_for)
     }
 
     /// Whether the follower has lost entries that it had acknowledged in this term, or has others.
@@ -111,7 +124,12 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> Sent<AppendEntriesResponse<Types>> {
         let AppendEntriesRequest { vote, prev_log_id: previous, mut entries, .. } = request;
-        let empty = Append { vote, previous, committed: request.leader_commit, entries: vec![] };
+        let mut empty =
+            Append { previous, committed: request.leader_commit, ..Append::empty(vote) };
+        // On this lane, openraft takes a success only as a confirmation of its vote.
+        if self.lane == Lane::Heartbeats {
+            empty.has_majority = self.links.has_majority.load(Ordering::Relaxed).into();
+        }
         // The entries may still be waiting for a slow disk. So they are not sent again until the
         // follower answers an empty message, which it does only after its flush.
         if self.is_silent && !entries.is_empty() {
@@ -214,7 +232,12 @@ impl Link {
         }
         let is_unproven = previous > before.holds && self.lane == Lane::Replication;
         let append = if is_unproven { self.with_overlap(append).await? } else { append };
+        let is_heartbeat = append.is_heartbeat();
         match self.call(self.lane, Request::Append(append), 0).await? {
+            Reply::Flushing { stalled_for } if is_heartbeat => {
+                self.follower(&vote, |follower| follower.stalled_for = stalled_for);
+                Ok(AppendEntriesResponse::Success)
+            }
             Reply::Accepted => {
                 self.acknowledge(&vote, last);
                 Ok(AppendEntriesResponse::Success)
@@ -263,8 +286,7 @@ impl Link {
         let sent = self.send_parts(vote, snapshot).await;
         if sent.is_err() {
             // Openraft loads the snapshot for each attempt, so the next waits for a sign of life.
-            let ping = Append { vote, previous: None, committed: None, entries: vec![] };
-            while self.append(ping.clone()).await.is_err() {
+            while self.append(Append::empty(vote)).await.is_err() {
                 tokio::time::sleep(self.links.heartbeat).await;
             }
         }
@@ -297,7 +319,9 @@ impl Link {
     }
 
     fn acknowledge(&self, vote: &Vote, entry: Option<EntryId>) {
-        self.follower(vote, |follower| follower.holds = follower.holds.max(entry));
+        self.follower(vote, |follower| {
+            (follower.holds, follower.stalled_for) = (follower.holds.max(entry), Duration::ZERO);
+        });
     }
 
     fn follower<R>(&self, vote: &Vote, visit: impl FnOnce(&mut Follower) -> R) -> R {

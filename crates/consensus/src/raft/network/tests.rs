@@ -30,7 +30,7 @@ fn blanks(ids: &[(u64, u64)]) -> Vec<Entry> {
 
 fn append() -> Append {
     let (vote, entries) = (Vote::new_committed(3, SENDER), blanks(&[(2, 6), (3, 7)]));
-    Append { vote, previous: id(2, 5), committed: id(2, 6), entries }
+    Append { vote, previous: id(2, 5), committed: id(2, 6), entries, ..Append::empty(vote) }
 }
 
 fn candidacy() -> Candidacy {
@@ -133,6 +133,8 @@ async fn an_impossible_reply_counts_as_none() {
     let superseded = |term, id| Reply::Superseded { vote: Vote::new_committed(term, id) }.encode();
     let voted = Reply::Voted { vote: append().vote, granted: true, last: None }.encode();
     let conflict = Reply::Conflict.encode();
+    let early = Reply::Flushing { stalled_for: Duration::ZERO }.encode();
+    assert_eq!(response(early).await, None, "only a heartbeat may be answered before the flush");
     for reply in
         [vec![], vec![9, 0], conflict, voted, superseded(3, RECEIVER), superseded(4, SENDER)]
     {

@@ -1,5 +1,8 @@
 //! A running member of the Raft group.
 
+mod hanging;
+#[cfg(test)]
+mod pauses;
 #[cfg(test)]
 mod rig;
 mod status;
@@ -50,17 +53,17 @@ pub(crate) enum RaftError {
 pub(crate) struct Replica {
     shared: Arc<Shared>,
     machine: Arc<Machine>,
-    links: Links,
     tasks: Tasks,
-    helpers: [AbortHandle; 2],
+    helpers: [AbortHandle; 3],
 }
 
-/// What the replica shares with its two tasks.
+/// What the replica shares with its tasks.
 struct Shared {
     raft: Raft,
     metrics: WatchReceiverOf<Types, Metrics>,
     heartbeat: Duration,
     inbox: Inbox,
+    links: Links,
     log: Log,
     changes: Arc<Notify>,
     /// This leader has long been without a majority, and sends no heartbeats for a while.
@@ -85,14 +88,18 @@ impl Replica {
             metrics: raft.metrics(),
             raft,
             heartbeat: timing.heartbeat,
-            inbox: Inbox::default(),
+            inbox: Inbox::new(timing.heartbeat),
+            links,
             log,
             changes: Arc::default(),
             is_resting: AtomicBool::new(false),
         });
-        let helpers =
-            [tasks.spawn(shared.clone().beat(store)), tasks.spawn(shared.clone().report_changes())];
-        let replica = Replica { shared, machine, links, tasks: tasks.clone(), helpers };
+        let helpers = [
+            tasks.spawn(shared.clone().beat(store)),
+            tasks.spawn(shared.clone().report_changes()),
+            tasks.spawn(shared.clone().watch_disk()),
+        ];
+        let replica = Replica { shared, machine, tasks: tasks.clone(), helpers };
         // The metrics are empty until Raft has taken its first turn.
         replica.shared.call(replica.shared.raft.is_initialized()).await;
         Ok(replica)
@@ -133,7 +140,10 @@ impl Replica {
             let reason = format!("a write has {bytes} bytes, and the limit is {ENTRIES_BYTES_MAX}");
             return Ok(Err(Error::Invalid { reason }));
         }
-        if !self.shared.is_running() {
+        // If Raft had to wait for a paused disk, it would send no heartbeats.
+        let is_jammed =
+            self.shared.log.is_congested() && self.stalled_for() > self.shared.heartbeat;
+        if is_jammed || !self.shared.is_running() {
             return Err(RaftError::NotLeader);
         }
         match self.shared.call(self.shared.raft.client_write(command)).await {
@@ -163,7 +173,33 @@ impl Replica {
     }
 
     pub(crate) fn status(&self) -> ReplicaStatus {
-        ReplicaStatus::new(&self.shared.metrics.borrow_watched(), &self.links)
+        self.shared.status()
+    }
+
+    /// How long entries have waited for the disk without a flush.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.shared.log.stalled_for()
+    }
+
+    /// The copy has all that was committed this long ago. `None`: it may be of any age.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let metrics = self.shared.metrics.borrow_watched();
+        self.shared.inbox.freshness.age(metrics.last_applied.map_or(0, |entry| entry.index))
+    }
+
+    /// Whether a leader with a majority, which may be this replica, was heard too recently for an
+    /// election to be due.
+    pub(crate) fn knows_leader(&self) -> bool {
+        let limit = self.shared.heartbeat * 2 * LEASE;
+        self.shared.inbox.freshness.silence().is_some_and(|silence| silence < limit)
+    }
+
+    /// The name of the leader, if that is another replica, and was heard recently.
+    pub(crate) fn followed(&self) -> Option<String> {
+        let metrics = self.shared.metrics.borrow_watched();
+        let leader =
+            metrics.current_leader.filter(|id| *id != metrics.id && self.knows_leader())?;
+        metrics.membership_config.membership().get_node(&leader).cloned()
     }
 
     /// How many snapshots of a leader this replica has installed since its start.
@@ -207,17 +243,7 @@ impl Replica {
 
     /// Asks the most advanced voter to take over, and returns without waiting for that.
     pub(crate) async fn hand_over(&self) {
-        let ReplicaStatus { voters, progress, .. } = self.status();
-        let lease = self.shared.heartbeat * LEASE;
-        let fit = progress.iter().filter(|other| {
-            voters.iter().any(|voter| voter.id == other.id)
-                && other.silence.is_some_and(|silence| silence < lease)
-                && !other.rolled_back
-        });
-        let best = fit.max_by_key(|other| (other.matched, std::cmp::Reverse(other.silence)));
-        if let Some(best) = best {
-            self.shared.call(self.shared.raft.trigger().transfer_leader(best.id)).await;
-        }
+        self.shared.hand_over().await;
     }
 
     /// Stops Raft. The store stays open.
@@ -286,15 +312,37 @@ impl Shared {
         (age < self.heartbeat * LEASE).then_some(metrics.current_term)
     }
 
+    fn status(&self) -> ReplicaStatus {
+        ReplicaStatus::new(&self.metrics.borrow_watched(), &self.links)
+    }
+
+    async fn hand_over(&self) {
+        let ReplicaStatus { voters, progress, .. } = self.status();
+        let lease = self.heartbeat * LEASE;
+        let fit = progress.iter().filter(|other| {
+            voters.iter().any(|voter| voter.id == other.id)
+                && other.silence.is_some_and(|silence| silence < lease)
+                && !other.rolled_back
+        });
+        let best = fit.max_by_key(|other| (other.matched, std::cmp::Reverse(other.silence)));
+        if let Some(best) = best {
+            self.call(self.raft.trigger().transfer_leader(best.id)).await;
+        }
+    }
+
     /// Sends the heartbeats. Openraft's own timer would give each only one interval for its reply.
     async fn beat(self: Arc<Self>, store: Store) {
         let mut without_quorum = 0;
         while self.is_running() {
             tokio::time::sleep(self.heartbeat).await;
-            let (leads, has_quorum) = {
+            let (leads, has_quorum, applied) = {
                 let metrics = self.metrics.borrow_watched();
-                (metrics.state.is_leader(), self.leading(&metrics).is_some())
+                (metrics.state.is_leader(), self.leading(&metrics).is_some(), metrics.last_applied)
             };
+            self.links.set_has_majority(has_quorum);
+            if let Some(applied) = applied.filter(|_| has_quorum) {
+                self.inbox.freshness.note(applied.index, applied.index);
+            }
             without_quorum = if leads && !has_quorum { without_quorum + 1 } else { 0 };
             // Those who still hear this leader refuse to vote, and a majority may need them.
             let rests = without_quorum / REST % 2 == 1;

@@ -36,7 +36,7 @@ pub(crate) struct ReplicaStatus {
 pub(crate) struct Progress {
     pub(crate) id: VoterId,
     pub(crate) matched: u64,
-    /// The time since its last answer in this term.
+    /// The time since its last answer in this term, or since its disk began to hang.
     pub(crate) silence: Option<Duration>,
     /// Its log has become shorter than it had acknowledged, or contradicts that of the leader.
     pub(crate) rolled_back: bool,
@@ -56,10 +56,11 @@ impl ReplicaStatus {
         let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
         let progress = others.filter(|_| leads).map(|(id, matched)| {
             let answered = metrics.heartbeat.as_ref().and_then(|times| *times.get(id)?);
+            let stalled_for = links.stalled_for(metrics.current_term, *id);
             Progress {
                 id: *id,
                 matched: matched.map_or(0, |entry| entry.index),
-                silence: answered.map(|time| time.elapsed()),
+                silence: answered.map(|time| time.elapsed().saturating_add(stalled_for)),
                 rolled_back: links.is_rolled_back(metrics.current_term, *id),
             }
         });

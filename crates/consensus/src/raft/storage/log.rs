@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{LogIdOptionExt, RaftLogReader};
+use tokio::time::Instant;
 
 use super::disk::{Batch, Change, Disk, Opened, Slot};
 use super::tail::{Recent, Tail};
@@ -36,6 +37,8 @@ struct Known {
     last: Option<EntryId>,
     tail: Tail,
     writes: u64,
+    /// Since when entries have waited for the disk without any of them being flushed.
+    waits_since: Option<Instant>,
     /// The bytes that were appended since the last snapshot.
     growth: u64,
 }
@@ -50,6 +53,7 @@ impl Log {
             last: opened.last,
             tail: Tail::default(),
             writes: 0,
+            waits_since: None,
             growth: opened.bytes,
         };
         Log { disk, tasks: tasks.clone(), known: Arc::new(Mutex::new(known)) }
@@ -69,6 +73,16 @@ impl Log {
 
     pub(super) fn reset_growth(&self) {
         locked(&self.known).growth = 0;
+    }
+
+    /// How long entries have waited without a flush; zero if none waits.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        locked(&self.known).waits_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Further entries could soon make Raft itself wait for the disk.
+    pub(crate) fn is_congested(&self) -> bool {
+        locked(&self.known).tail.is_half_full()
     }
 
     /// The first entries of the range that exist and fit, as they are when this is first polled.
@@ -117,6 +131,7 @@ impl Log {
     fn push(&self, entries: impl Iterator<Item = Entry>) -> io::Result<(u64, Vec<Change>)> {
         let mut known = locked(&self.known);
         known.writes += 1;
+        known.waits_since.get_or_insert_with(Instant::now);
         let (write, mut changes) = (known.writes, Vec::new());
         for entry in entries {
             let position = entry.log_id.index;
@@ -210,7 +225,9 @@ impl RaftLogStorage<Types> for Log {
         let known = self.known.clone();
         let done = move |result: Result<(), String>| {
             if result.is_ok() {
-                locked(&known).tail.flushed(write);
+                let mut known = locked(&known);
+                known.tail.flushed(write);
+                known.waits_since = (write < known.writes).then(Instant::now);
             }
             callback.io_completed(result.map_err(io::Error::other));
         };

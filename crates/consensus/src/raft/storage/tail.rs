@@ -37,6 +37,10 @@ impl Tail {
         self.weight > WEIGHT_MAX
     }
 
+    pub(super) fn is_half_full(&self) -> bool {
+        self.weight > WEIGHT_MAX / 2
+    }
+
     pub(super) fn push(&mut self, recent: Recent) {
         self.weight += recent.weight();
         self.entries.push_back(recent);
