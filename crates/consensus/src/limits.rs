@@ -12,9 +12,9 @@ pub const TRANSACTION_BYTES_MAX: usize = 1024 * 1024;
 pub const RESULT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// One command that imports keys, as encoded.
 pub const IMPORT_BYTES_MAX: usize = 3 * TRANSACTION_BYTES_MAX / 2;
-/// Deletions that a voter remembers, and also writes. A blocking read of a prefix or of a missing
-/// key returns at once if its index is older than these deletions.
-pub const RECENT_MAX: usize = 4096;
+/// Deleted keys that the state remembers by name, and also spans of older ones. Joining them raises
+/// the indexes of the prefixes and missing keys in between.
+pub const DELETIONS_MAX: usize = 4096;
 /// Keys, values and sessions, with their bookkeeping. A full state still accepts what shrinks it.
 pub const STATE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub const SESSIONS_MAX: usize = 16_384;

@@ -37,7 +37,8 @@ pub struct Scope {
 /// The answer to a read, in the order of the keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
-    /// The `modify_index` of one key that exists; otherwise the last index that was applied.
+    /// The `modify_index` of one key that exists; otherwise an index after which nothing in the
+    /// scope has changed.
     pub index: u64,
     pub entries: Vec<Arc<Entry>>,
     /// Only a stale read has one.

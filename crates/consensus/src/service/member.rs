@@ -12,7 +12,7 @@ use super::knowledge::shown;
 use super::messages::{Answer, Copy, Found, Read, Refusal, Reply, Subject, Task};
 use super::timers::Timers;
 use super::times::{CONTACT_BEATS, VOTER_SILENCE_BEATS};
-use super::{SessionScope, Shared, backup};
+use super::{SessionScope, Shared, Wait, backup};
 use crate::Error;
 use crate::cluster::{Party, Right};
 use crate::machine::locked;
@@ -108,7 +108,7 @@ impl Member {
                 let changed = wait.is_none_or(|wait| has_changed(state, &of, wait.index));
                 let is_due = changed || Instant::now() >= end;
                 Ok::<_, Error>(
-                    is_due.then(|| Answer::Found { found: find(state, &of, age), changed }),
+                    is_due.then(|| Answer::Found { found: find(state, &of, wait, age), changed }),
                 )
             })?;
             match (answer, change) {
@@ -279,12 +279,14 @@ fn has_changed(state: &State, subject: &Subject, index: u64) -> bool {
         }
 }
 
-fn find(state: &State, subject: &Subject, age: Appended<Age>) -> Found {
+fn find(state: &State, subject: &Subject, wait: Option<Wait>, age: Appended<Age>) -> Found {
     match subject {
         Subject::Keys { scope, .. } => {
             let entries = state.entries(scope);
-            let single = entries.first().filter(|_| !scope.is_prefix);
-            let index = single.map_or(state.index(), |entry| entry.modify_index);
+            // An older voter may have given the reader a later index for the same keys.
+            let seen = wait.map(|wait| wait.index).filter(|index| *index <= state.index());
+            let seen = seen.filter(|_| scope.is_prefix || entries.is_empty());
+            let index = state.index_of(scope).max(seen.unwrap_or(0));
             Found::Keys(Listing { index, entries, age })
         }
         Subject::Sessions(scope) => {

@@ -144,14 +144,13 @@ impl State {
     }
 
     fn write(&mut self, entry: Arc<Entry>) {
-        self.writes.push(self.index, entry.key.clone());
         self.changes.keys.push(entry.key.clone());
         self.keys.insert(entry);
     }
 
     fn delete(&mut self, key: Bytes) {
         if self.keys.remove(&key) {
-            self.deletions.push(self.index, key.clone());
+            self.deletions.note(key.clone(), self.index);
             self.changes.keys.push(key);
         }
     }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::State;
 use super::delays::Delay;
+use super::deletions::Deletions;
 use super::prefixes::Prefixes;
 use crate::model::{Entry, Prefix, Session};
-use tidings_proto::wire::record::{DecodeError, Decoded, Reader, Wire, record};
+use tidings_proto::wire::record::{Appended, DecodeError, Decoded, Reader, Wire, record};
 
 impl State {
     /// With a version in front, and the ring at the end if there is one. Snapshots and backups contain this.
@@ -20,6 +21,9 @@ impl State {
             sessions: self.sessions().cloned().collect(),
             delays: self.delays.iter().cloned().collect(),
             entries: self.keys.under(b"").cloned().collect(),
+            deletions: Appended(
+                Some(self.deletions.clone()).filter(|it| *it != Deletions::after(self.index)),
+            ),
         };
         let mut out = vec![FORMAT];
         stored.put(&mut out);
@@ -61,6 +65,10 @@ impl State {
             }
             state.keys.insert(entry);
         }
+        if let Some(deletions) = stored.deletions.0 {
+            require(deletions.are_possible(index), "a deletion")?;
+            state.deletions = deletions;
+        }
         Ok(state)
     }
 }
@@ -74,6 +82,8 @@ struct Stored {
     sessions: Vec<Arc<Session>>,
     delays: Vec<Arc<Delay>>,
     entries: Vec<Arc<Entry>>,
+    /// Without them, any key may have been deleted up to `index`.
+    deletions: Appended<Deletions>,
 }
 
 record!(Stored {
@@ -84,7 +94,8 @@ record!(Stored {
     sessions_index,
     sessions,
     delays,
-    entries
+    entries,
+    deletions
 });
 
 fn require(holds: bool, what: &'static str) -> Decoded<()> {

@@ -4,11 +4,11 @@ mod browse;
 mod check;
 mod commands;
 mod delays;
+mod deletions;
 mod format;
 mod keys;
 mod operation;
 mod prefixes;
-mod recent;
 mod sessions;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -40,9 +40,8 @@ pub struct State {
     prefixes: prefixes::Prefixes,
     prefixes_position: u64,
     ring: Option<DecidedRing>,
-    // The rest differs between voters, so no command may depend on it.
-    writes: recent::Recent,
-    deletions: recent::Recent,
+    // The rest can differ between voters, so no command may depend on it.
+    deletions: deletions::Deletions,
     changes: Changes,
 }
 
@@ -112,22 +111,28 @@ impl State {
         self.visible_under(b"").cloned().collect()
     }
 
-    /// Whether a key in the scope was written or deleted after this index. If the deletions of that
-    /// time are forgotten, the prefixes have changed since, or the index is from the future, the
-    /// answer is yes.
+    /// The index for a [`Listing`](crate::model::Listing): no key in the scope was written or
+    /// deleted after it. It never falls.
+    pub fn index_of(&self, scope: &Scope) -> u64 {
+        let written = match scope.is_prefix {
+            true => self.visible_under(&scope.key).map(|entry| entry.modify_index).max(),
+            false => match self.visible(&scope.key) {
+                Some(entry) => return entry.modify_index,
+                None => None,
+            },
+        };
+        // Imported keys keep their indexes, and appear when their prefix opens.
+        let others = self.deletions.last_in(scope).max(self.prefixes_index());
+        written.unwrap_or(0).max(others).min(self.index)
+    }
+
+    /// Whether a key in the scope may have been written or deleted after this index. If the prefixes
+    /// have changed since, or the index is from the future, the answer is yes.
     pub fn changed_since(&self, scope: &Scope, index: u64) -> bool {
-        let is_unknown = index > self.index || index < self.prefixes_index();
-        if !scope.is_prefix
-            && let Some(entry) = self.visible(&scope.key)
-        {
-            // A reader who names the index of this very entry has seen it, however old it is.
-            return index != entry.modify_index && (is_unknown || index < entry.modify_index);
-        }
-        if is_unknown || self.deletions.touched(scope, index).unwrap_or(true) {
-            return true;
-        }
-        let search = || self.visible_under(&scope.key).any(|entry| entry.modify_index > index);
-        scope.is_prefix && self.writes.touched(scope, index).unwrap_or_else(search)
+        let (is_unknown, last) =
+            (index > self.index || index < self.prefixes_index(), self.index_of(scope));
+        // A reader who names the index of this very entry has seen it, however old it is.
+        index != last && (is_unknown || index < last)
     }
 
     pub fn session(&self, id: SessionId) -> Option<&Arc<Session>> {
@@ -188,8 +193,7 @@ impl State {
             prefixes: Default::default(),
             prefixes_position: 0,
             ring: None,
-            writes: recent::Recent::after(index),
-            deletions: recent::Recent::after(index),
+            deletions: deletions::Deletions::after(index),
             changes: Changes::default(),
         }
     }

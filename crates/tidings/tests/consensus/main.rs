@@ -3,6 +3,7 @@
 
 mod cluster;
 mod founding;
+mod indexes;
 mod links;
 mod node;
 mod pauses;

@@ -76,7 +76,9 @@ fn every_command_keeps_its_bytes() {
 fn a_state_keeps_its_bytes() {
     let mut state = State::new(BASE);
     history().into_iter().for_each(|command| drop(state.next(command).unwrap()));
-    assert_eq!(hex(&state.encode()), STATE);
+    // The deletions were appended to the record, which is 17 bytes longer for them.
+    let with_deletions = STATE.replacen("019e01", "01af01", 1) + DELETIONS;
+    assert_eq!(hex(&state.encode()), with_deletions);
 
     let mut stored = State::decode(&unhex(STATE)).unwrap();
     assert_eq!((hex(&stored.encode()).as_str(), stored.bytes()), (STATE, state.bytes()));
@@ -128,6 +130,8 @@ const COMMANDS: [&str; 9] = [
     "081f011d016b036f6c64070406030111abababababababababababababababab05",
     "0909016b0180b09dc2df01",
 ];
+
+const DELETIONS: &str = "10e8070109612f64656c61796564ee0700";
 
 const STATE: &str = "\
      019e01e807f10707020402612f010402622f00ee0701360101010101010101010101010101010123036a6f62\

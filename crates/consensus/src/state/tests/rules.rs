@@ -1,7 +1,7 @@
 //! Consul's rules and those of prefixes, one example each.
 
 use super::*;
-use crate::limits::{LOCK_DELAY_MAX, RECENT_MAX};
+use crate::limits::{DELETIONS_MAX, LOCK_DELAY_MAX};
 
 fn with_sessions(delay_s: u64, behavior: Behavior) -> State {
     let mut state = State::with(&[""]);
@@ -146,22 +146,27 @@ fn after_a_recovery_keys_keep_their_indexes_and_locks_are_withheld() {
 }
 
 #[test]
-fn forgotten_writes_are_searched_and_forgotten_deletions_count_as_a_change() {
+fn the_writes_and_deletions_of_a_busy_folder_change_no_other_index() {
     let mut state = State::with(&[""]);
     let before = state.index();
-    state.done(&[set("quiet/k", "")]);
+    state.done(&[set("quiet/k", ""), set("quiet/gone", "")]);
+    state.done(&[delete("quiet/gone")]);
     let seen = state.index();
-    (0..=RECENT_MAX).for_each(|n| drop(state.done(&[set(&format!("busy/{n}"), "")])));
-    assert!(state.changed_since(&tree("quiet/"), before));
-    assert!(!state.changed_since(&tree("quiet/"), seen));
-    assert!(!state.changed_since(&one("missing"), seen));
-
-    state.done(&[delete_tree("busy/")]);
-    assert!(state.changed_since(&tree("quiet/"), seen));
-    assert!(state.changed_since(&one("missing"), seen));
-    assert!(!state.changed_since(&one("quiet/k"), seen));
-    assert!(!state.changed_since(&tree("busy/"), state.index()));
-    assert!(state.changed_since(&one("quiet/k"), state.index() + 1));
+    for round in 0..2 {
+        let key = |n| format!("busy/{round}/{n}");
+        (0..=DELETIONS_MAX).for_each(|n| drop(state.done(&[set(&key(n), "")])));
+        state.done(&[delete_tree("busy/")]);
+    }
+    for state in [State::decode(&state.encode()).unwrap(), state] {
+        let indexes = [tree("quiet/"), one("quiet/gone"), one("missing"), tree("busy/")];
+        assert_eq!(indexes.map(|it| state.index_of(&it)), [seen, seen, before, state.index()]);
+        assert!(state.changed_since(&tree("quiet/"), seen - 1));
+        assert!(!state.changed_since(&tree("quiet/"), seen));
+        assert!(!state.changed_since(&one("missing"), seen));
+        assert!(!state.changed_since(&one("quiet/k"), seen));
+        assert!(state.changed_since(&tree("busy/"), state.index() - 1));
+        assert!(state.changed_since(&one("quiet/k"), state.index() + 1));
+    }
 }
 
 #[test]
