@@ -1,7 +1,9 @@
 //! Calls to the operating system that std and tokio do not offer.
 
-use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -41,10 +43,34 @@ pub(crate) fn raise_file_limit() -> usize {
     if limit.current != limit.maximum {
         let lifted = Rlimit { current: limit.maximum, ..limit };
         if setrlimit(Resource::Nofile, lifted).is_ok() {
+            ORIGINAL_FILE_LIMIT.get_or_init(|| limit.current);
             limit = lifted;
         }
     }
     limit.current.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
+}
+
+/// The soft limit before [`raise_file_limit`], if that has changed it.
+pub(crate) fn original_file_limit() -> Option<u64> {
+    *ORIGINAL_FILE_LIMIT.get()?
+}
+
+static ORIGINAL_FILE_LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+
+/// The running program. On Linux, the path still works after an upgrade has replaced the file.
+pub(crate) fn own_program() -> io::Result<PathBuf> {
+    let running = Path::new("/proc/self/exe");
+    if running.exists() { Ok(running.to_owned()) } else { std::env::current_exe() }
+}
+
+/// Whether this host has an address of IPv6 that others can reach, and none of IPv4.
+pub(crate) fn has_only_ipv6() -> bool {
+    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let addresses: Vec<_> = interfaces.filter_map(|interface| interface.address).collect();
+    let mut v4 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in()?.ip()));
+    let mut v6 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in6()?.ip()));
+    v4.all(|ip| ip.is_loopback() || ip.is_link_local())
+        && v6.any(|ip| !ip.is_loopback() && !ip.is_unicast_link_local())
 }
 
 /// Makes glibc return the memory of large values to the system when they are freed. By default it

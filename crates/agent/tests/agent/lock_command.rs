@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
@@ -17,6 +18,11 @@ const STRONG: [&str; 2] = ["--strong", "locks/"];
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 /// Has a child, and prints the ids of both. They end when the test closes their input.
 const FAMILY: &str = "exec 3<&0; cat <&3 & echo $$ $!; wait";
+/// The same with two orphans: one in another process group, and one in another session.
+const ESCAPING: &str = r#"exec 3<&0; child='echo $$; exec cat >/dev/null'
+    grouped=$(bash -c 'set -m; sh -c "$0" <&3 &' "$child")
+    daemon=$(setsid sh -c "$child" <&3 &)
+    echo $grouped $daemon; read end"#;
 
 #[test]
 fn the_command_gets_its_arguments_and_a_rising_token_and_gives_its_exit_code() {
@@ -110,6 +116,34 @@ fn a_command_that_ignores_sigterm_is_dead_before_the_next_one_starts() {
 }
 
 #[test]
+fn descendants_outside_the_group_end_before_the_next_holder_starts() {
+    let cluster = Voters::found(1, &STRONG);
+    let agent = &cluster.agents[0];
+    for is_lost in [false, true] {
+        let mut first = Run::start(agent, &["--grace", "0"], ESCAPING);
+        let mut second = Run::start(agent, &[], &none_of(&first.pids()));
+        second.says("is held by");
+        if is_lost {
+            let session = agent.get("/v1/kv/locks/a").json()[0]["Session"].clone();
+            let path = format!("/v1/session/destroy/{}", session.as_str().unwrap());
+            assert_eq!(agent.put(&path, b"").status, 200);
+        } else {
+            first.signal(Signal::SIGTERM);
+        }
+        assert_eq!((first.code(), second.code()), (if is_lost { 123 } else { 143 }, 0));
+    }
+}
+
+#[test]
+fn a_command_that_ends_by_itself_leaves_only_its_daemons() {
+    let cluster = Voters::found(1, &STRONG);
+    let mut holder = Run::start(&cluster.agents[0], &[], &ESCAPING.replace("; read end", ""));
+    let pids = holder.pids();
+    assert_eq!(holder.code(), 0);
+    assert_eq!(pids.iter().map(runs).collect::<Vec<_>>(), [false, true]);
+}
+
+#[test]
 fn the_command_is_stopped_when_its_agent_dies_or_hangs() {
     for signal in ["KILL", "STOP"] {
         let cluster = Voters::found(1, &STRONG);
@@ -125,9 +159,10 @@ fn the_command_is_stopped_when_its_agent_dies_or_hangs() {
 
 #[test]
 fn the_group_does_not_outlive_a_holder_that_is_killed_or_paused() {
+    let script = ESCAPING.replace("echo $grouped", "cat <&3 & echo $$ $! $grouped");
     for (signal, code) in [(Signal::SIGKILL, None), (Signal::SIGSTOP, Some(123))] {
         let cluster = Voters::found(1, &STRONG);
-        let mut holder = Run::start(&cluster.agents[0], &["--grace", "0"], FAMILY);
+        let mut holder = Run::start(&cluster.agents[0], &["--grace", "0"], &script);
         let pids = holder.pids();
         holder.signal(signal);
         eventually("the group ends", || (!pids.iter().any(runs)).then_some(()));
@@ -207,6 +242,36 @@ fn a_command_reads_the_terminal_and_gives_it_back() {
     shell.says("got two");
     shell.says("then three");
     assert_eq!(shell.code(), 0);
+}
+
+#[test]
+fn ctrl_c_ends_the_script_too_even_if_a_grandchild_has_read_the_terminal() {
+    let cluster = Voters::found(1, &STRONG);
+    let reader = "timeout --foreground 1h sh -c 'read a; echo $a; read a'";
+    for locked in ["sh -c 'echo typed; exec sleep 1h'", reader] {
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        let script = format!(r#""$0" lock locks/a --timeout 0 -- {locked}; exit 7"#);
+        let mut command = Command::new("setsid");
+        command.args([
+            "--ctty",
+            "--wait",
+            "env",
+            "--default-signal",
+            "bash",
+            "-c",
+            &script,
+            TIDINGS,
+        ]);
+        command.env("TIDINGS_HTTP_ADDR", &cluster.agents[0].http).stdin(terminal.slave);
+        let (mut shell, mut keyboard) = (Run::of(command), File::from(terminal.master));
+        keyboard.write_all(b"typed\n").unwrap();
+        shell.says("typed");
+        keyboard.write_all(b"\x03").unwrap();
+        let status = eventually("the script ends", || shell.process.try_wait().unwrap());
+        assert_eq!(status.signal(), Some(Signal::SIGINT as i32), "{locked}: {status}");
+        let is_free = || cluster.agents[0].get("/v1/session/list").json() == json!([]);
+        eventually("the lock is released", || is_free().then_some(()));
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod claim;
 mod group;
+mod processes;
 mod signals;
 mod terminal;
 pub(super) mod tether;
@@ -10,13 +11,14 @@ use std::cell::Cell;
 use std::ffi::OsString;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use tidings_proto::limits::KEY_BYTES_MAX;
 use tidings_settings::duration;
 use tokio::time::Instant;
 
 use self::claim::{Claim, Held, Trouble};
 use self::group::Group;
-use self::signals::Signals;
+use self::signals::{Interruption, Signals};
 use super::client::{self, Client};
 use crate::failure::{Failure, print_error};
 
@@ -70,6 +72,7 @@ async fn lock_and_run(agent: &Client, flags: &Flags) -> Result<i32, String> {
         acquired = claim.acquire(flags.timeout) => acquired,
         signal = signals.next_ending() => {
             claim.abandon().await;
+            end_by((signal == Signal::SIGINT).then_some(Interruption::OfThisProcess));
             return Ok(SIGNALLED + signal as i32);
         }
     };
@@ -103,16 +106,25 @@ async fn lock_and_run(agent: &Client, flags: &Flags) -> Result<i32, String> {
         (true, None) => claim.abandon().await,
         (false, _) => print_error("a process has outlived SIGKILL, so the lock is left to expire"),
     }
+    end_by(ending.interruption);
     Ok(ending.code.unwrap_or(LOST))
+}
+
+/// Returns only without an interruption, or if this process cannot die of it.
+fn end_by(interruption: Option<Interruption>) {
+    if let Some(error) = interruption.map(tether::interrupt) {
+        print_error(&format!("cannot pass the interruption on: {error}"));
+    }
 }
 
 struct Ending {
     /// The exit code of the command; `None` if the lock was lost first.
     code: Option<i32>,
+    interruption: Option<Interruption>,
     all_ended: bool,
 }
 
-/// Waits until the command ends or the lock is lost, and then stops the process group.
+/// Waits until the command ends or the lock is lost, and then stops all its processes.
 async fn supervise(
     claim: &Claim,
     held: Held,
@@ -134,11 +146,12 @@ async fn supervise(
         code = group.wait(signals) => Ok(code),
     };
     let deadline = kill_by.get().min(Instant::now() + flags.grace);
-    group.terminate();
+    let (code, interruption) = (ended.as_ref().ok().copied(), group.interruption());
+    group.terminate(code.is_none());
     if let Err(reason) = &ended {
         print_error(&format!("lost the lock {:?}, stopping the command: {reason}", flags.name));
     }
-    Ending { code: ended.ok(), all_ended: group.finish(deadline).await }
+    Ending { code, interruption, all_ended: group.finish(deadline).await }
 }
 
 fn name(text: &str) -> Result<String, String> {

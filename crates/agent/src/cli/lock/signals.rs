@@ -7,6 +7,14 @@ use nix::sys::signal::Signal::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
+/// Who has got the SIGINT that has ended the command, or the wait for the lock.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Interruption {
+    OfThisProcess,
+    /// The command had the terminal, so the script that has called this process did not see it.
+    OfCommandAlone,
+}
+
 pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {

@@ -1,6 +1,7 @@
 //! Lends the terminal to a command, because only the process group in the foreground may read it.
 
 use std::fs::File;
+use std::io::{IsTerminal, stdin};
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
@@ -16,6 +17,14 @@ impl Terminal {
         // This lets the thread write to the terminal, and take it back, from the background.
         SigSet::from(Signal::SIGTTOU).thread_block()?;
         Ok(Terminal { file: File::open("/dev/tty").ok(), lent: false })
+    }
+
+    pub(super) fn is_lent(&self) -> bool {
+        self.lent
+    }
+
+    pub(super) fn may_be_needed(&self) -> bool {
+        self.file.is_some() && !self.lent && stdin().is_terminal()
     }
 
     /// Returns false unless this process was in the foreground.
