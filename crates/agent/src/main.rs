@@ -14,6 +14,7 @@ mod failure;
 mod handlers;
 mod http;
 mod journal;
+mod launcher;
 mod log;
 mod name_service;
 mod open_files;
@@ -28,6 +29,7 @@ use std::process::ExitCode;
 use failure::{Failure, print_error};
 
 fn main() -> ExitCode {
+    launcher::run_if_asked();
     let args = match cli::args::parse() {
         Ok(args) => args,
         Err(code) => return code,

@@ -15,6 +15,7 @@ const ROWS: [&[&str]; 14] = [
     &["http::server"],
     &["handlers"],
     &["checks"],
+    &["launcher"],
     &["backup"],
     &["api"],
     &["config"],

@@ -3,18 +3,16 @@
 use std::io;
 
 use tidings::services::Health;
-use tokio::process::Command;
 
 use super::OUTPUT_BYTES_MAX;
 use crate::children::{self, Background, End, OutputLimit};
+use crate::launcher;
 
 const OUTPUT: OutputLimit = OutputLimit { kept: OUTPUT_BYTES_MAX, allowed: 1024 * 1024 };
 
 /// Exit code 0 is passing, 1 is a warning, and all others are critical. The caller limits the time.
 pub(super) async fn run(args: &[String]) -> io::Result<(Health, String)> {
-    let mut command = Command::new(&args[0]);
-    command.args(&args[1..]);
-    let never = std::future::pending();
+    let (command, never) = (launcher::command(args), std::future::pending());
     let finished = children::run(command, &[], [OUTPUT; 2], never, Background::Killed).await?;
     let mut text = String::from_utf8_lossy(&finished.stdout.head).into_owned();
     text += &String::from_utf8_lossy(&finished.stderr.head);

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use tidings::queries::ANSWER_BYTES_MAX;
 use tidings_settings::duration;
-use tokio::process::Command;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::job::Job;
@@ -34,12 +33,12 @@ async fn execute(
     job: &Job,
     variables: Vec<(String, String)>,
 ) -> Result<Vec<u8>, String> {
-    let mut command = Command::new(&handler.run[0]);
+    let mut command = crate::launcher::command(&handler.run);
     // After `env_clear`, a program in PATH would start by `fork`, which is slow in a large agent.
     for (name, _) in std::env::vars_os().filter(|(name, _)| !input::is_inherited(name)) {
         command.env_remove(name);
     }
-    command.args(&handler.run[1..]).envs(variables).envs(input::job_variables(job));
+    command.envs(variables).envs(input::job_variables(job));
     let is_query = matches!(job, Job::Query(_));
     let kept = [if is_query { ANSWER_BYTES_MAX } else { LOGGED_BYTES_MAX }, LOGGED_BYTES_MAX];
     let limits = kept.map(|kept| OutputLimit { kept, allowed: handler.output_bytes });

@@ -247,3 +247,18 @@ fn ids_that_differ_only_in_spaces_all_load() {
     assert_eq!([&checks["c"]["ServiceID"], &checks["c "]["ServiceID"]], ["", "w "]);
     warns(&agent, "b.json: id = \"w \": expected no spaces around an ID");
 }
+
+#[test]
+fn a_script_gets_the_limit_of_open_files_with_which_the_agent_was_started() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |id: &str, args: &[&str]| json!({"name": id, "args": args, "interval": "1s"});
+    let checks = [check("limit", &["sh", "-c", "echo $0 $(ulimit -n)"]), check("x", &["/missing"])];
+    fs::write(dir.path().join("checks.json"), json!({"checks": checks}).to_string()).unwrap();
+    let mut limited = std::process::Command::new("sh");
+    limited.args(["-c", "ulimit -Sn 300 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tidings")]);
+    limited.env("TIDINGS_SCRIPTS", "true");
+    let agent = Agent::start_by(limited, "a", &["--services", dir.path().to_str().unwrap()]);
+    for output in ["sh 300", "/missing: No such file"] {
+        eventually(output, || agent.get("/v1/agent/checks").text().contains(output).then_some(()));
+    }
+}
