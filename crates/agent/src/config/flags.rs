@@ -12,22 +12,22 @@ pub(crate) struct Agent {
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// Address for gossip, UDP and TCP [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) bind: Option<String>,
     /// Address at which other nodes reach this one [default: that of --bind, or towards --join].
     #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) advertise: Option<String>,
     /// Address for HTTP [default: 127.0.0.1:8500].
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) http: Option<String>,
     /// File of tokens for HTTP and Redis, with lines `read TOKEN` and `write TOKEN`; required beyond loopback.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_tokens: Option<String>,
     /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) dns: Option<String>,
     /// Address at which the store speaks the protocol of Redis [default: off].
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) redis: Option<String>,
     /// A node to join through, retried forever; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]

@@ -157,6 +157,7 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     }
     failures.extend(signatures::check(&loaded).err());
     failures.extend(restrict_to_loopback(&mut loaded).err());
+    bind_ipv6_if_needed(&mut loaded);
     failures.extend(strong::check(&loaded).err());
     failures.extend(store::check(&loaded).err());
     loaded
@@ -373,6 +374,23 @@ fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
         None => return Ok(()),
     };
     Err(refuse(&loaded.origin(key), key, &value, KEYS_EXPECTED))
+}
+
+/// The default opens no port in IPv6 unless the agent could not work without it.
+fn bind_ipv6_if_needed(loaded: &mut Loaded) {
+    let settings = &mut loaded.settings;
+    if loaded.origins.contains_key("bind") || !settings.bind.ip().is_unspecified() {
+        return;
+    }
+    let ip_of = |seed: &String| seed.parse().map(|it: SocketAddr| it.ip()).ok().or(bare_ip(seed));
+    let is_ipv6 = |ip: IpAddr| ip.to_canonical().is_ipv6();
+    let seeds: Vec<_> = settings.join.iter().filter_map(ip_of).collect();
+    if !seeds.is_empty() && seeds.into_iter().all(is_ipv6)
+        || settings.advertise.is_some_and(|(ip, _)| is_ipv6(ip))
+        || os::has_only_ipv6()
+    {
+        settings.bind.set_ip(std::net::Ipv6Addr::UNSPECIFIED.into());
+    }
 }
 
 /// Sets one property of a keyspace.

@@ -187,12 +187,12 @@ fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_bind(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.bind = listens(text)?;
+    settings.bind = listens(text, super::GOSSIP_PORT_DEFAULT)?;
     Some(())
 }
 
 fn read_http(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.http = listens(text)?;
+    settings.http = listens(text, 8500)?;
     Some(())
 }
 
@@ -210,13 +210,14 @@ fn read_http_hosts(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_redis(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr = listens(text).filter(|_| cfg!(feature = "store"));
+    let addr = listens(text, 6379).filter(|_| cfg!(feature = "store"));
     settings.redis = if text == "off" { None } else { Some(addr?) };
     Some(())
 }
 
 fn read_dns(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.dns = if text == "off" { None } else { Some(listens(text)?) };
+    let addr = listens(text, super::DNS_PORT_DEFAULT);
+    settings.dns = if text == "off" { None } else { Some(addr?) };
     Some(())
 }
 
@@ -241,9 +242,9 @@ fn read_datacenter(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
-/// An address that one host can listen on.
-fn listens(text: &str) -> Option<SocketAddr> {
-    let addr: SocketAddr = text.parse().ok()?;
+/// An address that one host can listen on. It gets `port` if it has none.
+fn listens(text: &str, port: u16) -> Option<SocketAddr> {
+    let addr = text.parse().ok().or_else(|| Some(SocketAddr::new(bare_ip(text)?, port)))?;
     let group = match addr.ip() {
         IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
         IpAddr::V6(ip) => ip.is_multicast(),

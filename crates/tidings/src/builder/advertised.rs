@@ -42,10 +42,14 @@ pub(super) fn advertised(
         _ if !host.is_real() => OwnAddress::following_routes(bound),
         Some(a) => OwnAddress::fixed(SocketAddr::new(a.ip, a.port.unwrap_or(bound.port()))),
         None if bound.ip().is_unspecified() => {
-            let seeds = seeds.found.addrs.iter().map(SocketAddr::ip);
-            let ip = net::route::choose(|to| host.source_towards(to), None, seeds, []);
-            let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
-            OwnAddress::following_routes(SocketAddr::new(ip, bound.port()))
+            let mut seeds = seeds.found.addrs.iter().map(SocketAddr::ip);
+            let source = |to| host.source_towards(to);
+            let ip = net::route::choose(source, None, seeds.clone(), []);
+            let addr = SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), bound.port());
+            match seeds.any(|seed| net::route::towards(source, seed).is_some()) {
+                true => OwnAddress::following_routes(addr),
+                false => OwnAddress::guessed(addr),
+            }
         }
         None => OwnAddress::fixed(bound),
     }

@@ -18,25 +18,31 @@ pub(crate) struct OwnAddress {
     pub(crate) shown: watch::Sender<SocketAddr>,
     /// When to look at the routes again; never if the user has set the address.
     check_at: Time,
+    /// It is that of the default route, and no peer has shown yet whether it is the right one.
+    is_guess: bool,
 }
 
 impl OwnAddress {
     pub(crate) fn fixed(addr: SocketAddr) -> OwnAddress {
-        OwnAddress { shown: watch::Sender::new(addr), check_at: Time::NEVER }
+        OwnAddress { shown: watch::Sender::new(addr), check_at: Time::NEVER, is_guess: false }
     }
 
     pub(crate) fn following_routes(first: SocketAddr) -> OwnAddress {
         OwnAddress { check_at: Time::ZERO, ..OwnAddress::fixed(first) }
     }
 
+    pub(crate) fn guessed(first: SocketAddr) -> OwnAddress {
+        OwnAddress { is_guess: true, ..OwnAddress::following_routes(first) }
+    }
+
     pub(crate) fn get(&self) -> SocketAddr {
         *self.shown.borrow()
     }
 
-    /// Whether this is loopback for lack of a route, and the peer is on another host.
+    /// Whether this is a guess, or loopback for lack of a route, and the peer is on another host.
     pub(super) fn would_mislead(&self, peer: SocketAddr) -> bool {
         self.check_at != Time::NEVER
-            && self.get().ip().is_loopback()
+            && (self.is_guess || self.get().ip().is_loopback())
             && !peer.ip().to_canonical().is_loopback()
     }
 }
@@ -96,7 +102,7 @@ impl Driver {
         }
     }
 
-    /// Replaces loopback by an address that this peer can reach, if there is one.
+    /// Replaces loopback or a guess by an address that this peer can reach, if there is one.
     pub(super) fn find_address_for(&mut self, peer: SocketAddr) {
         if self.address.would_mislead(peer) {
             self.check_address(Some(peer.ip()));
@@ -113,7 +119,11 @@ impl Driver {
         let members = self.mirror.shared.members();
         let others = members.iter().map(|member| member.addr.ip()).filter(|&ip| ip != old.ip());
         let peers = peer.into_iter().chain(others.take(PEERS_TRIED));
-        let chosen = route::choose(|to| self.host.source_towards(to), Some(old.ip()), seeds, peers);
+        let source = |to| self.host.source_towards(to);
+        let towards_peer = peer.and_then(|peer| route::towards(source, peer));
+        let chosen = route::choose(source, towards_peer.or(Some(old.ip())), seeds.clone(), peers);
+        let has_seed = seeds.into_iter().any(|seed| route::towards(source, seed).is_some());
+        self.address.is_guess &= peer.is_none() && !has_seed;
         let Some(ip) = chosen.filter(|&ip| ip != old.ip()) else { return };
         let new = SocketAddr::new(ip, old.port());
         if let Err(e) = self.core.set_address(now, new, &mut self.outbox) {

@@ -11,13 +11,18 @@ pub(crate) fn choose(
     seeds: impl IntoIterator<Item = IpAddr>,
     peers: impl IntoIterator<Item = IpAddr>,
 ) -> Option<IpAddr> {
-    let source = |to: IpAddr| source(to.to_canonical()).filter(|ip| !ip.is_loopback());
+    let source = |to| towards(&source, to);
     let mut to_seeds = seeds.into_iter().filter_map(source).peekable();
     let first = to_seeds.peek().copied();
     // If the seeds are in several networks, a change of their order must not move this node.
     (to_seeds.find(|&ip| Some(ip) == current).or(first))
         .or_else(|| current.filter(|&ip| source(ip) == current))
         .or_else(|| peers.into_iter().chain(INTERNET).find_map(source))
+}
+
+/// What `source` gives for a destination, unless that is loopback.
+pub(crate) fn towards(source: impl Fn(IpAddr) -> Option<IpAddr>, to: IpAddr) -> Option<IpAddr> {
+    source(to.to_canonical()).filter(|ip| !ip.is_loopback())
 }
 
 /// The local address towards `to`, from the routing table. Sends nothing.

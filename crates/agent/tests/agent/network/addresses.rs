@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{Network, in_a_network};
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, run};
 
 /// A host with the interface `lan`. The test's thread is on the host that it used last.
 struct Host {
@@ -122,10 +122,57 @@ fn an_alarm_names_an_advertised_address_that_nobody_reaches() {
     in_a_network(|| {
         let [mut a, mut b, mut c] = hosts();
         a.add_uplink();
-        a.start("a", &[]);
+        a.start("a", &["--advertise", "10.0.2.15"]);
         b.start("b", &["--join", "10.9.0.1"]);
         c.start("c", &["--join", "10.9.0.1"]);
         b.wait_for("/v1/tidings/status", "never answers at 10.0.2.15:7946");
+    });
+}
+
+#[test]
+fn a_first_agent_with_two_interfaces_announces_the_one_towards_its_first_joiner() {
+    in_a_network(|| {
+        let [mut a, mut b] = hosts();
+        a.add_uplink();
+        a.start("a", &[]);
+        assert_eq!(a.agent().gossip, "10.0.2.15:7946");
+        b.start("b", &["--join", "10.9.0.1"]);
+        b.wait_for("/v1/tidings/members", "10.9.0.1:7946");
+        assert!(!b.agent().log().contains("10.0.2.15"), "{}", b.agent().log());
+    });
+}
+
+#[test]
+fn the_default_bind_suits_a_host_with_only_ipv6_and_a_given_one_needs_no_port() {
+    in_a_network(|| {
+        let [host] = hosts();
+        let shown = |flags: &[&str]| {
+            let output = run(&[&["config", "show", "--plaintext"], flags].concat());
+            let text = String::from_utf8(output.stdout).unwrap();
+            text.lines().find(|line| line.starts_with("bind")).expect(&text).to_owned()
+        };
+        host.ip(&["addr add fd00::1/64 dev lan nodad"]);
+        assert!(shown(&[]).contains("0.0.0.0:7946"));
+        assert!(shown(&["--join", "[fd00::2]:7946"]).contains("[::]:7946"));
+        assert!(shown(&["--bind", "10.9.0.1"]).contains("10.9.0.1:7946"));
+        host.ip(&["addr del 10.9.0.1/24 dev lan"]);
+        assert!(shown(&[]).contains("[::]:7946"));
+    });
+}
+
+#[test]
+fn hosts_with_only_ipv6_join_through_the_wildcard() {
+    in_a_network(|| {
+        let [mut a, mut b] = hosts();
+        for (host, number) in [(&mut a, 1), (&mut b, 2)] {
+            host.ip(&[
+                "-4 addr flush dev lan",
+                &format!("addr add fd00::{number}/64 dev lan nodad"),
+            ]);
+            let flags = ["--bind", "::", "--plaintext", "--join", "fd00::1"];
+            host.agent = Some(Agent::start(&format!("host{number}"), &flags));
+        }
+        a.wait_for("/v1/tidings/members", "[fd00::2]:7946");
     });
 }
 
