@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::{Instant, sleep};
 
 use super::answering::blocked;
 use super::knowledge::shown;
@@ -50,7 +51,7 @@ impl Shared {
         // Gossip entries under a prefix that is open already are no part of its data.
         entries.retain(|entry| !is_open(&closed, &entry.key));
         self.import(&entries).await?;
-        if self.latest_directory().await?.position != closed.position {
+        if self.patiently(|| self.latest_directory()).await?.position != closed.position {
             return Err(blocked(
                 "the prefixes or the voters have changed meanwhile: repeat the command".to_owned(),
             ));
@@ -68,7 +69,7 @@ impl Shared {
         for prefix in prefixes {
             self.commit(Command::ClosePrefix { prefix: prefix.clone() }).await?;
         }
-        self.latest_directory().await
+        self.patiently(|| self.latest_directory()).await
     }
 
     pub(super) async fn open_prefixes(
@@ -79,7 +80,7 @@ impl Shared {
         for prefix in prefixes {
             self.commit(Command::OpenPrefix { prefix: prefix.clone(), withhold }).await?;
         }
-        self.latest_directory().await.map(drop)
+        self.patiently(|| self.latest_directory()).await.map(drop)
     }
 
     pub(super) async fn import(self: &Arc<Self>, mut entries: &[Arc<Entry>]) -> Result<(), Error> {
@@ -162,13 +163,26 @@ impl Shared {
 
     /// Commits a step that does no harm if it is applied twice, so an election does not end it.
     async fn commit(self: &Arc<Self>, command: Command) -> Result<(), Error> {
-        for _ in 0..RETRIES {
-            match self.propose(command.clone()).await {
-                Err(Error::OutcomeUnknown { .. }) => {}
-                outcome => return outcome.map(drop),
+        self.patiently(|| self.propose(command.clone())).await.map(drop)
+    }
+
+    /// Repeats a step of an operation while there is no leader. An ordinary request would give up
+    /// too soon for the first election of a log: within a moment, if this node's lease has run out.
+    async fn patiently<T, F>(&self, step: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let end = Instant::now() + self.beats(ELECTION_BEATS);
+        loop {
+            match step().await {
+                Err(Error::NoQuorum { .. } | Error::OutcomeUnknown { .. })
+                    if Instant::now() < end =>
+                {
+                    sleep(self.heartbeat).await
+                }
+                outcome => return outcome,
             }
         }
-        self.propose(command).await.map(drop)
     }
 }
 
@@ -186,4 +200,5 @@ pub(super) fn is_open(directory: &Directory, key: &[u8]) -> bool {
 
 /// What an entry adds to a command besides its key and value, at most.
 const ENTRY_BYTES: usize = 64;
-const RETRIES: usize = 2;
+/// How long a step waits for a leader.
+const ELECTION_BEATS: u32 = 300;
