@@ -41,6 +41,8 @@ pub trait Cluster: Send + Sync + 'static {
     ) -> bool;
     /// Announces that this node can be a voter with this id; `None` if its storage has failed.
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>>;
+    /// Announces that this node is about to leave for good, or takes that back.
+    fn announce_retirement(&self, retires: bool) -> Later<'_, Result<(), String>>;
     /// Stores a record durably for `Settings::remembered` at the next start. Without a data
     /// directory, it does nothing.
     fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>>;
@@ -68,6 +70,9 @@ pub struct Peer {
     pub offers: Option<VoterId>,
     /// It runs a release without lasting streams.
     pub is_older: bool,
+    /// What it has announced with [`Cluster::announce_retirement`].
+    pub retires: bool,
+    pub zone: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

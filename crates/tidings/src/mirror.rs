@@ -29,6 +29,9 @@ pub(crate) struct Mirror {
     /// The ids that members offer as voters. Their tag is hidden in `members`.
     #[cfg(feature = "consensus")]
     voters: Mutex<BTreeMap<NodeId, u64>>,
+    /// The members that leave for good. That tag is hidden too.
+    #[cfg(feature = "consensus")]
+    retiring: Mutex<std::collections::BTreeSet<NodeId>>,
     /// The certificates of the members that have a role.
     #[cfg(feature = "consensus")]
     certified: Mutex<BTreeMap<NodeId, Arc<NodeCertificate>>>,
@@ -53,6 +56,10 @@ impl Mirror {
     pub(crate) fn voter(&self, member: NodeId) -> Option<u64> {
         let offered = locked(&self.voters).get(&member).copied();
         offered.filter(|_| self.member_has(member, Role::Voter))
+    }
+
+    pub(crate) fn retires(&self, member: NodeId) -> bool {
+        locked(&self.retiring).contains(&member)
     }
 
     pub(crate) fn requires_signatures(&self) -> bool {
@@ -82,13 +89,18 @@ impl Mirror {
 
     /// `new` takes the slot of `old`, which may have moved to another one.
     fn copy_voter(&self, view: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
-        let mut voters = locked(&self.voters);
-        if let Some(old) = old.filter(|old| voters.contains_key(&old.id))
+        let (mut voters, mut retiring) = (locked(&self.voters), locked(&self.retiring));
+        if let Some(old) = old.filter(|it| voters.contains_key(&it.id) || retiring.contains(&it.id))
             && view.facts(old.id).is_none()
         {
             voters.remove(&old.id);
+            retiring.remove(&old.id);
         }
         let Some(new) = new else { return };
+        match new.tag(crate::members::RETIRES_TAG) {
+            Some(_) => retiring.insert(new.id),
+            None => retiring.remove(&new.id),
+        };
         match new.tag(crate::members::VOTER_TAG).and_then(|id| u64::from_str_radix(id, 16).ok()) {
             Some(id) => voters.insert(new.id, id),
             None => voters.remove(&new.id),

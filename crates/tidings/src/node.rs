@@ -336,10 +336,25 @@ impl Node {
         // The node leaves even if a lease cannot be released.
         let _ = tokio::time::timeout(LEASES_WAIT, self.shared.leaving.announce()).await;
         #[cfg(feature = "consensus")]
-        self.stop_consensus().await;
+        {
+            self.consensus().save_quorum().await;
+            self.stop_consensus().await;
+        }
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
         self.command(Command::Leave).await.map(|_| ())
+    }
+
+    /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,
+    /// this first waits until the spare has caught up and taken its place. All its sessions end.
+    ///
+    /// The node leaves even if that costs a quorum. A member of the store stays in the ring.
+    pub async fn retire(&self) -> Result<(), Error> {
+        #[cfg(feature = "consensus")]
+        if let Err(error) = self.consensus().retire().await {
+            tracing::warn!("no spare has taken this voter's place: {error}");
+        }
+        self.leave().await
     }
 
     /// Gives the data to the seeds if this node has the last copy and no disk. That happens in a
@@ -358,9 +373,14 @@ impl Node {
         Ok(())
     }
 
-    /// Declares a failed member as left; `prune` retires its identity forever.
+    /// Declares a failed member as left; `prune` retires its identity forever. If it is a voter, a
+    /// spare takes its place, and this waits up to 10 s for that.
     pub async fn force_leave(&self, name: impl Into<String>, prune: bool) -> Result<(), Error> {
-        self.command(Command::ForceLeave { name: name.into(), prune }).await.map(|_| ())
+        let name = name.into();
+        self.command(Command::ForceLeave { name: name.clone(), prune }).await?;
+        #[cfg(feature = "consensus")]
+        self.consensus().replace_removed(name).await;
+        Ok(())
     }
 
     /// Applies new settings without a restart: all of them, or none and an error. Settings that

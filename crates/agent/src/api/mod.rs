@@ -14,6 +14,7 @@ pub(crate) mod events;
 pub(crate) mod flags;
 pub(crate) mod keyspace;
 pub(crate) mod kv;
+pub(crate) mod leave;
 pub(crate) mod members;
 pub(crate) mod overview;
 pub(crate) mod query;

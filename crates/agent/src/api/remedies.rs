@@ -78,7 +78,8 @@ fn of_consensus(alarm: &str) -> &'static str {
         }
         "consensus_voter_silent" => {
             "start it, or replace it with `tidings consensus voters set`. If there is a spare, \
-             the leader does that after ten minutes"
+             `tidings force-leave` does that at once, and the leader after \
+             `replace_failed_voter_after`"
         }
         "consensus_voter_replaced" => {
             "start another spare with `--voter`, or find out why the data directory was lost"

@@ -56,8 +56,8 @@ pub(crate) enum Command {
     Rtt(rtt::Flags),
     /// Make the agent join a cluster through one of its nodes.
     Join(join::Flags),
-    /// Make the agent leave the cluster and stop.
-    Leave,
+    /// Make the agent leave the cluster and stop. A voter first gives its place to a spare.
+    Leave(super::leave::Flags),
     /// Mark a failed member as having left.
     ForceLeave(force_leave::Flags),
     /// Make the agent read its settings again, and list what changed and what needs a restart.

@@ -77,7 +77,7 @@ pub(crate) fn run(args: args::Args) -> Result<(), Failure> {
         Command::Why(flags) => why::run(&agent?, &flags),
         Command::Rtt(flags) => rtt::run(&agent?, &flags),
         Command::Join(flags) => join::run(&agent?, &flags),
-        Command::Leave => leave::run(&agent?),
+        Command::Leave(flags) => leave::run(&agent?, &flags),
         Command::ForceLeave(flags) => force_leave::run(&agent?, &flags),
         Command::Reload(flags) => reload::run(&agent?, &flags),
         Command::Keygen(flags) => keygen::run(&flags),
@@ -178,6 +178,18 @@ fn print_line(text: &str) -> Result<(), Failure> {
 /// Says on a terminal what was done. Scripts see only the exit code.
 fn confirm(text: &str) -> Result<(), Failure> {
     if std::io::stdout().is_terminal() { print_line(text) } else { Ok(()) }
+}
+
+/// Describes an effect on the terminal, and fails unless the user agrees.
+fn agree(effect: &str) -> Result<(), Failure> {
+    let mut answer = String::new();
+    write!(std::io::stderr(), "{effect}\nType yes to go on: ")
+        .and_then(|()| std::io::stdin().read_line(&mut answer))
+        .map_err(|error| Failure::Failed(format!("cannot ask for confirmation: {error}")))?;
+    match crate::text::word(&answer) == "yes" {
+        true => Ok(()),
+        false => Err(Failure::Failed("not confirmed, so nothing was changed".to_owned())),
+    }
 }
 
 /// Prints JSON as the agent sent it, and a line end.

@@ -5,6 +5,7 @@ pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod flags;
 pub(crate) mod handlers;
+mod leaving;
 pub(crate) mod program;
 pub(crate) mod signatures;
 mod sources;
@@ -61,8 +62,11 @@ pub(crate) struct Settings {
     pub(crate) join: Vec<String>,
     pub(crate) profile: String,
     pub(crate) data_dir: Option<PathBuf>,
+    /// Whether SIGTERM makes the agent leave the cluster, or only stops it.
+    pub(crate) leave_on_terminate: bool,
     /// Whether this agent may keep a copy of the Raft log.
     pub(crate) voter: bool,
+    pub(crate) replace_after: leaving::ReplaceAfter,
     /// The prefixes whose keys are never served from gossip, in order; `/` is all keys.
     pub(crate) strong: Vec<String>,
     /// Whether this agent offers its disk to the partitioned store.
@@ -260,6 +264,7 @@ impl Loaded {
         (self.settings.advertise, self.settings.http) = (old.settings.advertise, old.settings.http);
         self.settings.data_dir = old.settings.data_dir;
         (self.settings.voter, self.settings.strong) = (old.settings.voter, old.settings.strong);
+        self.settings.replace_after = old.settings.replace_after;
         self.settings.store = old.settings.store;
         self.settings.store_weight = old.settings.store_weight;
         self.settings.datacenter = old.settings.datacenter;
@@ -291,7 +296,9 @@ impl Settings {
             join: Vec::new(),
             profile: "lan".to_owned(),
             data_dir: None,
+            leave_on_terminate: true,
             voter: false,
+            replace_after: leaving::ReplaceAfter::default(),
             strong: Vec::new(),
             store: false,
             store_weight: 1,

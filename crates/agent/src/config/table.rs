@@ -58,13 +58,14 @@ pub(super) fn is_live(key: &str) -> bool {
         |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
     ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
         .contains(&key)
-        || key == "gossip_allow"
+        || ["gossip_allow", "leave_on_terminate"].contains(&key)
         || of_core(name)
 }
 
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
     let mut table = own_settings();
+    table.extend(super::leaving::rows());
     table.extend(super::signatures::rows());
     table.extend(
         super::dns::ROWS

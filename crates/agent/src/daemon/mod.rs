@@ -61,7 +61,8 @@ const RELOADS_WAITING_MAX: usize = 4;
 /// What a signal asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SignalAction {
-    End,
+    Terminate,
+    Interrupt,
     Reload,
 }
 
@@ -88,8 +89,8 @@ impl Signals {
 
     async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.terminate.recv() => SignalAction::End,
-            _ = self.interrupt.recv() => SignalAction::End,
+            _ = self.terminate.recv() => SignalAction::Terminate,
+            _ = self.interrupt.recv() => SignalAction::Interrupt,
             _ = self.hangup.recv() => SignalAction::Reload,
         }
     }
@@ -173,7 +174,12 @@ async fn serve(
                 SignalAction::Reload => {
                     note_reload(&reload(flags, loaded, app, handlers, log, false).await);
                 }
-                SignalAction::End => {
+                SignalAction::Terminate if !loaded.settings.leave_on_terminate => {
+                    tracing::info!("stopping without leaving the cluster");
+                    systemd::stopping();
+                    return Ok(());
+                }
+                SignalAction::Terminate | SignalAction::Interrupt => {
                     tracing::info!("leaving");
                     systemd::stopping();
                     leave(&app.node, signals).await;
@@ -247,7 +253,10 @@ async fn start(loaded: &Loaded) -> Result<Node, Failure> {
     }
     #[cfg(feature = "consensus")]
     if settings.voter {
-        builder = builder.voter();
+        builder = builder
+            .voter()
+            .replace_failed_voter_after(settings.replace_after.failed)
+            .replace_left_voter_after(settings.replace_after.left);
     }
     #[cfg(feature = "consensus")]
     for prefix in &settings.strong {

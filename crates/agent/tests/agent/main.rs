@@ -37,6 +37,7 @@ mod keys;
 mod kill;
 mod kubernetes;
 mod kv;
+mod leaving;
 mod lifecycle;
 #[cfg(all(target_os = "linux", feature = "consensus"))]
 mod linearizable;

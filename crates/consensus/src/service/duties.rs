@@ -189,6 +189,10 @@ impl Gossip for Shared {
         self.cluster.member(node).map(|member| member.health)
     }
 
+    fn retires(&self, node: &str) -> bool {
+        self.cluster.member(node).is_some_and(|member| member.retires)
+    }
+
     fn check_passes(&self, node: &str, check: &str) -> Option<bool> {
         self.cluster.check_passes(node, check)
     }

@@ -69,6 +69,8 @@ impl Member {
                 self.directory().map(Answer::Directory).ok_or(Refusal::NotLeader)
             }
             Task::SetVoters(names) => Box::pin(shared.set_voters(self, &names)).await,
+            Task::Replace(name) => Box::pin(shared.replace_voter(self, &name)).await,
+            Task::AllowLocks => Box::pin(self.allow_locks()).await,
             Task::Backup => {
                 self.confirm().await?;
                 let backup = backup::encode(self.founding.clone(), self.state(State::clone));

@@ -99,6 +99,10 @@ pub(super) enum Task {
     Directory,
     SetVoters(Vec<String>),
     Backup,
+    /// Gives the place of this voter to a spare. Succeeds if the member is no voter.
+    Replace(String),
+    /// Ends the time after a recovery in which no lock is granted.
+    AllowLocks,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,6 +274,8 @@ variants!(Task {
     6 Directory,
     7 SetVoters(names),
     8 Backup,
+    9 Replace(name),
+    10 AllowLocks,
 });
 record!(Read { of, wait });
 variants!(Subject {

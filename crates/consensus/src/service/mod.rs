@@ -5,7 +5,7 @@
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
 //! | both ends of a request | the `rights` of its sender |
 //! | a voter | its file (`seat`), its answers (`member`, `relay`), its `duties`, `timers` and `voters` |
-//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `status`, `remedy`, all by `survey` |
+//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `status`, `remedy`, all by `survey` |
 
 mod answering;
 mod backup;
@@ -25,6 +25,7 @@ mod prefixes;
 mod recovery;
 mod relay;
 mod remedy;
+mod retiring;
 mod rights;
 mod seat;
 mod serving;
@@ -48,6 +49,7 @@ use self::messages::{Answer, Found, Subject, Task};
 pub use self::options::{
     Consistency, Counters, Place, SessionScope, Settings, VoterCounters, Wait,
 };
+pub use self::retiring::Remainder;
 use self::shared::Shared;
 use self::survey::Absent;
 use crate::Error;
@@ -355,6 +357,12 @@ impl Consensus {
     ) -> Result<Recovered, Error> {
         self.0.may_operate(rights::RECOVERY)?;
         self.operation(self.0.recover(&voters, None, force)).await.map_err(Error::midway)
+    }
+
+    /// Grants locks again before the wait after a recovery has ended. Former holders must be gone.
+    pub async fn allow_locks(&self) -> Result<(), Error> {
+        self.0.may_operate(rights::RECOVERY)?;
+        self.operation(self.0.allow_locks()).await
     }
 
     fn request<'a, T: 'a>(

@@ -17,6 +17,8 @@ pub struct Settings {
     pub heartbeat: Duration,
     /// How long a voter must be both failed and silent before a spare replaces it.
     pub replace_after: Duration,
+    /// The same for a voter that has left, but may only be restarting.
+    pub replace_left_after: Duration,
     /// Entries between two snapshots.
     pub snapshot_entries: u64,
     /// A planted fault: voters answer linearizable reads from their own copy.
@@ -32,6 +34,7 @@ impl Default for Settings {
             remembered: None,
             heartbeat: Duration::from_millis(100),
             replace_after: Duration::from_secs(600),
+            replace_left_after: Duration::from_secs(60),
             snapshot_entries: 10_000,
             #[cfg(feature = "_trials")]
             stale_reads: false,

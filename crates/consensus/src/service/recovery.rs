@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::answering::blocked;
 use super::founding::is_in_use;
-use super::messages::{Answer, Copy, Hello, Request};
+use super::member::Member;
+use super::messages::{Answer, Copy, Hello, Refusal, Reply, Request, Task};
 use super::prefixes::{is_open, outermost};
 use super::remedy::TAKE_BACK;
 use super::survey::{Absent, explain};
@@ -17,7 +18,7 @@ use crate::Error;
 use crate::cluster::Health;
 use crate::limits::LOCK_DELAY_MAX;
 use crate::model::{
-    Behavior, Bytes, Directory, Entry, Founding, LogId, Loss, Recovered, SessionSpec,
+    Behavior, Bytes, Command, Directory, Entry, Founding, LogId, Loss, Recovered, SessionSpec,
 };
 use crate::state::State;
 
@@ -110,6 +111,11 @@ impl Shared {
         })
     }
 
+    pub(super) async fn allow_locks(self: &Arc<Self>) -> Result<(), Error> {
+        check_recovered(&self.latest_directory().await?)?;
+        self.ask_leader(|| Task::AllowLocks).await.map(drop)
+    }
+
     /// The founding of the present log, unless an empty successor would discard a copy of it.
     fn lost_log(&self, hellos: &[(String, Arc<Hello>)], force: bool) -> Result<Founding, Error> {
         let directory = self.directory()?;
@@ -145,6 +151,21 @@ impl Shared {
                  with its files, or pass --force if they are lost"
             )),
             _ => Ok(directory.founding.clone()),
+        }
+    }
+}
+
+impl Member {
+    /// Does now what the timers would do at the end of the wait.
+    pub(super) async fn allow_locks(&self) -> Reply {
+        let term = self.confirm().await?;
+        for began in self.state(|state| Vec::from_iter(state.withholdings())) {
+            self.propose(Arc::new(Command::EndDelay { began, term })).await?;
+        }
+        // The commands have no effect in a later term. The node then asks again.
+        match self.state(State::withholds_locks) {
+            true => Err(Refusal::NotLeader),
+            false => Ok(Answer::Done),
         }
     }
 }

@@ -73,7 +73,8 @@ impl Request {
             Request::Salvage { .. } => Some((Right::Operate, BACKUP)),
             Request::Leader { task, .. } => match task {
                 Task::Propose(command) => needs_to_propose(command),
-                Task::SetVoters(_) => Some((Right::Operate, VOTERS)),
+                Task::SetVoters(_) | Task::Replace(_) => Some((Right::Operate, VOTERS)),
+                Task::AllowLocks => Some((Right::Operate, RECOVERY)),
                 Task::Backup => Some((Right::Operate, BACKUP)),
                 Task::Evaluate(_)
                 | Task::Read(_)

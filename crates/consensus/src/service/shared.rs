@@ -23,6 +23,7 @@ pub(super) struct Shared {
     pub(super) tasks: Tasks,
     pub(super) heartbeat: Duration,
     pub(super) replace_after: Duration,
+    pub(super) replace_left_after: Duration,
     #[cfg(feature = "_trials")]
     pub(super) stale_reads: bool,
     pub(super) knowledge: Arc<Knowledge>,
@@ -64,6 +65,7 @@ impl Shared {
             tasks,
             heartbeat,
             replace_after: settings.replace_after,
+            replace_left_after: settings.replace_left_after,
             #[cfg(feature = "_trials")]
             stale_reads: settings.stale_reads,
             remembered: Arc::new(knowledge.directory().into()),

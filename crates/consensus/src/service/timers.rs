@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::times::NODE_SILENCE_BEATS;
 use crate::cluster::Health;
-use crate::model::{Command, Session, SessionId};
+use crate::model::{Command, Session, SessionId, SessionSpec};
 use crate::state::State;
 
 /// Valid for one term. A timer starts when this leader first sees its session or delay.
@@ -27,6 +27,7 @@ pub(super) struct Timers {
 /// What gossip says.
 pub(super) trait Gossip {
     fn health(&self, node: &str) -> Option<Health>;
+    fn retires(&self, node: &str) -> bool;
     fn check_passes(&self, node: &str, check: &str) -> Option<bool>;
 }
 
@@ -35,6 +36,8 @@ struct SessionTimer {
     renewed: Instant,
     /// Since when one of its checks has been critical or missing.
     failing: Option<Instant>,
+    /// Since when its node has not been alive.
+    absent: Option<Instant>,
     /// When its end was last proposed. From then on, it cannot be renewed.
     ended: Option<Instant>,
 }
@@ -122,7 +125,7 @@ impl Timers {
 
 impl SessionTimer {
     fn new(now: Instant) -> SessionTimer {
-        SessionTimer { began: now, renewed: now, failing: None, ended: None }
+        SessionTimer { began: now, renewed: now, failing: None, absent: None, ended: None }
     }
 
     fn restart(&mut self, now: Instant) {
@@ -142,12 +145,11 @@ impl SessionTimer {
             return true;
         }
         let silence = now - heard.map_or(self.began, |heard| heard.max(self.began));
-        if spec.follows_node && silence >= beat * NODE_SILENCE_BEATS {
-            match gossip.health(&spec.node) {
-                Some(Health::Failed | Health::Left) => return true,
-                None if silence >= beat * UNKNOWN_NODE_BEATS => return true,
-                _ => {}
-            }
+        if silence < beat * NODE_SILENCE_BEATS {
+            self.absent = None;
+        } else if self.has_lost_node(spec, silence >= beat * UNKNOWN_NODE_BEATS, gossip, beat, now)
+        {
+            return true;
         }
         let checks = spec.node_checks.iter().chain(&spec.service_checks);
         let patience = checks.filter_map(|check| match gossip.check_passes(&spec.node, check) {
@@ -159,6 +161,29 @@ impl SessionTimer {
         self.failing = patience.map(|_| self.failing.unwrap_or(now));
         self.failing.zip(patience).is_some_and(|(since, beats)| now - since >= beat * beats)
     }
+
+    /// For a silent node. Every session ends with a node that is no member any more, as in Consul,
+    /// but one without `serfHealth` outlasts a failure and a restart.
+    fn has_lost_node(
+        &mut self,
+        spec: &SessionSpec,
+        is_long_silent: bool,
+        gossip: &impl Gossip,
+        beat: Duration,
+        now: Instant,
+    ) -> bool {
+        let health = gossip.health(&spec.node);
+        let is_absent = !matches!(health, Some(Health::Alive | Health::Suspect));
+        self.absent = is_absent.then(|| self.absent.unwrap_or(now));
+        let Some(absence) = self.absent.map(|since| now - since) else { return false };
+        match health {
+            _ if spec.follows_node => health.is_some() || is_long_silent,
+            Some(Health::Failed) => false,
+            // A node that has restarted is silent all the time, so its holders get their time now.
+            _ if gossip.retires(&spec.node) => absence >= beat * NODE_SILENCE_BEATS,
+            _ => absence >= RESTART_TIME,
+        }
+    }
 }
 
 /// A longer gap between two turns restarts the timers of sessions.
@@ -169,13 +194,15 @@ const REPEAT_BEATS: u32 = 10;
 const UNKNOWN_NODE_BEATS: u32 = 100;
 const CRITICAL_BEATS: u32 = 5;
 const MISSING_BEATS: u32 = 30;
+/// How long a node that has left without retiring may take to come back.
+const RESTART_TIME: Duration = Duration::from_secs(60);
 /// Further commands wait for the next turn, so that a mass expiry does not hold up other work.
 const COMMANDS_PER_TURN: usize = 512;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Behavior, Bytes, Operation, SessionSpec};
+    use crate::model::{Behavior, Bytes, Operation};
 
     const BEAT: Duration = Duration::from_millis(100);
     const ID: SessionId = SessionId([1; 16]);
@@ -193,6 +220,10 @@ mod tests {
     impl Gossip for Says {
         fn health(&self, _: &str) -> Option<Health> {
             self.0
+        }
+
+        fn retires(&self, _: &str) -> bool {
+            false
         }
 
         fn check_passes(&self, _: &str, _: &str) -> Option<bool> {

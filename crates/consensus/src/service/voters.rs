@@ -1,6 +1,7 @@
-//! The leader's changes of the voters: on request, and to replace dead and wiped ones.
+//! The leader's changes of the voters: on request, and to replace those that are gone or wiped.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
@@ -10,7 +11,7 @@ use super::member::Member;
 use super::messages::{Answer, Refusal, Reply, Request};
 use super::times::{CONTACT_BEATS, COPY_BEATS, VOTER_SILENCE_BEATS};
 use crate::Error;
-use crate::cluster::{Health, Trouble};
+use crate::cluster::{Health, Peer, Trouble};
 use crate::limits::VOTERS_MAX;
 use crate::model::{Voter, VoterId};
 
@@ -32,16 +33,32 @@ impl Shared {
             });
         }
         self.change_voters(member, &wanted).await?;
+        self.conclude(member).await
+    }
+
+    pub(super) async fn replace_voter(&self, member: &Member, name: &str) -> Reply {
+        let _changing = member.changing.lock().await;
+        settle(member).await?;
+        if let Some(old) = member.replica.status().voters.iter().find(|it| it.name == name) {
+            let new = self.promote_spare(member, old).await?;
+            let new = new.ok_or_else(|| blocked("the leader knows no spare".to_owned()))?;
+            tracing::info!("the spare {new:?} has taken the place of the voter {name:?}");
+        }
+        self.conclude(member).await
+    }
+
+    /// Answers a change of the voters. A leader that has removed itself hands over.
+    async fn conclude(&self, member: &Member) -> Reply {
         let directory = member.directory().ok_or(Refusal::Unknown)?;
         self.hear(&directory);
-        if wanted.iter().all(|voter| voter.id != member.id) {
+        if directory.voters.iter().all(|voter| voter.id != member.id) {
             member.replica.hand_over().await;
         }
         Ok(Answer::Directory(directory))
     }
 
     pub(super) async fn repair_voters(&self, member: &Member) {
-        // Since when each voter has been both failed and silent, as far as this leader has seen.
+        // Since when each voter has been both gone and silent, as far as this leader has seen.
         let (mut dead, mut term) = (BTreeMap::new(), None);
         loop {
             self.wait_for_leadership(member).await;
@@ -79,9 +96,10 @@ impl Shared {
         dead.retain(|id, _| silent.iter().any(|voter| voter.id == *id));
         for old in status.voters.iter().filter(|voter| silent.contains(voter) || shrunk(voter)) {
             let peer = self.cluster.member(&old.name);
-            let present = peer.filter(|it| matches!(it.health, Health::Alive | Health::Suspect));
-            let name = match present.and_then(|peer| peer.offers) {
-                Some(id) if id != old.id => old.name.clone(),
+            let present =
+                peer.as_ref().filter(|it| matches!(it.health, Health::Alive | Health::Suspect));
+            let new = match present.and_then(|peer| peer.offers) {
+                Some(id) if id != old.id => self.swap(member, old, &old.name).await?,
                 Some(_) => {
                     dead.remove(&old.id);
                     if shrunk(&old) {
@@ -91,23 +109,56 @@ impl Shared {
                 }
                 None => {
                     let since = *dead.entry(old.id).or_insert_with(Instant::now);
-                    let is_due = since.elapsed() >= self.replace_after;
-                    let Some(spare) = is_due.then(|| self.spare(&status.voters)).flatten() else {
+                    if since.elapsed() < self.patience_with(peer.as_ref()) {
                         continue;
-                    };
-                    spare
+                    }
+                    self.promote_spare(member, old).await?
                 }
             };
-            let new = self.newcomer(member, &name).await?;
-            if new == *old {
-                continue; // gossip still has an earlier id of it
+            if let Some(new) = new {
+                self.cluster.alarm(Trouble::VoterReplaced { old: old.name.clone(), new });
+                break;
             }
-            let kept = status.voters.iter().filter(|voter| *voter != old).cloned();
-            self.change_voters(member, &kept.chain([new]).collect::<Vec<_>>()).await?;
-            self.cluster.alarm(Trouble::VoterReplaced { old: old.name.clone(), new: name });
-            break;
         }
         Ok(())
+    }
+
+    /// How long a silent voter keeps its place. Gossip no longer lists one that was pruned.
+    fn patience_with(&self, voter: Option<&Peer>) -> Duration {
+        match voter {
+            Some(Peer { health: Health::Left, retires: true, .. }) => Duration::ZERO,
+            Some(Peer { health: Health::Left, .. }) | None => self.replace_left_after,
+            Some(_) => self.replace_after,
+        }
+    }
+
+    /// Returns the spare that has taken the place of a voter, or `None` if there is no spare.
+    async fn promote_spare(&self, member: &Member, old: &Voter) -> Result<Option<String>, Refusal> {
+        let mut outcome = Ok(None);
+        for spare in self.spares(&member.replica.status().voters, &old.name) {
+            outcome = self.swap(member, old, &spare).await;
+            // Gossip may not know yet that this spare has died.
+            let Err(Refusal::Error(error)) = &outcome else { break };
+            tracing::warn!("the spare {spare:?} cannot become a voter: {error}");
+            settle(member).await?;
+        }
+        outcome
+    }
+
+    /// Returns the name, unless it still stands for the old voter: gossip can have an earlier id.
+    async fn swap(
+        &self,
+        member: &Member,
+        old: &Voter,
+        name: &str,
+    ) -> Result<Option<String>, Refusal> {
+        let new = self.newcomer(member, name).await?;
+        if new == *old {
+            return Ok(None);
+        }
+        let kept = member.replica.status().voters.into_iter().filter(|voter| voter != old);
+        self.change_voters(member, &kept.chain([new]).collect::<Vec<_>>()).await?;
+        Ok(Some(name.to_owned()))
     }
 
     /// The voter takes a new id, and is then replaced as a wiped one is.
@@ -123,10 +174,19 @@ impl Shared {
         Ok(())
     }
 
-    fn spare(&self, voters: &[Voter]) -> Option<String> {
-        let members = self.cluster.members().into_iter();
-        let mut offering = members.filter(|it| it.health == Health::Alive && it.offers.is_some());
-        offering.find(|it| voters.iter().all(|voter| voter.name != it.name)).map(|it| it.name)
+    /// The spares for the voter `old`: first those of its zone, then those of zones with few voters.
+    pub(super) fn spares(&self, voters: &[Voter], old: &str) -> Vec<String> {
+        let zone_of = |name: &str| self.cluster.member(name)?.zone;
+        let others = voters.iter().filter(|voter| voter.name != old);
+        let (own, taken): (_, Vec<_>) =
+            (zone_of(old), others.map(|it| zone_of(&it.name)).collect());
+        let mut spares = self.cluster.members();
+        spares.retain(|it| it.health == Health::Alive && it.offers.is_some() && !it.retires);
+        spares.retain(|it| voters.iter().all(|voter| voter.name != it.name));
+        spares.sort_by_key(|it| {
+            (own.is_none() || it.zone != own, taken.iter().filter(|zone| **zone == it.zone).count())
+        });
+        spares.into_iter().map(|spare| spare.name).collect()
     }
 
     /// New voters catch up as learners first, so the change never waits for a copy of the state.

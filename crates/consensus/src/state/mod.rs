@@ -158,6 +158,11 @@ impl State {
         self.delays.withholds()
     }
 
+    /// The indexes at which the delays began that withhold all locks.
+    pub fn withholdings(&self) -> impl Iterator<Item = u64> {
+        self.delays.iter().filter(|delay| delay.keys.is_none()).map(|delay| delay.began)
+    }
+
     /// In the order of their bytes.
     pub fn prefixes(&self) -> &[Prefix] {
         self.prefixes.list()

@@ -16,7 +16,7 @@ use super::{gossip, known, streams};
 use crate::disk::{KNOWN_FILE, Remember};
 use crate::driver::DriverRequest;
 use crate::errors::{Error, Stopped};
-use crate::members::VOTER_TAG;
+use crate::members::{RETIRES_TAG, VOTER_TAG};
 use crate::mirror::Mirror;
 use crate::net::lasting::{Streams, opening};
 use crate::node::Shared;
@@ -58,7 +58,34 @@ impl NodeCluster {
             _ => Health::Left,
         };
         let offers = self.mirror.voter(member.id).map(VoterId);
-        Peer { name: member.name.clone(), health, offers, is_older: is_older(member) }
+        let (retires, zone) = (self.mirror.retires(member.id), member.tag("zone").map(Into::into));
+        Peer {
+            name: member.name.clone(),
+            health,
+            offers,
+            is_older: is_older(member),
+            retires,
+            zone,
+        }
+    }
+
+    /// Sets or removes a reserved tag.
+    fn announce(&self, tag: &str, value: Option<String>) -> Later<'_, Result<(), String>> {
+        let command = match value {
+            Some(value) => Command::SetTags { set: vec![(tag.into(), value)], unset: vec![] },
+            None => Command::SetTags { set: vec![], unset: vec![tag.into()] },
+        };
+        Box::pin(in_words(async move {
+            loop {
+                match self.link.submit(command.clone()).await?.await {
+                    // The node is storing a new identity, which keeps the tags of the old one.
+                    Err(Error::Refused(CommandError::NotSynced)) => {
+                        tokio::time::sleep(RENEWAL_PAUSE).await;
+                    }
+                    done => return done,
+                }
+            }
+        }))
     }
 }
 
@@ -137,23 +164,11 @@ impl Cluster for NodeCluster {
     }
 
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>> {
-        let command = match voter {
-            Some(id) => {
-                Command::SetTags { set: vec![(VOTER_TAG.into(), id.to_string())], unset: vec![] }
-            }
-            None => Command::SetTags { set: vec![], unset: vec![VOTER_TAG.into()] },
-        };
-        Box::pin(in_words(async move {
-            loop {
-                match self.link.submit(command.clone()).await?.await {
-                    // The node is storing a new identity, which keeps the tags of the old one.
-                    Err(Error::Refused(CommandError::NotSynced)) => {
-                        tokio::time::sleep(RENEWAL_PAUSE).await;
-                    }
-                    done => return done,
-                }
-            }
-        }))
+        self.announce(VOTER_TAG, voter.map(|id| id.to_string()))
+    }
+
+    fn announce_retirement(&self, retires: bool) -> Later<'_, Result<(), String>> {
+        self.announce(RETIRES_TAG, retires.then(String::new))
     }
 
     fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>> {

@@ -1,6 +1,7 @@
 //! What a program says about consensus before its node starts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidings_consensus::Settings;
 use tidings_consensus::limits::{KEY_BYTES_MAX, PREFIXES_MAX};
@@ -32,8 +33,20 @@ impl Builder {
         self
     }
 
-    /// Changes the settings of consensus after all others. This exists for the tests in this
-    /// repository, so any release may change it.
+    /// How long a voter must have failed before a spare takes its place: ten minutes by default.
+    /// The value of the leader counts, so give all voters and spares the same.
+    pub fn replace_failed_voter_after(self, wait: Duration) -> Builder {
+        self.tune_consensus(move |settings| settings.replace_after = wait)
+    }
+
+    /// The same after [`Node::leave`](crate::Node::leave), which a restart may follow: one minute by
+    /// default. [`Node::retire`](crate::Node::retire) does not wait.
+    pub fn replace_left_voter_after(self, wait: Duration) -> Builder {
+        self.tune_consensus(move |settings| settings.replace_left_after = wait)
+    }
+
+    /// Changes the settings of consensus, in the order of the calls. This exists for the tests in
+    /// this repository, so any release may change it.
     #[doc(hidden)]
     pub fn tune_consensus(
         mut self,

@@ -58,6 +58,12 @@ pub(crate) enum Consensus {
     },
     /// Replace a log that has lost its quorum for good. This can lose writes.
     Recover(recovery::Flags),
+    /// End the wait after a recovery, once all former holders of locks have stopped.
+    AllowLocks {
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -123,6 +129,7 @@ pub(crate) fn run(agent: &Client, command: Consensus) -> Result<(), Failure> {
         }
         Consensus::Backup { file } => recovery::backup(agent, &file),
         Consensus::Recover(flags) => recovery::recover(agent, &flags),
+        Consensus::AllowLocks { yes } => recovery::allow_locks(agent, yes),
     }
 }
 

@@ -1,7 +1,7 @@
-//! `tidings consensus backup` and `recover`.
+//! `tidings consensus backup`, `recover` and `allow-locks`.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +15,9 @@ use crate::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
 use crate::cli::client::{Answer, Client, refused, segment};
 use crate::cli::flags::Json;
 use crate::cli::progress::Progress;
-use crate::cli::{block_on, confirm, counted, plain, print, print_json, print_line, read_json};
+use crate::cli::{
+    agree, block_on, confirm, counted, plain, print, print_json, print_line, read_json,
+};
 use crate::failure::{Failure, print_error};
 use crate::text;
 
@@ -58,7 +60,7 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         refuse_with_quorum(agent)?;
     }
     if !flags.yes {
-        ask(flags)?;
+        ask(&effect(flags))?;
     }
     let backup = match given {
         Some(backup) => backup,
@@ -70,6 +72,14 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let path = format!("recover?force={}{empty}{}", flags.force, voters.collect::<String>());
     let json = operate(agent, "founding the new log", Method::PUT, &path, backup)?;
     if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
+}
+
+pub(super) fn allow_locks(agent: &Client, yes: bool) -> Result<(), Failure> {
+    if !yes {
+        ask("A program that still works under a lock of the old log would get a second holder.")?;
+    }
+    operate(agent, "ending the wait", Method::PUT, "allow-locks", Vec::new())?;
+    confirm("locks are granted again")
 }
 
 /// Spares the user a question and a file. The agent checks this again when it counts.
@@ -89,25 +99,19 @@ fn refuse_with_quorum(agent: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-fn ask(flags: &Flags) -> Result<(), Failure> {
+fn effect(flags: &Flags) -> String {
     let source = match &flags.from {
         Some(path) => format!("the backup {path:?}"),
         None if flags.empty => "an empty one".to_owned(),
         None => "the copy of the most advanced voter that answers".to_owned(),
     };
-    let effect = format!(
-        "This replaces the log with {source}. Later writes are lost, and all sessions end."
-    );
-    if !io::stdin().is_terminal() {
-        return Err(Failure::Misuse(format!("{effect} Confirm it with --yes.")));
-    }
-    let mut answer = String::new();
-    write!(io::stderr(), "{effect}\nType yes to go on: ")
-        .and_then(|()| io::stdin().read_line(&mut answer))
-        .map_err(|error| Failure::Failed(format!("cannot ask for confirmation: {error}")))?;
-    match text::word(&answer) == "yes" {
-        true => Ok(()),
-        false => Err(Failure::Failed("not confirmed, so nothing was changed".to_owned())),
+    format!("This replaces the log with {source}. Later writes are lost, and all sessions end.")
+}
+
+fn ask(effect: &str) -> Result<(), Failure> {
+    match io::stdin().is_terminal() {
+        true => agree(effect),
+        false => Err(Failure::Misuse(format!("{effect} Confirm it with --yes."))),
     }
 }
 
@@ -116,7 +120,8 @@ fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
     let now = jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S%.3f");
     let name = format!("consensus-{now}.backup");
     let path = std::path::absolute(&name).map_err(|error| file_failure(name.as_ref(), &error))?;
-    let failed = |error| file_failure(&path, &error).after("cannot save the survivor's copy");
+    let advice = "cannot save the survivor's copy, which needs a writable current directory";
+    let failed = |error| file_failure(&path, &error).after(advice);
     let file = Replacement::begin(&path).map_err(failed)?;
     let answer = download(agent, "backup?salvage")?;
     file.finish_with(&answer.body).map_err(failed)?;
@@ -138,7 +143,8 @@ fn report(recovered: &Recovered) -> String {
     format!(
         "{}\n\n{lost}\n\
          The recovery has ended {}.\n\
-         No lock is granted for {withheld}, so that former holders notice their loss first.",
+         No lock is granted for {withheld}, so that former holders notice their loss first.\n\
+         Once they have all stopped, `tidings consensus allow-locks` ends this wait.",
         screen::status(status),
         counted(sessions_ended, "session"),
     )

@@ -25,7 +25,8 @@ pub(super) fn status(status: &Status) -> String {
         lines.push(("replaces", status.predecessors.join("  ")));
     }
     if status.withholds_locks {
-        lines.push(("locks", "withheld, because the log was recovered recently".to_owned()));
+        let why = "withheld, because the log was recovered recently: see `consensus allow-locks`";
+        lines.push(("locks", why.to_owned()));
     }
     let line = |(label, text): (&str, String)| format!("{label:<10}{}\n", plain(&text));
     format!("{}\n{}", lines.into_iter().map(line).collect::<String>(), voters(status))

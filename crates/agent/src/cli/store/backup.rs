@@ -106,7 +106,11 @@ fn open(path: &Path) -> io::Result<File> {
         false if path.is_file() => return File::open(path),
         false => Box::new(File::open(path)?),
     };
-    let (mut copy, mut progress) = (tempfile::tempfile()?, Progress::new());
+    let copy = tempfile::tempfile().map_err(|error| {
+        let dir = std::env::temp_dir();
+        io::Error::other(format!("cannot copy it to {dir:?}: {error}; TMPDIR names another place"))
+    });
+    let (mut copy, mut progress) = (copy?, Progress::new());
     // Checking on the way ends input that is no backup, however long it is.
     let mut reader = Reader::new(Copying { from: &mut pipe, to: &mut copy })?;
     while reader.block()?.is_some() {

@@ -93,7 +93,14 @@ const RULES: &[(&str, Rule)] = &[
         ),
     ),
     (
-        "autopilot non_voting_server read_replica",
+        "autopilot",
+        Unsupported(
+            "only a spare replaces a voter, so start the new agent with `voter` before the old one \
+             goes; see `replace_left_voter_after` and `replace_failed_voter_after`",
+        ),
+    ),
+    (
+        "non_voting_server read_replica",
         Needless(
             "surplus agents with `voter` are spares, which replace a dead voter by themselves",
         ),
@@ -117,9 +124,10 @@ const RULES: &[(&str, Rule)] = &[
         Needless("the timers differ from Consul's; choose a `profile`, or tune `[gossip]`"),
     ),
     ("node_id disable_host_node_id", Needless("an agent keeps a random id in its data directory")),
+    ("leave_on_terminate", Becomes("leave_on_terminate")),
     (
-        "leave_on_terminate skip_leave_on_interrupt",
-        Needless("an agent always leaves the cluster on SIGTERM and SIGINT"),
+        "skip_leave_on_interrupt",
+        Unsupported("SIGINT always leaves; use SIGTERM with `leave_on_terminate = false`"),
     ),
     (
         "encrypt_verify_* disable_keyring_file",

@@ -165,11 +165,7 @@ pub(super) async fn join(
 }
 
 pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
-    let result = app.node.leave().await;
-    if matches!(result, Ok(()) | Err(Error::Refused(CommandError::NotHandedOver { .. }))) {
-        app.leaving.notify_one();
-    }
-    result?;
+    crate::http::server::leave::leave(app, true).await?;
     Ok(StatusCode::OK.into_response())
 }
 

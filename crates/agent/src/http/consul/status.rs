@@ -8,13 +8,17 @@ use axum::response::Response;
 use crate::http::server::query::Query;
 use crate::http::server::{ApiError, App, json};
 
-/// `/v1/status/leader`: there is no leader. Clients only check that the answer is not empty, so it
-/// is the address of this agent.
+/// `/v1/status/leader`: clients only check that the answer is not empty, so it is the address of this
+/// agent. Scripts ask a server whether the next one may stop, so a voter needs a quorum for that.
 pub(super) async fn leader(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
+    #[cfg(feature = "consensus")]
+    if app.about.is_voter && app.node.consensus().lacks_quorum().await {
+        return json(&"", query.pretty());
+    }
     json(&app.node.addr(), query.pretty())
 }
 

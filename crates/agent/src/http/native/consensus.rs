@@ -43,6 +43,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/consensus/voters", put(set_voters))
         .route("/v1/tidings/consensus/backup", get(backup))
         .route("/v1/tidings/consensus/recover", put(recover))
+        .route("/v1/tidings/consensus/allow-locks", put(allow_locks))
 }
 
 async fn status(
@@ -143,6 +144,11 @@ async fn recover(
         locks_withheld_ms: done.locks_withheld.as_millis() as u64,
     };
     json(&recovered, query.pretty())
+}
+
+async fn allow_locks(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    detached(&app, "allow-locks", |log| async move { log.allow_locks().await }).await?;
+    json(&true, false)
 }
 
 /// Runs an operation to its end even if the client disconnects, and logs what came of it.

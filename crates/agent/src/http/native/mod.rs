@@ -2,12 +2,14 @@
 
 mod aggregate;
 mod anomalies;
+mod caught_up;
 #[cfg(feature = "consensus")]
 mod consensus;
 mod events;
 mod flags;
 mod keys;
 mod keyspace;
+mod leave;
 #[cfg(feature = "consensus")]
 mod locks;
 mod members;
@@ -67,6 +69,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/query/{name}", put(query::ask))
         .route("/v1/tidings/tags", get(tags::tags).put(tags::set_tags))
         .route("/v1/tidings/tags/{key}", delete(tags::unset_tag))
+        .route("/v1/tidings/leave", put(leave::leave))
         .route("/v1/tidings/reload", put(reload::reload).post(reload::reload))
         .route("/v1/tidings/anomalies", get(anomalies::anomalies))
         .route("/v1/tidings/keys", get(keys::keys))
@@ -100,7 +103,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/kv/{keyspace}/{*key}", native_kv())
         .route("/metrics", get(metrics::metrics))
         .route("/healthz", get(ready::healthz))
-        .route("/readyz", get(ready::readyz))
+        .route("/readyz", caught_up::route())
         .merge(discovery())
 }
 

@@ -14,6 +14,7 @@ pub(super) mod gzip;
 pub(super) mod hurried;
 pub(super) mod kept;
 pub(super) mod keys;
+pub(super) mod leave;
 pub(super) mod lines;
 pub(super) mod listing;
 pub(super) mod page;
