@@ -130,7 +130,10 @@ class Pod:
         threading.Thread(target=self.supervise, args=[self.stopping], daemon=True).start()
 
     def execute(self, command: list[str]) -> subprocess.CompletedProcess[str]:
-        command = [*self.inside, *self.as_user(), *command]
+        # Unlike chroot, this can enter a directory. It keeps only the user's own group.
+        enter = ["unshare", f"--root={self.root}", f"--wd={self.container.get('workingDir', '/')}"]
+        user = "--setuid={runAsUser} --setgid={runAsGroup}".format(**self.security).split()
+        command = [*self.inside, "setpriv", "--no-new-privs", *enter, *user, *command]
         return subprocess.run(command, check=False, env=self.env, capture_output=True, text=True)
 
     def port_number(self, port: int | str) -> int:

@@ -28,6 +28,15 @@ class Story:
         self.workload.pass_lock_on()
         self.report(f"refused the held lock {self.workload.refusals} times, then passed it on")
 
+    def recover(self) -> None:
+        self.install()
+        self.replace(VOTERS[1:], keep_volumes=False)
+        self.cluster.wait_until_ready(EVERYONE)
+        eventually(self.check_members)
+        self.guide.follow("Recover the log")
+        eventually(self.check_voters)
+        self.report("recovered the log from one volume")
+
     def report(self, text: str) -> None:
         print(f"{time.monotonic() - self.began:4.0f} s  {self.name}: {text}", flush=True)
 

@@ -39,6 +39,8 @@ spec:
         - name: agent
           image: tidings
           imagePullPolicy: IfNotPresent
+          # Commands such as `consensus recover` save files, and only the volume is writable.
+          workingDir: /data
           args:
             - agent
             - --config=/etc/tidings/agent.toml
@@ -54,6 +56,7 @@ spec:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             # For commands that run through `kubectl exec`.
+            - {name: TMPDIR, value: /data}
             - name: TIDINGS_TOKEN
               valueFrom: {secretKeyRef: {name: tidings, key: write-token}}
           ports:

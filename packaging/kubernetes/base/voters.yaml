@@ -9,7 +9,7 @@ spec:
   serviceName: tidings-seeds
   # The first pod is not ready until a second one answers, so they have to start together.
   podManagementPolicy: Parallel
-  # Lets a voter catch up with the Raft log before an update stops the next one.
+  # A pause between two voters of an update. Older controllers ignore it, so readiness waits too.
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -57,6 +57,8 @@ spec:
         - name: agent
           image: tidings
           imagePullPolicy: IfNotPresent
+          # Commands such as `consensus recover` save files, and only the volume is writable.
+          workingDir: /data
           args:
             - agent
             - --config=/etc/tidings/agent.toml
@@ -70,6 +72,7 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # For commands that run through `kubectl exec`.
+            - {name: TMPDIR, value: /data}
             - name: TIDINGS_TOKEN
               valueFrom: {secretKeyRef: {name: tidings, key: write-token}}
           ports:
@@ -88,9 +91,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Ready means joined and synced. It needs no quorum, so an outage blocks no update.
+          # Ready means joined, synced, and caught up with the leader if there is one. It needs no
+          # quorum, so an outage blocks no update.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: "/readyz?caught_up", port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
