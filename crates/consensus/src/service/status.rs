@@ -47,7 +47,7 @@ impl Shared {
         }
         let remedy = match leader {
             Some((_, copy)) => remedy::with_leader(before.as_deref(), copy).or(unwritable),
-            None => Some(remedy::without_leader(&directory, &hellos)),
+            None => unwritable.or_else(|| Some(remedy::without_leader(&directory, &hellos))),
         };
         Ok(Status {
             log: directory.founding.log,
@@ -151,7 +151,7 @@ fn hanging_disks(greeted: &[Greeted]) -> BTreeMap<&String, Duration> {
     stalls.filter(|(_, stalled_for)| *stalled_for >= HANGS_AFTER).collect()
 }
 
-/// The remedy if there is a leader, but too few disks work for a write to commit.
+/// The remedy if too few disks work for a write to commit, or for an election to end.
 fn without_disks(rows: &[VoterStatus], hanging: &BTreeMap<&String, Duration>) -> Option<String> {
     let voting = || rows.iter().filter(|row| matches!(row.role, Role::Leader | Role::Follower));
     let works =

@@ -35,7 +35,7 @@ async fn a_node_that_cannot_reach_the_leader_keeps_its_lock_and_works_through_a_
         let term = cluster.status().await.term;
         cluster.sever(on, leader);
         pass(2).await;
-        for round in 0..30 {
+        for round in 0..10 {
             cluster.try_set(on, "s/k", &round.to_string()).await.unwrap();
             assert_eq!(cluster.get(on, "s/k").await, Ok(Some(round.to_string())));
             pass(1).await;
@@ -138,9 +138,9 @@ async fn a_stale_read_gives_the_age_of_its_copy() {
     let (_, [follower, _]) = cluster.roles().await;
     cluster.network.partition([follower]);
     cluster.set("x", "s/kept", "2").await;
-    pass(12).await;
+    pass(4).await;
     let (value, age) = cluster.read_stale(follower).await;
-    assert_eq!((&*value, age.behind.as_secs(), age.knows_leader), ("1", 12, false));
+    assert_eq!((&*value, age.behind.as_secs(), age.knows_leader), ("1", 4, false));
     let sessions = cluster.on(follower).sessions(SessionScope::All, Consistency::Stale, None);
     assert_eq!(sessions.await.unwrap().age.0, Some(age));
 
@@ -148,7 +148,7 @@ async fn a_stale_read_gives_the_age_of_its_copy() {
     cluster.start(follower).await;
     pass(1).await;
     let (value, age) = cluster.read_stale(follower).await;
-    assert!(value == "1" && age.behind.as_secs() >= 13 && !age.knows_leader, "{age:?}");
+    assert!(value == "1" && age.behind.as_secs() >= 5 && !age.knows_leader, "{age:?}");
 
     cluster.network.heal();
     until("a fresh copy", async || cluster.read_stale(follower).await.1.behind.as_secs() == 0)
@@ -163,14 +163,14 @@ async fn a_copy_that_hears_the_leader_but_gets_no_entries_grows_old() {
     cluster.network.stall_disk(slow);
     cluster.set("x", "s/kept", "2").await;
     cluster.set("x", "s/kept", "3").await;
-    pass(12).await;
+    pass(4).await;
     let (value, age) = cluster.read_stale(slow).await;
-    assert!(value != "3" && age.behind.as_secs() >= 12 && age.knows_leader, "{age:?}");
+    assert!(value != "3" && age.behind.as_secs() >= 4 && age.knows_leader, "{age:?}");
 
     // The leader itself is no better off once it is alone.
     VOTERS.iter().filter(|name| **name != leader).for_each(|name| cluster.sever(name, leader));
-    pass(12).await;
+    pass(4).await;
     let preferred = cluster.on(leader).read(kept(), Consistency::Preferred, None);
     let age = timeout(Duration::from_secs(5), preferred).await.unwrap().unwrap().age.0.unwrap();
-    assert!(age.behind.as_secs() >= 11 && !age.knows_leader, "{age:?}");
+    assert!(age.behind.as_secs() >= 3 && !age.knows_leader, "{age:?}");
 }

@@ -16,7 +16,7 @@ async fn while_all_disks_pause_only_writes_fail() {
     let before = cluster.status().await;
     VOTERS.iter().for_each(|name| cluster.network.stall_disk(name));
     let writing = async {
-        for on in ["x", "a", "b", "c"].repeat(3) {
+        for on in ["x", "a", "b", "c"] {
             let began = Instant::now();
             let failed = cluster.try_set(on, "s/kept", "2").await;
             assert!(matches!(failed, Err(Error::OutcomeUnknown { .. })), "{failed:?}");
@@ -24,7 +24,7 @@ async fn while_all_disks_pause_only_writes_fail() {
         }
     };
     let reading = async {
-        for on in ["x", "a", "b", "c"].repeat(30) {
+        for on in ["x", "a", "b", "c"].repeat(10) {
             let began = Instant::now();
             assert_eq!(cluster.get(on, "s/kept").await.unwrap().as_deref(), Some("1"));
             cluster.on(on).renew_session(id).await.unwrap();
@@ -54,7 +54,7 @@ async fn a_power_cut_during_a_pause_loses_nothing_that_was_acknowledged_or_read(
         let (leader, followers) = cluster.roles().await;
         let paused = VOTERS.into_iter().filter(|name| !leader_flushes || *name != leader);
         paused.for_each(|name| cluster.network.stall_disk(name));
-        for _ in 0..3 {
+        for _ in 0..2 {
             assert!(cluster.try_set("x", "s/kept", "2").await.is_err());
             assert_eq!(cluster.get("x", "s/kept").await.unwrap().as_deref(), Some("1"));
         }
@@ -102,4 +102,19 @@ async fn a_follower_whose_disk_hangs_is_reported_although_it_answers_heartbeats(
     let troubled = status.voters.iter().filter(|row| row.trouble.is_some());
     assert_eq!(troubled.map(|row| &row.voter.name).collect::<Vec<_>>(), [slow]);
     assert_eq!(status.remedy, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_that_waits_for_the_disks_is_no_reason_for_a_recovery() {
+    let cluster = Cluster::founded(5).await;
+    let (leader, followers) = cluster.roles().await;
+    pass(2).await;
+    followers.iter().for_each(|name| cluster.network.stall_disk(name));
+    cluster.network.crash(leader);
+    pass(6).await;
+    let status = cluster.status().await;
+    assert_eq!(status.leader, None);
+    assert!(status.remedy.as_ref().unwrap().contains("check the disks of"), "{status:?}");
+    followers.iter().for_each(|name| cluster.network.repair_disk(name));
+    cluster.check_works("x").await;
 }

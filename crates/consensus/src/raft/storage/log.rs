@@ -37,7 +37,7 @@ struct Known {
     last: Option<EntryId>,
     tail: Tail,
     writes: u64,
-    /// Since when entries have waited for the disk without any of them being flushed.
+    /// Since when writes have waited for the disk without any of them being flushed.
     waits_since: Option<Instant>,
     /// The bytes that were appended since the last snapshot.
     growth: u64,
@@ -75,7 +75,7 @@ impl Log {
         locked(&self.known).growth = 0;
     }
 
-    /// How long entries have waited without a flush; zero if none waits.
+    /// How long entries or a vote have waited without a flush; zero if none waits.
     pub(crate) fn stalled_for(&self) -> Duration {
         locked(&self.known).waits_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -194,7 +194,11 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         locked(&self.known).vote = Some(*vote);
-        self.disk.store(vec![Change::set(Slot::Vote, vote)]).await.map_err(io::Error::other)
+        locked(&self.known).waits_since.get_or_insert_with(Instant::now);
+        self.disk.store(vec![Change::set(Slot::Vote, vote)]).await.map_err(io::Error::other)?;
+        // All earlier writes are durable too, and Raft has made no later one.
+        locked(&self.known).waits_since = None;
+        Ok(())
     }
 
     /// Safety does not depend on this value, so it is written late and seldom. It lets a voter that
