@@ -31,7 +31,7 @@ impl Remainder {
 }
 
 impl Consensus {
-    /// Asks all voters what would be left without this node. `None` if it is no working voter.
+    /// Asks all voters what would be left without this node. `None` if it is no voter.
     pub async fn remainder(&self) -> Result<Option<Remainder>, Error> {
         let (Some(directory), Some(_)) = (self.directory(), self.0.seat.member()) else {
             return Ok(None);
@@ -40,15 +40,12 @@ impl Consensus {
         let spares = self.0.spares(&directory.voters, me);
         let (voters, others): (Vec<_>, Vec<_>) =
             status.voters.iter().partition(|it| matches!(it.role, Role::Leader | Role::Follower));
-        let working = voters.iter().filter(|it| it.trouble.is_none());
+        let working =
+            voters.iter().filter(|it| it.trouble.is_none() && it.voter.name != me).count();
         let has_spare = status.leader.is_some()
             && others.iter().any(|it| it.trouble.is_none() && spares.contains(&it.voter.name));
-        let works = working.clone().any(|it| it.voter.name == me);
-        Ok(works.then(|| Remainder {
-            voters: voters.len(),
-            working: working.count() - 1,
-            has_spare,
-        }))
+        let votes = voters.iter().any(|it| it.voter.name == me);
+        Ok(votes.then_some(Remainder { voters: voters.len(), working, has_spare }))
     }
 
     /// Whether there is a log, and no leader that a majority confirms.
