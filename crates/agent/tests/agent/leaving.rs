@@ -84,5 +84,5 @@ fn consuls_settings_for_leaving_and_autopilot_are_not_called_needless() {
     let output = run(&["validate", path.to_str().unwrap()]);
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(text.contains("leave_on_terminate = false") && text.contains("only a spare"), "{text}");
-    assert!(!text.contains("not needed"), "{text}");
+    assert!(text.contains("refused_wait = \"5s\"") && !text.contains("not needed"), "{text}");
 }

@@ -129,6 +129,12 @@ impl Translation<'_> {
                 self.extend("dns_service_ttl", rules.collect())?
             }
             Kind::Services => self.set("services", SERVICES)? + "; copy the definitions there",
+            Kind::Terminate if is_off(value) => {
+                let stays = self.set("leave_on_terminate", "false")?;
+                let wait = self.set("gossip.refused_wait", "5s")?;
+                format!("{stays} with {wait}, so that a restart is not taken for a crash")
+            }
+            Kind::Terminate => self.set("leave_on_terminate", &single(value)?)?,
         })
     }
 

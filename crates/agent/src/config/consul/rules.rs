@@ -31,6 +31,7 @@ pub(super) enum Kind {
     Scripts,
     ServiceTtl,
     Services,
+    Terminate,
 }
 
 /// The blocks whose keys have rules of their own.
@@ -124,7 +125,7 @@ const RULES: &[(&str, Rule)] = &[
         Needless("the timers differ from Consul's; choose a `profile`, or tune `[gossip]`"),
     ),
     ("node_id disable_host_node_id", Needless("an agent keeps a random id in its data directory")),
-    ("leave_on_terminate", Becomes("leave_on_terminate")),
+    ("leave_on_terminate", Special(Kind::Terminate)),
     (
         "skip_leave_on_interrupt",
         Unsupported("SIGINT always leaves; use SIGTERM with `leave_on_terminate = false`"),
