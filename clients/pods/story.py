@@ -30,12 +30,16 @@ class Story:
 
     def recover(self) -> None:
         self.install()
+        eventually(lambda: require(self.workload.refusals, "a rival has written and tried"))
+        self.workload.pass_lock_on()
         self.replace(VOTERS[1:], keep_volumes=False)
         self.cluster.wait_until_ready(EVERYONE)
         eventually(self.check_members)
         self.guide.follow("Recover the log")
         eventually(self.check_voters)
-        self.report("recovered the log from one volume")
+        lost = self.workload.acknowledged - set(self.workload.ask("GET", "/v1/kv/?keys&consistent"))
+        require(not lost, f"the recovery has lost {sorted(lost)}")
+        self.report(f"recovered from one volume, {len(self.workload.acknowledged)} keys kept")
 
     def report(self, text: str) -> None:
         print(f"{time.monotonic() - self.began:4.0f} s  {self.name}: {text}", flush=True)
