@@ -636,6 +636,11 @@ impl Driver {
                     return;
                 }
             }
+            Event::Conflict(lost) if self.core.view().is_signed(&lost.keyspace) => {
+                let (keyspace, version) = (&lost.keyspace, lost.discarded.0.seq);
+                let key = String::from_utf8_lossy(&lost.key);
+                tracing::warn!(%keyspace, version, ?key, "a publication has lost against another");
+            }
             Event::Cut(cut) => {
                 let gone = Arc::make_mut(cut).gone.iter_mut();
                 gone.for_each(|member| hide_reserved_tags(Arc::make_mut(member)));

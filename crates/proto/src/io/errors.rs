@@ -161,7 +161,7 @@ pub enum CommandError {
         max: usize,
     },
     /// The key's present write has a timestamp so far ahead of this node's clock that other nodes
-    /// would refuse a write that replaces it.
+    /// would refuse a write that replaces it. The same holds for the version of a protected keyspace.
     TimestampAhead {
         /// How far it is ahead.
         by: Duration,
@@ -465,6 +465,11 @@ fn put_lifetime(f: &mut fmt::Formatter<'_>, lifetime: Duration) -> fmt::Result {
 
 fn put_ahead(f: &mut fmt::Formatter<'_>, by: Duration) -> fmt::Result {
     let years = by.as_secs() / (365 * 86_400);
+    if years == 0 {
+        let minutes = by.as_secs() / 60;
+        write!(f, "the last version is {minutes} minutes ahead of this node's clock: ")?;
+        return f.write_str("correct the clocks of the members");
+    }
     write!(f, "the key has a timestamp {years} years ahead of this node's clock: ")?;
     f.write_str("correct the clock or use another key")
 }

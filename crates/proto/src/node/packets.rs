@@ -101,6 +101,11 @@ impl Node {
         sender: NodeId,
         from: SocketAddr,
     ) -> Result<(), DecodeError> {
+        // That stream would fail, and would use up the turn of a member that has been renewed.
+        if self.env.has_expired() {
+            self.env.stats.drop_unsigned += 1;
+            return Ok(());
+        }
         let mut frames = Frames::new(body).flatten().filter(|frame| frame.0 != kind::COORDINATE);
         match frames.next() {
             Some((kind::PING, body)) => self.swim().answer_stranger(&Ping::decode(body)?, from),
@@ -225,6 +230,10 @@ impl Node {
                 if let Some(guard) = &mut self.env.guard {
                     let member = self.swim.slot_of(opened.0).map(|it| self.swim.table().facts(it));
                     guard.set_sender(member.cloned(), from);
+                    let is_unsigned = member.is_some_and(|it| it.proof.is_none());
+                    if sealed_by.is_some() || is_unsigned && !guard.trust.requires {
+                        guard.on_accepted(self.env.now.mono);
+                    }
                 }
                 Ok(opened)
             }

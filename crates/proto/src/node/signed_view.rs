@@ -1,5 +1,6 @@
 //! Read-only access to certificates and signed state.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::signed::ShownItem;
@@ -7,8 +8,8 @@ use super::view::{EntryView, View};
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
 use crate::membership::facts::Facts;
-use crate::signed::Subject;
 use crate::signed::root::SignedRoot;
+use crate::signed::{SignedDocument, Subject};
 use crate::trust::verifier::Verifier;
 use crate::trust::{Flaw, Trust};
 
@@ -29,6 +30,16 @@ impl<'a> View<'a> {
         self.node.env.guard.as_ref()?.flaw_of(facts, wall_ms)
     }
 
+    /// One of the peers that refuse the certificate of this node, if none accepts it.
+    pub fn refusal(&self) -> Option<(SocketAddr, Flaw)> {
+        self.node.env.refusal()
+    }
+
+    /// The signed documents without which readers would see something else.
+    pub fn documents(&self) -> impl Iterator<Item = &'a SignedDocument> + use<'a> {
+        self.node.signed.iter().flat_map(|signed| signed.in_effect())
+    }
+
     /// Whether a service of this member counts.
     pub fn may_offer(&self, member: NodeId, service: &str) -> bool {
         let allows = |facts: Arc<Facts>| Some(facts.proof.as_ref()?.certificate.may_offer(service));
@@ -40,8 +51,8 @@ impl<'a> View<'a> {
         self.node.env.is_signed(keyspace)
     }
 
-    /// The root of the version that a protected keyspace shows, and whether its publisher's
-    /// certificate has ceased to count.
+    /// The root of the version that a protected keyspace shows, and whether this node has ceased to
+    /// pass it on.
     pub fn published(&self, keyspace: &str) -> Option<(&'a Arc<SignedRoot>, bool)> {
         let signed = self.node.signed.as_ref()?;
         Some((signed.shown_root(keyspace)?, signed.is_withdrawn(&Subject::of(keyspace, ""))))

@@ -1,6 +1,7 @@
 //! Gives a node its certificate and its authorities, and dispatches the commands that concern
 //! signed state.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::Node;
@@ -90,6 +91,14 @@ impl Node {
         self.handle(now, Input::Tick, out);
     }
 
+    /// Notes that a peer has refused the certificate of this node. Call this only for a request of
+    /// this node, because any host with the keyring can send a refusal unasked.
+    #[doc(hidden)]
+    pub fn on_refused_by(&mut self, peer: SocketAddr, flaw: Flaw) {
+        self.env.guard.iter_mut().for_each(|guard| guard.refused_by = Some((peer, flaw)));
+        self.swim().on_acceptance_changed();
+    }
+
     fn between_inputs<R>(
         &mut self,
         now: Now,
@@ -119,8 +128,12 @@ impl Node {
         check_trust(&trust, &verifier, (me.id, &me.name), &self.env.config, self.env.now.wall_ms)?;
         let (revocations, goes_back) =
             (trust.revocations.clone(), guard.trust.requires && !trust.requires);
+        let is_renewed = guard.trust.certificate != trust.certificate;
         self.swim().change_trust(trust)?;
-        self.env.guard.iter_mut().for_each(|guard| guard.verifier = Arc::new(verifier.clone()));
+        if let Some(guard) = &mut self.env.guard {
+            guard.verifier = Arc::new(verifier);
+            guard.refused_by.take_if(|_| is_renewed);
+        }
         let Some(mut signed) = self.signed() else { return Ok(()) };
         revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
         let after = signed.signed_keyspaces();

@@ -31,7 +31,7 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     pub name: String,
-    /// In milliseconds since 1970, like the next one.
+    /// In milliseconds since 1970, like the next one. It may have [`BEYOND_CLOCKS`] added.
     pub issued_ms: u64,
     pub expires_ms: u64,
     pub roles: Vec<Role>,
@@ -83,6 +83,13 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Role, String> {
         let found = Role::ALL.into_iter().find(|role| role.as_str() == text);
         found.ok_or_else(|| format!("{text:?}: expected voter, store, publisher or administrator"))
+    }
+}
+
+impl Grant {
+    /// The time of the issue by the clock of the authority.
+    pub fn begins_ms(&self) -> u64 {
+        self.issued_ms % BEYOND_CLOCKS
     }
 }
 
@@ -196,6 +203,10 @@ pub fn split_signed(bytes: &[u8]) -> Decoded<(&[u8], &Signature)> {
 
 /// Times in milliseconds stay below this, in the year 4199, so that they fit a timestamp.
 pub const TIME_MAX: u64 = 1 << 46;
+
+/// A time that no clock shows, in the year 3084. A revocation until then covers certificates of which
+/// the authority has no record. Those that it issues for the name afterwards have this added.
+pub const BEYOND_CLOCKS: u64 = 1 << 45;
 
 pub fn read_time(r: &mut Reader<'_>) -> Decoded<u64> {
     Some(r.varint("time")?).filter(|&ms| ms < TIME_MAX).ok_or(DecodeError::Invalid("time"))

@@ -6,7 +6,7 @@ use tidings_proto::trust::{Flaw, Trust};
 use tokio::sync::oneshot;
 
 use super::{Driver, REPLIES_MAX, Waiting};
-use crate::signatures::{Refused, Signing, SigningError, has_unsigned_externals};
+use crate::signatures::{Refused, Signing, SigningError, dropped_by, has_unsigned_externals};
 
 /// Requests of handles about signatures.
 pub(crate) enum SigningRequest {
@@ -53,15 +53,8 @@ impl Driver {
         if self.renewal.is_storing() {
             return Err(signing.refused(CommandError::NotSynced));
         }
-        let members = self.cut_off_by(&trust);
-        if !members.is_empty() && !force {
-            return Err(SigningError::CutsOff { members });
-        }
-        if !force && trust.requires && has_unsigned_externals(&self.core.view()) {
-            return Err(SigningError::HidesExternals);
-        }
         if !force {
-            signing.check_offers(&self.core.view(), &trust)?;
+            self.check_losses(&trust, signing)?;
         }
         let now = self.clock.now();
         let replaced = self.core.set_trust(now, trust, &mut self.outbox);
@@ -74,17 +67,39 @@ impl Driver {
         replaced.map_err(|refused| signing.refused(refused))
     }
 
-    /// The other live members that this trust would refuse, unless they are revoked.
-    fn cut_off_by(&self, trust: &Trust) -> Vec<Refused> {
-        let (view, now) = (self.core.view(), self.clock.now().wall_ms);
-        let Some(verifier) = view.verifier().filter(|_| trust.requires) else { return Vec::new() };
-        let mut verifier = Verifier::clone(verifier);
+    /// Fails if this node would lose anything by `trust`, other than what that revokes.
+    fn check_losses(&self, trust: &Trust, signing: &Signing) -> Result<(), SigningError> {
+        let view = self.core.view();
+        let Some(mut verifier) = view.verifier().map(|it| Verifier::clone(it)) else {
+            return Ok(());
+        };
         verifier.set_authorities(&trust.authorities);
         trust.revocations.iter().for_each(|revocation| verifier.revoke(revocation.clone()));
+        let members = if trust.requires { self.cut_off_by(&verifier) } else { Vec::new() };
+        if !members.is_empty() {
+            return Err(SigningError::CutsOff { members });
+        }
+        if trust.requires && has_unsigned_externals(&view) {
+            return Err(SigningError::HidesExternals);
+        }
+        let documents = dropped_by(&view, &verifier, self.clock.now().wall_ms);
+        if !documents.is_empty() {
+            return Err(SigningError::DropsDocuments { documents });
+        }
+        signing.check_offers(&view, trust)
+    }
+
+    /// The other live members that this verifier would refuse, unless they are revoked. Those that are
+    /// refused already do not count, or members that expire together would hold up each renewal.
+    fn cut_off_by(&self, verifier: &Verifier) -> Vec<Refused> {
+        let (view, now) = (self.core.view(), self.clock.now().wall_ms);
+        let requires = view.trust().is_some_and(|trust| trust.requires);
         let others = view.members().filter(|it| it.id != self.identity.id && view.is_live(it.id));
         let refused = others.filter_map(|member| {
-            let flaw = view.facts(member.id)?.flaw(&verifier, now)?;
-            (flaw != Flaw::Revoked).then_some(Refused { name: member.name, flaw })
+            let facts = view.facts(member.id)?;
+            let flaw = facts.flaw(verifier, now)?;
+            let is_refused = requires && view.flaw_of(&facts, now).is_some();
+            (flaw != Flaw::Revoked && !is_refused).then_some(Refused { name: member.name, flaw })
         });
         refused.collect()
     }

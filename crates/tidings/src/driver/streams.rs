@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tidings_proto::io::{Input, RequestError, RequestId};
+use tidings_proto::trust::Flaw;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -64,7 +65,14 @@ impl Driver {
         refused.iter().for_each(|(why, peer)| self.on_refused(*why, *peer));
         match distrust {
             None => return self.feed(Input::Response { id, result: Err(why) }),
-            Some(Distrust::Ours { by, flaw }) => self.on_notice(Notice::Refused { by, flaw }),
+            Some(Distrust::Ours { by, flaw }) => {
+                self.core.on_refused_by(by, flaw);
+                self.on_notice(Notice::Refused { by, flaw });
+            }
+            // An expired member counts as failed, so it must not keep renewed ones from starting.
+            Some(Distrust::Theirs(Flaw::Expired)) if !self.core.view().synced() => {
+                return self.feed(Input::Response { id, result: Err(RequestError::Timeout) });
+            }
             Some(_) => {}
         }
         let now = self.clock.now();

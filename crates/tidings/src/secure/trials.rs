@@ -16,6 +16,7 @@ use super::keyring::{KEYS_MAX, Keyring, KeyringFault};
 use super::{packet, specimens};
 use crate::net::lasting::trials as lasting;
 use crate::queries::trials as queries;
+use crate::signatures::trials as authority;
 
 /// A fuzz target. `run` panics if the input violates an invariant.
 pub struct Target {
@@ -25,13 +26,18 @@ pub struct Target {
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 7] = [
     Target { name: "keyring", run: keyring, samples: keyrings },
     Target { name: "encrypted_packet", run: encrypted_packet, samples: encrypted_packets },
     Target { name: "handshake", run: handshake, samples: handshakes },
     Target { name: "credentials", run: specimens::credentials, samples: specimens::samples },
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
     Target { name: "query_message", run: queries::message, samples: queries::samples },
+    Target {
+        name: "authority_files",
+        run: authority::authority_files,
+        samples: authority::samples,
+    },
 ];
 
 /// Runs the target of this name.

@@ -1,6 +1,7 @@
 //! The authority, which issues and revokes certificates. It works on files alone, so its key never
 //! has to be on a member.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -8,20 +9,33 @@ use std::time::{Duration, SystemTime};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_proto::trust::Signer;
 use tidings_proto::trust::certificate::{
-    AuthorityId, Grant, NodeCertificate, Role, SERVICES_BYTES_MAX,
+    AuthorityId, BEYOND_CLOCKS, Grant, NodeCertificate, Role, SERVICES_BYTES_MAX,
 };
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
 use super::CertificateStatus;
 use super::files::{self, FileError, expected, line, unwritable};
+use super::issued::List;
 use crate::secure::curve::SigningKey;
 
-/// The key of an authority, and the file that lists it for the nodes.
+/// The key of an authority, and the file that lists it for the nodes. It keeps a list of what it has
+/// issued beside the key, in a file whose name has `.issued` added.
 #[derive(Debug)]
 pub struct Authority {
     key: SigningKey,
     authorities: PathBuf,
+    list: List,
+}
+
+/// The result of [`Authority::issued`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Issued {
+    /// The certificates in the order of their issue, each with whether it is revoked.
+    pub certificates: Vec<(CertificateStatus, bool)>,
+    /// Whether these are all. They are not if the key is older than its list, or the list is damaged.
+    pub is_complete: bool,
 }
 
 /// What a certificate allows. By default it lasts for a year, and has no service and no role.
@@ -67,6 +81,9 @@ impl Terms {
 
     fn check(&self) -> Result<(), String> {
         check_name(&self.name)?;
+        if self.name.contains('*') {
+            return Err("the name of one node, not a pattern: each host needs its own".to_owned());
+        }
         let is_valid = |name: &&String| {
             let plain = name.strip_suffix('*').unwrap_or(name);
             !name.is_empty() && !plain.contains(|c: char| c == '*' || c.is_control())
@@ -98,15 +115,16 @@ impl Authority {
         }
         let seed = random_seed().map_err(unwritable(key_file))?;
         let key = files::signing_key(key_file, &seed)?;
-        let authority = Authority { key, authorities: authorities.to_owned() };
+        let authority = Authority::new(key, key_file, authorities);
         let head = format!("# The key of the authority {}. Keep it offline.\n", authority.id());
         files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
         let listed = line(files::AUTHORITY, &authority.key.public_key(), &authority.id());
-        if let Err(e) = files::append(authorities, &listed) {
+        let append = |()| files::append(authorities, &listed).map_err(unwritable(authorities));
+        if let Err(error) = authority.list.begin().and_then(append) {
             // A key that no file lists is of no use, and would be in the way of the next attempt.
             std::fs::remove_file(key_file).map_err(unwritable(key_file))?;
-            return Err(unwritable(authorities)(e));
+            return Err(error);
         }
         Ok(authority)
     }
@@ -114,7 +132,7 @@ impl Authority {
     /// Reads the key of an authority that the file of authorities lists.
     pub fn open(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
         let key = files::read_authority_key(key_file)?;
-        let authority = Authority { key, authorities: authorities.to_owned() };
+        let authority = Authority::new(key, key_file, authorities);
         if !files::read_authorities(authorities)?.keys.contains(&authority.key.public_key()) {
             let (id, key_file) = (authority.id(), key_file.display());
             return Err(expected(
@@ -137,6 +155,17 @@ impl Authority {
         Ok(others.map(|key| AuthorityId::of(key).to_string()).collect())
     }
 
+    /// What its list has.
+    pub fn issued(&self) -> Result<Issued, FileError> {
+        let (entries, revoked) = (self.list.read()?, self.revoked()?);
+        let status = |it: &NodeCertificate| {
+            let is_revoked = revoked.get(it.name()).is_some_and(|&ms| it.grant.issued_ms <= ms);
+            (CertificateStatus::of(it), is_revoked)
+        };
+        let certificates = entries.certificates.iter().map(status).collect();
+        Ok(Issued { certificates, is_complete: entries.is_complete })
+    }
+
     /// Writes a new key and its certificate to a file. It replaces only an earlier certificate of the
     /// same name, which stays valid until it expires or is revoked.
     pub fn issue(&self, terms: &Terms, file: &Path) -> Result<CertificateStatus, FileError> {
@@ -152,14 +181,16 @@ impl Authority {
             }
         }
         let now = millis(terms.from.unwrap_or_else(SystemTime::now));
-        let issued_ms = self.revoked_until(&terms.name)?.map_or(now, |until| now.max(until + 1));
+        let issued_ms = self.after_revocation(&terms.name, now)?;
         let Terms { name, services, roles, lifetime, .. } = terms.clone();
-        let expires_ms = issued_ms + lifetime.as_millis() as u64;
+        let expires_ms = now + lifetime.as_millis() as u64;
         let seed = random_seed().map_err(unwritable(file))?;
         let grant = Grant { name, issued_ms, expires_ms, roles, services };
         let key = files::signing_key(file, &seed)?.public_key();
         let certificate = NodeCertificate::issue(&self.key, key, grant)
             .map_err(|e| expected(file, format!("a certificate within its limits: {e}")))?;
+        // The list comes first, so that no certificate exists without its entry.
+        self.list.add(&certificate)?;
         let head = format!("# The key and the certificate of the node {:?}.\n", terms.name);
         let lines =
             [line(files::NODE_KEY, &*seed, ""), line(files::CERTIFICATE, certificate.bytes(), "")];
@@ -169,29 +200,79 @@ impl Authority {
         Ok(CertificateStatus::of(&certificate))
     }
 
-    /// Revokes all certificates that this authority has issued for a name until now, by a line in the
-    /// file of authorities. It takes effect in the whole cluster once any member has read that file.
+    /// Revokes all certificates that this authority has issued for a name, whatever its clock showed,
+    /// by a line in the file of authorities. It takes effect in the whole cluster once any member has
+    /// read that file.
+    ///
+    /// # Errors
+    ///
+    /// Fails for a name that the list of the authority does not have, if that list is complete.
     pub fn revoke(&self, name: &str) -> Result<(), FileError> {
-        self.revoke_until(name, SystemTime::now())
+        let entries = self.list.read()?;
+        match entries.latest_ms(name) {
+            latest_ms if !entries.is_complete => self.revoke_beyond_clocks(name, latest_ms),
+            Some(latest_ms) => self.write_revocation(name, SystemTime::now(), latest_ms),
+            None => Err(expected(
+                &self.list.path,
+                format!("a name that this authority has issued, not {name:?}"),
+            )),
+        }
     }
 
-    /// The same for those that it has issued until this time.
+    /// The same without relying on the list, for certificates that a copy of the key or an earlier
+    /// release has issued.
+    pub fn revoke_unlisted(&self, name: &str) -> Result<(), FileError> {
+        // This is also the way out if the list cannot be read.
+        let latest_ms = self.list.read().ok().and_then(|entries| entries.latest_ms(name));
+        self.revoke_beyond_clocks(name, latest_ms)
+    }
+
+    /// Revokes the certificates of a name that were issued until this time, as on a test network.
     pub fn revoke_until(&self, name: &str, time: SystemTime) -> Result<(), FileError> {
+        self.write_revocation(name, time, 0)
+    }
+
+    fn new(key: SigningKey, key_file: &Path, authorities: &Path) -> Authority {
+        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
+        Authority { key, authorities: authorities.to_owned(), list }
+    }
+
+    fn revoke_beyond_clocks(&self, name: &str, latest_ms: Option<u64>) -> Result<(), FileError> {
+        self.write_revocation(name, SystemTime::now(), latest_ms.unwrap_or(0).max(BEYOND_CLOCKS))
+    }
+
+    /// It covers what would be issued at `time`, and at least all until `least_ms`.
+    fn write_revocation(
+        &self,
+        name: &str,
+        time: SystemTime,
+        least_ms: u64,
+    ) -> Result<(), FileError> {
         let file = &self.authorities;
         check_name(name).map_err(|what| expected(file, what))?;
-        // The certificate after the last revocation may have a later time than the clock.
-        let until = self.revoked_until(name)?.map_or(0, |until| until + 1).max(millis(time));
+        let until = self.after_revocation(name, millis(time))?.max(least_ms);
         let revocation = Revocation::issue(&self.key, name, until)
             .map_err(|e| expected(file, format!("a revocation within its limits: {e}")))?;
         files::append(file, &line(files::REVOCATION, revocation.bytes(), name))
             .map_err(unwritable(file))
     }
 
-    fn revoked_until(&self, name: &str) -> Result<Option<u64>, FileError> {
-        let (listed, id) =
+    /// The time of issue that a certificate gets at `now_ms`, so that no revocation covers it.
+    fn after_revocation(&self, name: &str, now_ms: u64) -> Result<u64, FileError> {
+        Ok(match self.revoked()?.get(name) {
+            None => now_ms,
+            Some(&until) if until < BEYOND_CLOCKS => now_ms.max(until + 1),
+            Some(&until) => (BEYOND_CLOCKS + now_ms).max(until + 1),
+        })
+    }
+
+    /// The names that this authority has revoked, and until when.
+    fn revoked(&self) -> Result<BTreeMap<String, u64>, FileError> {
+        let (mut listed, id) =
             (files::read_authorities(&self.authorities)?, AuthorityId::of(&self.key.public_key()));
-        let own = listed.revocations.iter().filter(|it| it.authority == id && it.name == name);
-        Ok(own.map(|revocation| revocation.until_ms).max())
+        listed.revocations.sort_by_key(|revocation| revocation.until_ms);
+        let own = listed.revocations.into_iter().filter(|it| it.authority == id);
+        Ok(own.map(|revocation| (revocation.name, revocation.until_ms)).collect())
     }
 }
 

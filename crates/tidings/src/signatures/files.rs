@@ -8,7 +8,7 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use tidings_files::{private, sync_name};
@@ -18,7 +18,8 @@ use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
 use super::CertificateStatus;
-use crate::secure::curve::SigningKey;
+use super::joined::{self, Joined};
+use crate::secure::curve::{self, SigningKey};
 use crate::secure::encoding::Encoding;
 
 pub(super) const AUTHORITY_KEY: &str = "authority-key";
@@ -77,6 +78,8 @@ pub enum FileFault {
 pub(super) struct Authorities {
     pub(super) keys: Vec<PublicKey>,
     pub(super) revocations: Vec<Revocation>,
+    /// What an operator should correct in the file.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Authorities {
@@ -84,6 +87,25 @@ impl Authorities {
     pub(super) fn trusted_revocations(&self) -> Vec<Revocation> {
         let trusted: Vec<AuthorityId> = self.keys.iter().map(AuthorityId::of).collect();
         self.revocations.iter().filter(|it| trusted.contains(&it.authority)).cloned().collect()
+    }
+
+    fn add_joined(&mut self, text: &str) {
+        let mut records = joined::records(text);
+        records.sort_by_key(|(_, record)| !matches!(record, Joined::Authority(_)));
+        for (number, record) in records {
+            let is_forged = |it: &Revocation| {
+                let key = self.keys.iter().find(|key| AuthorityId::of(key) == it.authority);
+                key.is_some_and(|key| !it.is_signed_by(key, curve::verify))
+            };
+            let mut advice = "a second record, which earlier releases ignore: give it its own line";
+            match record {
+                Joined::Authority(key) => self.keys.push(key),
+                Joined::Revocation(it) if !is_forged(&it) => self.revocations.push(it),
+                _ => advice = "a second record that is damaged: copy the file again",
+            }
+            self.warnings.push(format!("line {number} has {advice}"));
+        }
+        self.warnings.dedup();
     }
 }
 
@@ -118,7 +140,7 @@ pub(super) fn read_authority_key(path: &Path) -> Result<SigningKey, FileError> {
 pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
     const EXPECTED: &str = "the file of authorities that `tidings authority init` makes";
     let mut listed = Authorities::default();
-    read_lines(path, EXPECTED, false, |word, bytes| {
+    let text = read_lines(path, EXPECTED, false, |word, bytes| {
         match word {
             AUTHORITY => listed.keys.push(bytes.try_into().ok()?),
             REVOCATION => listed.revocations.push(Revocation::decode(bytes).ok()?),
@@ -126,6 +148,11 @@ pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
         }
         Some(())
     })?;
+    listed.add_joined(&text);
+    if let Some(mode) = mode_with(path, 0o002) {
+        let risk = "lets every user of this host add an authority";
+        listed.warnings.push(format!("mode {mode:04o} {risk}: expected 0644"));
+    }
     listed.keys.sort_unstable();
     listed.keys.dedup();
     match listed.keys.len() {
@@ -157,14 +184,15 @@ fn read_lines(
     expected: &'static str,
     is_secret: bool,
     mut take: impl FnMut(&str, &[u8]) -> Option<()>,
-) -> Result<(), FileError> {
+) -> Result<Zeroizing<String>, FileError> {
     let error = |fault| FileError { path: path.to_owned(), fault };
-    let (text, _) =
-        read_text(path).map_err(|source| error(FileFault::Unreadable { source, expected }))?;
+    let (text, _) = read_text(path, FILE_BYTES_MAX)
+        .map_err(|source| error(FileFault::Unreadable { source, expected }))?;
     parse_lines(&text, &mut take).map_err(|number| error(FileFault::Line { number, expected }))?;
-    match open_mode(path).filter(|_| is_secret) {
+    // Only its owner may write a secret, and only its group may read it too.
+    match mode_with(path, 0o027).filter(|_| is_secret) {
         Some(mode) => Err(error(FileFault::Mode { mode })),
-        None => Ok(()),
+        None => Ok(text),
     }
 }
 
@@ -173,8 +201,7 @@ pub(crate) fn parse_lines(
     text: &str,
     take: &mut dyn FnMut(&str, &[u8]) -> Option<()>,
 ) -> Result<(), usize> {
-    let lines = text.split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r'));
-    for (number, line) in (1usize..).zip(lines) {
+    for (number, line) in lines(text) {
         let mut words = line.split_whitespace();
         let Some(word) = words.next().filter(|word| !word.starts_with('#')) else { continue };
         let bytes = words.next().and_then(from_hex).ok_or(number)?;
@@ -183,34 +210,39 @@ pub(crate) fn parse_lines(
     Ok(())
 }
 
-fn read_text(path: &Path) -> io::Result<(Zeroizing<String>, Encoding)> {
+/// Each line with its number.
+pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r')))
+}
+
+pub(super) fn read_text(path: &Path, bytes_max: u64) -> io::Result<(Zeroizing<String>, Encoding)> {
     // Opening a named pipe would wait for a writer.
     let size = Some(std::fs::metadata(path)?).filter(|it| it.is_file()).map(|it| it.len());
     let size = size.ok_or_else(|| io::Error::other("not a regular file"))?;
-    if size > FILE_BYTES_MAX {
-        return Err(io::Error::other("larger than 8 MiB"));
+    if size > bytes_max {
+        return Err(io::Error::other(format!("larger than {} MiB", bytes_max >> 20)));
     }
     // With room for all of it, no copy of a secret stays behind in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(size as usize + 1));
-    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
     let encoding = Encoding::of(&bytes);
     Ok((encoding.decode(&bytes), encoding))
 }
 
-/// The mode of a file that others than its owner may write, or others than its group may read.
+/// The mode of a file that has any of these permission bits.
 #[cfg(unix)]
-fn open_mode(path: &Path) -> Option<u32> {
+fn mode_with(path: &Path, bits: u32) -> Option<u32> {
     let mode =
         std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(path).ok()?.permissions());
-    (mode & 0o027 != 0).then_some(mode & 0o777)
+    (mode & bits != 0).then_some(mode & 0o777)
 }
 
 #[cfg(not(unix))]
-fn open_mode(_: &Path) -> Option<u32> {
+fn mode_with(_: &Path, _: u32) -> Option<u32> {
     None
 }
 
-fn from_hex(word: &str) -> Option<Zeroizing<Vec<u8>>> {
+pub(super) fn from_hex(word: &str) -> Option<Zeroizing<Vec<u8>>> {
     let (pairs, []) = word.as_bytes().as_chunks::<2>() else { return None };
     let mut bytes = Zeroizing::new(Vec::with_capacity(pairs.len()));
     for pair in pairs {
@@ -235,12 +267,25 @@ pub(super) fn line(word: &str, bytes: &[u8], note: &str) -> Zeroizing<String> {
 /// Adds a line to a file that is no secret, in the encoding that the file has.
 pub(super) fn append(path: &Path, line: &str) -> io::Result<()> {
     let (before, encoding) = match path.try_exists()? {
-        true => read_text(path)?,
+        true => read_text(path, FILE_BYTES_MAX)?,
         false => (Zeroizing::default(), Encoding::Utf8),
     };
     let start = if before.is_empty() || before.ends_with(['\n', '\r']) { "" } else { "\n" };
     let mut file = File::options().create(true).append(true).open(path)?;
     file.write_all(&encoding.encode(&format!("{start}{line}")))?;
+    file.sync_all().and_then(|()| sync_name(path))
+}
+
+/// Adds lines to a file that only this program writes, and that may be too long to read each time.
+pub(super) fn append_plain(path: &Path, lines: &str) -> io::Result<()> {
+    let mut file = File::options().create(true).read(true).append(true).open(path)?;
+    let mut last = [b'\n'];
+    if file.metadata()?.len() > 0 {
+        file.seek(SeekFrom::End(-1))?;
+        file.read_exact(&mut last)?;
+    }
+    let start = if last == [b'\n'] { "" } else { "\n" };
+    file.write_all(format!("{start}{lines}").as_bytes())?;
     file.sync_all().and_then(|()| sync_name(path))
 }
 

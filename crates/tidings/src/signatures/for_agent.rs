@@ -2,6 +2,8 @@
 
 use tidings_proto::Config;
 use tidings_proto::trust::Signatures;
+use tidings_proto::trust::certificate::NodeCertificate;
+use tidings_proto::trust::revocation::Revocation;
 use tokio::sync::oneshot;
 
 use super::{Signing, SigningError, files};
@@ -20,6 +22,12 @@ impl Signing {
         tidings_proto::Node::check_trust(&self.read([0; 32])?, name, config, wall_ms)
             .map_err(|refused| self.refused(refused))
     }
+
+    /// What is doubtful in the file of authorities. A start or a reload reports one that is unusable.
+    pub fn warnings(&self) -> Vec<String> {
+        let listed = files::read_authorities(&self.authorities).unwrap_or_default();
+        listed.warnings.iter().map(|it| format!("{}: {it}", self.authorities.display())).collect()
+    }
 }
 
 #[doc(hidden)]
@@ -35,5 +43,26 @@ impl Node {
         let request = SigningRequest::Replace { trust, signing, force: true, reply };
         self.send_request(DriverRequest::Signing(request)).await?;
         replied.await.map_err(|_| Stopped)?
+    }
+
+    /// The live members whose name is revoked, but whose certificate is from the future. A revocation
+    /// that went by a clock has missed it.
+    pub async fn missed_by_revocations(&self) -> Result<Vec<String>, Stopped> {
+        self.query(|view, _| {
+            let is_missed = |revocation: &&Revocation| {
+                let member = view.member(&revocation.name).filter(|it| view.is_live(it.id));
+                let proof = member.and_then(|it| view.facts(it.id)?.proof.clone());
+                proof.is_some_and(|proof| {
+                    let NodeCertificate { authority, grant, .. } = &*proof.certificate;
+                    // The first one after a revocation can have the next millisecond.
+                    *authority == revocation.authority
+                        && grant.issued_ms > revocation.until_ms + 1
+                        && grant.begins_ms() > view.now().wall_ms
+                })
+            };
+            let revocations = view.verifier().into_iter().flat_map(|it| it.revocations());
+            revocations.filter(is_missed).map(|it| it.name.clone()).collect()
+        })
+        .await
     }
 }

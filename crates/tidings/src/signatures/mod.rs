@@ -25,10 +25,17 @@
 //! ```
 
 mod authority;
+mod documents;
 mod files;
 mod for_agent;
+mod issued;
+mod joined;
 mod offers;
 mod status;
+#[cfg(all(test, feature = "encryption", feature = "_trials"))]
+mod tests;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,7 +46,9 @@ pub use tidings_proto::trust::{Flaw, Signatures};
 use tidings_proto::trust::{PublicKey, Trust};
 use tokio::sync::oneshot;
 
-pub use self::authority::{Authority, Terms};
+pub use self::authority::{Authority, Issued, Terms};
+pub use self::documents::Document;
+pub(crate) use self::documents::dropped_by;
 pub use self::files::{FileError, FileFault, read_certificate};
 pub(crate) use self::status::has_unsigned_externals;
 pub use self::status::{CertificateStatus, Published, Refused, SignatureStatus};
@@ -132,6 +141,27 @@ pub enum SigningError {
     /// The node has stopped.
     #[error("{0}")]
     Stopped(#[from] Stopped),
+    /// Without an authority that it trusts now, the node would drop what members have signed.
+    #[error(
+        "this would drop {}: keep the old authority until each author has run with a new certificate \
+         or another member has written the same again, or force the reload",
+        documents::listed(documents)
+    )]
+    DropsDocuments {
+        /// These documents.
+        documents: Vec<Document>,
+    },
+    /// The new certificate lacks a role that the present one has.
+    #[error(
+        "certificate {}: it lacks the role {role}, which this node has now: issue one with --role \
+         {role}, or force the reload", path.display()
+    )]
+    DropsRole {
+        /// The file of the certificate.
+        path: PathBuf,
+        /// The first such role.
+        role: Role,
+    },
 }
 
 impl Signing {
@@ -185,7 +215,8 @@ impl Node {
     /// Unless `force` is set, fails with [`SigningError::CutsOff`] if the node would refuse a live
     /// member for any other reason than a revocation, and with [`SigningError::LacksRole`] or
     /// [`SigningError::MembersLackRoles`] if it would cease to take itself or another member as a
-    /// voter or as a store.
+    /// voter or as a store. It then also fails with [`SigningError::DropsDocuments`] and
+    /// [`SigningError::DropsRole`].
     pub async fn reload_signatures(
         &self,
         signing: &Signing,
@@ -219,7 +250,8 @@ impl Keyspace {
     /// # Errors
     ///
     /// Fails unless [`Signing::protect`] names the keyspace and the certificate of this node has
-    /// [`Role::Publisher`], and for more than 100,000 keys or 16 MiB.
+    /// [`Role::Publisher`], for more than 100,000 keys or 16 MiB, and if the version of the cluster is
+    /// more than an hour ahead of this node's clock.
     pub async fn publish<K: AsRef<[u8]>, V: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = (K, V)>,

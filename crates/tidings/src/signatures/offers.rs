@@ -26,7 +26,7 @@ impl Signing {
         Ok(())
     }
 
-    /// Whether a running node can change to `trust` without a loss of voters or stores. What is
+    /// Whether a running node can change to `trust` without a loss of voters, stores or roles. What is
     /// refused already does not count, or a member could prevent the reload that revokes it.
     pub(crate) fn check_offers(&self, view: &View<'_>, trust: &Trust) -> Result<(), SigningError> {
         let (me, required) = (view.me(), view.trust().filter(|before| before.requires));
@@ -34,9 +34,13 @@ impl Signing {
         self.check_roles(trust, offered(&me).filter(has_had))?;
         let mut members = lacking_roles(view);
         members.retain(|(name, _)| *name != me.name);
-        match trust.requires && required.is_none() && !members.is_empty() {
-            true => Err(SigningError::MembersLackRoles { members }),
-            false => Ok(()),
+        if trust.requires && required.is_none() && !members.is_empty() {
+            return Err(SigningError::MembersLackRoles { members });
+        }
+        let mut roles = view.trust().into_iter().flat_map(|before| &before.certificate.grant.roles);
+        match roles.find(|role| !trust.certificate.has(**role)) {
+            Some(&role) => Err(SigningError::DropsRole { path: self.certificate.clone(), role }),
+            None => Ok(()),
         }
     }
 }

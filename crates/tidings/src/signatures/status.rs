@@ -7,6 +7,7 @@ use tidings_proto::node::EntryView;
 use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
 use tidings_proto::trust::{Flaw, Signatures};
 
+use super::documents::{self, Document};
 use crate::services::EXTERNAL_KEYSPACE;
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
@@ -35,6 +36,9 @@ pub struct SignatureStatus {
     /// In `Warn`, whether there are external services that no administrator has signed. `Require` hides
     /// them.
     pub has_unsigned_externals: bool,
+    /// What the cluster would lose with the authority that has signed it. This leaves out the services
+    /// of live members, which they sign again by themselves.
+    pub documents: Vec<Document>,
 }
 
 /// What a certificate states.
@@ -75,8 +79,9 @@ pub struct Published {
     pub publisher: String,
     /// Its Merkle root.
     pub root: [u8; 32],
-    /// The publisher is revoked, or its authority no longer trusted. This node still shows the version,
-    /// but gives it to no other node, so a publisher should sign a new one.
+    /// The publisher is revoked, its authority is no longer trusted, or the version is more than an hour
+    /// ahead. This node still shows it, but gives it to no other node, so a publisher should sign a new
+    /// one.
     pub is_withdrawn: bool,
 }
 
@@ -119,6 +124,7 @@ impl SignatureStatus {
             protected: trust.protected.iter().map(published).collect(),
             unprotected: view.unprotected(),
             has_unsigned_externals: has_unsigned_externals(view),
+            documents: documents::all(view),
         }
     }
 }
@@ -135,7 +141,7 @@ impl CertificateStatus {
         CertificateStatus {
             name: grant.name.clone(),
             authority: certificate.authority.to_string(),
-            issued: time(grant.issued_ms),
+            issued: time(grant.begins_ms()),
             expires: time(grant.expires_ms),
             roles: grant.roles.clone(),
             services: grant.services.clone(),

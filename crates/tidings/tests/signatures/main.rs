@@ -1,9 +1,12 @@
 //! Nodes with certificates, on the network in memory.
 
+mod authority;
 mod compromised;
+mod expiry;
 #[cfg(unix)]
 mod files;
 mod fixture;
+mod publishers;
 mod roles;
 mod state;
 mod transport;

@@ -218,7 +218,7 @@ async fn a_node_warns_before_its_certificate_expires_and_returns_with_a_new_one(
     assert!(alarms.named("certificate_expires")[0].contains("renew it"));
     offered([&a, &b], "web", 1).await;
     offered([&a, &b], "web", 0).await;
-    until("it is expelled", async || status_at(&a, "c") == Some(Status::Left)).await;
+    until("it has failed", async || status_at(&a, "c") == Some(Status::Failed)).await;
     assert_eq!(a.signatures().await.unwrap().refused[0].flaw, Flaw::Expired);
 
     fixture.issue("c", |terms| terms.service("web"));

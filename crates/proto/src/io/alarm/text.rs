@@ -287,7 +287,7 @@ impl Alarm {
                     }
                     s => write!(f, "the certificate of this node expires in {} days", s / 86_400)?,
                 }
-                f.write_str(": renew it with `tidings authority issue`, then run `tidings reload`")
+                f.write_str(": renew it with `tidings authority issue`, and replace its file")
             }
             Alarm::Revoked { name } => {
                 write!(f, "the certificate of {name:?} is revoked, but that host still has the ")?;

@@ -27,6 +27,9 @@ pub(crate) struct Guard {
     pub removals: BTreeMap<NodeId, (u64, Standing)>,
     /// The fingerprint of the signed state, for pings.
     pub sum: u64,
+    /// The last peer that has refused this node, unless another has accepted it since.
+    pub refused_by: Option<(SocketAddr, Flaw)>,
+    accepted_at: Time,
     /// The member that has sent the present input, if it is known, and its address.
     sender: (Option<Arc<Facts>>, SocketAddr),
     checks_left: usize,
@@ -36,9 +39,22 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn new(trust: Trust, verifier: Verifier, own: SocketAddr) -> Guard {
-        let (verifier, removals, paid_until) =
-            (Arc::new(verifier), BTreeMap::new(), BTreeMap::new());
-        Guard { trust, verifier, removals, sum: 0, sender: (None, own), checks_left: 0, paid_until }
+        Guard {
+            trust,
+            verifier: Arc::new(verifier),
+            removals: BTreeMap::new(),
+            sum: 0,
+            refused_by: None,
+            accepted_at: Time::ZERO,
+            sender: (None, own),
+            checks_left: 0,
+            paid_until: BTreeMap::new(),
+        }
+    }
+
+    /// A peer has sent something that it gives only to a node which it accepts.
+    pub(crate) fn on_accepted(&mut self, now: Time) {
+        (self.refused_by, self.accepted_at) = (None, now);
     }
 
     /// Begins a packet.
@@ -76,6 +92,19 @@ impl Guard {
 impl Env {
     pub(crate) fn requires_signatures(&self) -> bool {
         self.guard.as_ref().is_some_and(|guard| guard.trust.requires)
+    }
+
+    /// Whether this node requires signatures, and its own certificate has expired.
+    pub(crate) fn has_expired(&self) -> bool {
+        let trust = self.guard.as_ref().map(|guard| &guard.trust).filter(|trust| trust.requires);
+        trust.is_some_and(|trust| trust.certificate.grant.expires_ms <= self.now.wall_ms)
+    }
+
+    /// One of the peers that refuse this node, if none accepts it.
+    pub(crate) fn refusal(&self) -> Option<(SocketAddr, Flaw)> {
+        let guard = self.guard.as_ref()?;
+        let silence = self.now.mono.since(guard.accepted_at);
+        guard.refused_by.filter(|_| silence >= self.config.probe_period * UNACCEPTED_PERIODS)
     }
 
     /// Whether readers of a keyspace see signed state, and not the entries of the replica.
@@ -133,6 +162,8 @@ impl Env {
     }
 }
 
+/// A peer that accepts this node is heard within this many probe periods.
+const UNACCEPTED_PERIODS: u32 = 3;
 /// A check takes up to a tenth of a millisecond. An input with more signatures leaves the rest to a
 /// later sync.
 const CHECKS_PER_INPUT: usize = 400;

@@ -7,7 +7,8 @@ use crate::base::hash::content_address;
 use crate::base::id::NodeId;
 use crate::io::{Alarm, Event};
 use crate::limits::{DOCUMENTS_MAX, PROTECTED_MAX};
-use crate::node::signed::{HOUR, Held, Signed, SignedCx};
+use crate::node::signed::ahead::is_ahead;
+use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::Content;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
@@ -20,7 +21,8 @@ const REVOCATION: &str = "a revocation";
 
 impl Signed {
     pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
-        self.document(&root.subject).is_none_or(|held| root.replaces(&held.root))
+        let held = self.documents.get(&root.subject);
+        held.is_none_or(|held| root.replaces(&held.document.root) || self.is_stray(held))
     }
 
     /// The documents that this node passes on.
@@ -45,10 +47,13 @@ impl Signed {
 impl SignedCx<'_> {
     /// Whether a root from a peer is newer than what this node holds, and properly signed.
     pub(super) fn wants(&mut self, root: &SignedRoot) -> bool {
+        let now = self.env.now.wall_ms;
+        if is_ahead(root, now) {
+            self.signed.on_shared(&root.subject, self.env.now.mono);
+        }
         if !self.signed.lacks(root) || self.signed.pulls.is_rejected(root) {
             return false;
         }
-        let now = self.env.now.wall_ms;
         if let Err(flaw) = root.screen(&self.guard().verifier, now) {
             // Peers learn of a revocation or of the time a little earlier or later.
             if flaw == Flaw::Foreign {
@@ -60,12 +65,6 @@ impl SignedCx<'_> {
             self.env.reject(ROOT, "its author's certificate lacks the role");
             return false;
         }
-        // Otherwise a publisher could sign a version that outlasts its revocation.
-        let ahead = Duration::from_millis(root.version.saturating_sub(now));
-        if root.authorship == Authorship::Publishers && ahead > HOUR {
-            self.env.reject(ROOT, "it was signed more than an hour from now: check the clocks");
-            return false;
-        }
         if let Some((what, max)) = self.signed.limit_for(root) {
             self.env.alarm(Alarm::Full { what, max });
             return false;
@@ -73,11 +72,15 @@ impl SignedCx<'_> {
         if !self.env.may_check() {
             return false;
         }
-        let is_signed = root.check(&self.guard().verifier, now).is_ok();
-        if !is_signed {
+        if root.check(&self.guard().verifier, now).is_err() {
             self.env.reject_forgery(ROOT);
+            return false;
         }
-        is_signed
+        if is_ahead(root, now) {
+            self.report_ahead(root);
+            return false;
+        }
+        true
     }
 
     /// Makes a complete version the one that this node holds.
@@ -88,10 +91,13 @@ impl SignedCx<'_> {
         let added = new.content.blobs.iter().filter(|it| is_new(it.0)).map(|it| it.1.len());
         let rest = Duration::from_micros(added.sum::<usize>().saturating_sub(FREE_BYTES) as u64);
         self.add_to_sum(new.root.print as u64);
-        let held = Held { document: new.clone(), is_withdrawn: false, fetch_at: now + rest };
+        let held = Held::new(new.clone(), now, now + rest);
         self.signed.documents.insert(subject.clone(), held);
         self.env.stats.documents_installed += 1;
         self.store_document(&subject, old.as_ref(), Some(&new));
+        if let Some(old) = old.as_ref().filter(|_| new.root.authorship == Authorship::Publishers) {
+            self.report_if_lost(old, &new);
+        }
         self.show_when_stored(new.root, old.map(|old| old.content), Some(new.content));
     }
 
@@ -111,11 +117,11 @@ impl SignedCx<'_> {
     /// Drops the documents whose certificate no longer counts, and adds up the fingerprint again.
     pub(super) fn review_documents(&mut self) {
         let (verifier, now) = (Arc::clone(&self.guard().verifier), self.env.now.wall_ms);
-        let mut dropped = Vec::new();
+        let mut dropped = self.review_versions();
         for held in self.signed.documents.values_mut() {
             let root = &held.document.root;
             let is_flawed = root.screen(&verifier, now).is_err();
-            held.is_withdrawn = is_flawed;
+            held.is_withdrawn = is_flawed || held.ahead.is_some();
             if is_flawed && root.authorship != Authorship::Publishers {
                 dropped.push(root.subject.clone());
             }

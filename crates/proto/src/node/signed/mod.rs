@@ -4,6 +4,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `holding` | takes in documents and revocations, and drops documents that no longer count |
+//! | `ahead`, `lineage` | finds published versions that have a wrong time, or that have lost |
 //! | `shown` | makes one set of keys of the documents, for readers |
 //! | `writing` | signs this node's own documents |
 //! | `spreading` | pushes what is new to random peers |
@@ -11,8 +12,10 @@
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
 
+mod ahead;
 mod answering;
 mod holding;
+mod lineage;
 mod mirroring;
 mod pulling;
 mod shown;
@@ -31,6 +34,7 @@ use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
 use crate::signed::{SignedDocument, Subject};
+use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
 use pulling::Pulls;
 use shown::Shown;
@@ -50,6 +54,10 @@ pub(crate) struct Signed {
     unstored: Unstored,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
+    /// The wall clock at the last review.
+    reviewed_ms: u64,
+    /// When a peer last had the same fingerprint.
+    agreed_at: Time,
     mirror_at: Time,
     /// The node has gone from `require` to `warn`, and the unsigned entries may lack its writes.
     is_going_back: bool,
@@ -59,11 +67,19 @@ pub(crate) struct Signed {
 
 struct Held {
     document: SignedDocument,
-    /// The certificate of a protected keyspace's publisher no longer counts. The version is still
-    /// shown, but not passed on.
+    /// The certificate of a protected keyspace's publisher no longer counts, or the version is too far
+    /// ahead. It is still shown, but not passed on.
     is_withdrawn: bool,
+    ahead: Option<Ahead>,
+    installed_at: Time,
     /// After a large change, the next version is not fetched before this time.
     fetch_at: Time,
+}
+
+impl Held {
+    fn new(document: SignedDocument, installed_at: Time, fetch_at: Time) -> Held {
+        Held { document, is_withdrawn: false, ahead: None, installed_at, fetch_at }
+    }
 }
 
 /// The component, and what it uses of the others.
@@ -85,6 +101,8 @@ impl Signed {
             pulls: Pulls::new(now),
             unstored: Unstored::default(),
             review_at: now,
+            reviewed_ms: 0,
+            agreed_at: Time::ZERO,
             mirror_at: now,
             is_going_back: false,
             warn_at: now,
@@ -123,8 +141,12 @@ impl SignedCx<'_> {
     pub(crate) fn run_timers(&mut self) {
         let now = self.env.now.mono;
         if self.signed.review_at <= now {
-            self.signed.review_at = Time::NEVER;
-            self.swim().expel_uncertified();
+            let (wall_ms, grant) = (self.env.now.wall_ms, &self.guard().trust.certificate.grant);
+            // This node gives up what it owns at the moment at which its certificate ends.
+            let left = Duration::from_millis(grant.expires_ms.saturating_sub(wall_ms));
+            self.signed.review_at = if left.is_zero() { Time::NEVER } else { now + left.min(HOUR) };
+            let reviewed_ms = std::mem::replace(&mut self.signed.reviewed_ms, wall_ms);
+            self.swim().expel_uncertified(reviewed_ms);
             self.review_documents();
             self.renew_own_documents();
             self.warn_of_expiry();
@@ -140,7 +162,7 @@ impl SignedCx<'_> {
     fn warn_of_expiry(&mut self) {
         let (grant, now) = (&self.guard().trust.certificate.grant, self.env.now);
         let left = Duration::from_millis(grant.expires_ms.saturating_sub(now.wall_ms));
-        let life = Duration::from_millis(grant.expires_ms.saturating_sub(grant.issued_ms));
+        let life = Duration::from_millis(grant.expires_ms.saturating_sub(grant.begins_ms()));
         if left <= (life / 4).min(30 * 24 * HOUR) && self.signed.warn_at <= now.mono {
             self.signed.warn_at = now.mono + if left.is_zero() { HOUR } else { left.min(HOUR) };
             self.env.alarm(Alarm::CertificateExpires { left });

@@ -122,6 +122,9 @@ impl SignedCx<'_> {
         if pulls.is_synced {
             pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
         }
+        if theirs == ours {
+            self.signed.agreed_at = now;
+        }
         pulls.mismatch.update(ours, now);
         let differs =
             pulls.mismatch.compare(theirs, false, now, spread) == FingerprintState::Differs;

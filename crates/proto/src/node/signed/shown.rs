@@ -12,7 +12,7 @@ use crate::membership::record::Standing;
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::content::{Content, Items, SignedItem, changed_keys};
 use crate::signed::root::SignedRoot;
-use crate::signed::{Authorship, SHADOWED};
+use crate::signed::{Authorship, SHADOWED, SignedDocument};
 use crate::wire::codec::{Reader, put_varint};
 
 #[derive(Default)]
@@ -83,6 +83,22 @@ impl Signed {
         self.shown.changes
     }
 
+    /// The documents without which readers would see something else.
+    pub(crate) fn in_effect(&self) -> impl Iterator<Item = &SignedDocument> {
+        self.offered().filter(|SignedDocument { root, content }| {
+            let holders = |key: &[u8]| {
+                let documents = self.documents_of(root.keyspace());
+                let items = documents.filter_map(|document| document.content.items.get(key));
+                items.filter(|item| item.value.is_some()).count()
+            };
+            let counts = |(key, item): (&Arc<[u8]>, &SignedItem)| {
+                self.item(root.keyspace(), key).is_some_and(|(_, shown)| shown.item == *item)
+                    && (item.value.is_some() || holders(key) > 0)
+            };
+            root.authorship == Authorship::Publishers || content.items.iter().any(counts)
+        })
+    }
+
     /// The latest write to a key among all documents of a shared keyspace.
     pub(super) fn latest(&self, keyspace: &str, key: &[u8]) -> Option<&SignedItem> {
         self.documents_of(keyspace).filter_map(|document| document.content.items.get(key)).max()
@@ -98,20 +114,23 @@ impl SignedCx<'_> {
         new: Option<&Content>,
     ) {
         let (none, keyspace) = (Items::new(), Arc::clone(root.keyspace()));
+        let is_dropped = new.is_none();
         let [old, new] = [old, new].map(|content| content.map_or(&none, |it| &it.items));
         for key in changed_keys(old, new) {
             let item = match root.authorship {
                 Authorship::Shared(_) => self.signed.latest(&keyspace, &key),
-                Authorship::Owners | Authorship::Publishers => new.get(&key),
+                Authorship::Owners => new.get(&key),
+                // Its only deletes are the marks of its lineage.
+                Authorship::Publishers => new.get(&key).filter(|item| item.value.is_some()),
             };
             if self.put_shown(&keyspace, &key, item.cloned()) {
                 self.on_item_changed(&keyspace, key);
             }
         }
-        if root.authorship == Authorship::Publishers {
-            self.signed.shown.roots.insert(keyspace, root);
-        } else {
-            self.signed.mirror_soon(self.env.now.mono);
+        match root.authorship {
+            Authorship::Publishers if is_dropped => drop(self.signed.shown.roots.remove(&keyspace)),
+            Authorship::Publishers => drop(self.signed.shown.roots.insert(keyspace, root)),
+            _ => self.signed.mirror_soon(self.env.now.mono),
         }
     }
 

@@ -76,7 +76,7 @@ impl SignedCx<'_> {
                 continue;
             };
             let SignedDocument { root, content } = document.clone();
-            let held = Held { document, is_withdrawn: false, fetch_at: Time::ZERO };
+            let held = Held::new(document, self.env.now.mono, Time::ZERO);
             self.signed.documents.insert(root.subject.clone(), held);
             self.show(root, None, Some(&content));
         }

@@ -11,6 +11,8 @@ use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::{KEY_BYTES_MAX, PENDING_WRITES_MAX, VALUE_BYTES_MAX};
 use crate::membership::table::Slot;
+use crate::node::signed::ahead::latest_version;
+use crate::node::signed::lineage::marks_of;
 use crate::node::signed::shown::{dot_of, removal};
 use crate::node::signed::{HOUR, SignedCx};
 use crate::signed::content::{Content, Items, SignedItem};
@@ -61,20 +63,42 @@ impl SignedCx<'_> {
             return self.refuse(command, CommandError::NotProtected { keyspace: keyspace.into() });
         }
         let pairs = keys.iter().map(|(key, value)| (&key[..], value.as_deref()));
-        let signed = self.may_sign(keyspace).and_then(|()| check_sizes(pairs)).and_then(|()| {
-            let (before, version) = (self.own_items(keyspace), self.next_version(keyspace));
-            let item = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
-                let value: Option<Arc<[u8]>> = Some(value?.into());
-                // An item that stays the same keeps its time, so that its leaf stays the same.
-                let same = before.get(&key[..]).filter(|item| item.value == value).cloned();
-                Some((key.into(), same.unwrap_or(SignedItem { written_ms: version, value })))
-            };
-            self.sign(keyspace, keys.into_iter().filter_map(item).collect())
-        });
-        match signed {
+        let may = self.may_sign(keyspace).and_then(|()| check_sizes(pairs));
+        match may.and_then(|()| self.sign_publication(keyspace, keys)) {
             Ok(version) => self.reply_when_stored(command, written(keyspace, &[], version)),
             Err(error) => self.refuse(command, error),
         }
+    }
+
+    fn sign_publication(&mut self, keyspace: &str, keys: KeyWrites) -> Result<u64, CommandError> {
+        // The clock may have been corrected a moment ago.
+        self.review_documents();
+        let (now, latest) = (self.env.now.wall_ms, latest_version(self.env.now.wall_ms));
+        let version = match self.signed.documents.get(&self.own_subject(keyspace)) {
+            Some(held) if self.signed.is_stray(held) => {
+                let taken = marks_of(&held.document).map(|it| it.1).filter(|&it| it < latest);
+                taken.fold(now, |version, taken| version.max(taken + 1))
+            }
+            _ => self.next_version(keyspace),
+        };
+        if version > latest {
+            return Err(CommandError::TimestampAhead { by: Duration::from_millis(version - now) });
+        }
+        let before = self.own_items(keyspace);
+        let item = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
+            let value: Option<Arc<[u8]>> = Some(value?.into());
+            // An item that stays the same keeps its time, so that its leaf stays the same.
+            let same =
+                before.get(&key[..]).filter(|it| it.value == value && it.written_ms <= latest);
+            Some((key.into(), same.cloned().unwrap_or(SignedItem { written_ms: version, value })))
+        };
+        let items: Items = keys.into_iter().filter_map(item).collect();
+        let mut marked = self.next_marks(keyspace, version, latest);
+        marked.extend(items.clone());
+        // The marks must not take the room of keys.
+        let content = within_limits(marked, Authorship::Publishers)
+            .or_else(|_| within_limits(items, Authorship::Publishers))?;
+        self.sign_version(keyspace, version, Arc::new(content))
     }
 
     /// Signs that the identities of a name have left or are retired, as this node has them now.
@@ -168,14 +192,8 @@ impl SignedCx<'_> {
             return Err(CommandError::Reserved { keyspace: keyspace.to_owned() });
         };
         items.retain(|key, item| self.is_needed(keyspace, authorship, key, item));
-        let (content, (keys_max, bytes_max)) = (Content::new(items), authorship.limits());
-        if content.items.len() > keys_max {
-            return Err(CommandError::Full { what: "keys in a signed document", max: keys_max });
-        }
-        if content.bytes() > bytes_max {
-            return Err(CommandError::Full { what: "bytes in a signed document", max: bytes_max });
-        }
-        if self.own_items(keyspace) == content.items && authorship != Authorship::Publishers {
+        let content = within_limits(items, authorship)?;
+        if self.own_items(keyspace) == content.items {
             return Ok(self.next_version(keyspace));
         }
         self.sign_version(keyspace, self.next_version(keyspace), Arc::new(content))
@@ -229,13 +247,14 @@ impl SignedCx<'_> {
         }
     }
 
-    /// Signs the documents of this node again that an earlier certificate of its name has signed.
+    /// Signs the documents of this node again that another certificate of its name has signed.
     /// Then they outlast that certificate and its authority.
     pub(super) fn renew_own_documents(&mut self) {
         let own = Arc::clone(&self.guard().trust.certificate);
         let is_outdated = |document: &&SignedDocument| {
             let signer = &document.root.certificate;
-            signer.name() == own.name() && signer.grant.issued_ms < own.grant.issued_ms
+            // The times of two certificates can come from different clocks.
+            signer.name() == own.name() && *signer != *own
         };
         let outdated: Vec<SignedDocument> =
             self.signed.offered().filter(is_outdated).cloned().collect();
@@ -247,6 +266,17 @@ impl SignedCx<'_> {
             self.env.stats.documents_not_renewed += u64::from(renewed.is_err());
         }
     }
+}
+
+fn within_limits(items: Items, authorship: Authorship) -> Result<Content, CommandError> {
+    let (content, (keys_max, bytes_max)) = (Content::new(items), authorship.limits());
+    if content.items.len() > keys_max {
+        return Err(CommandError::Full { what: "keys in a signed document", max: keys_max });
+    }
+    if content.bytes() > bytes_max {
+        return Err(CommandError::Full { what: "bytes in a signed document", max: bytes_max });
+    }
+    Ok(content)
 }
 
 fn check_sizes<'a>(

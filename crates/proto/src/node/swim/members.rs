@@ -518,6 +518,9 @@ impl SwimCx<'_> {
             self.env.guard.iter_mut().for_each(|guard| guard.trust = old.clone());
             return Err(error);
         }
+        // Syncs that failed for the old certificate must not delay the next one.
+        self.swim.members_pace.settled();
+        self.swim.members_pace.next = self.env.now.mono;
         self.announce(Standing::Alive);
         self.member_event(MemberChange::Update, ME);
         Ok(())

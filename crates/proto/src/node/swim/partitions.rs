@@ -56,6 +56,10 @@ impl Partitions {
         self.next
     }
 
+    pub(super) fn decide_soon(&mut self, now: Time) {
+        self.next = self.next.min(now);
+    }
+
     /// Records a change of a member. A change of its facts only matters to the lease policy.
     pub(crate) fn note(
         &mut self,
@@ -157,7 +161,10 @@ impl SwimCx<'_> {
         };
         let stable = stable_time(self.env.config.probe_period, self.swim.table.size() + lost);
         let (give_up, take_over) = (first + stable / 2, self.swim.partitions.changed + stable);
-        let (owning, next) = if !self.swim.synced || self.swim.joining.is_searching {
+        let (owning, next) = if self.env.has_expired() || self.env.refusal().is_some() {
+            // The others go on without this node, whatever its side would be.
+            (Ownership::No, now.mono + self.env.config.probe_period)
+        } else if !self.swim.synced || self.swim.joining.is_searching {
             // A node that has not found its cluster does not know which members it is missing.
             (Ownership::Undecided, now.mono + self.env.config.probe_period)
         } else if lost == 0 {

@@ -11,6 +11,7 @@ use crate::membership::facts::{EXTENDED_SINCE, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::membership::table::Slot;
+use crate::node::swim::vetting::may_return;
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
 
 /// The members on disk of which this process has not heard yet.
@@ -132,7 +133,8 @@ impl SwimCx<'_> {
                 continue;
             }
             let guard = self.env.guard.as_ref().filter(|guard| guard.trust.requires);
-            if guard.is_some_and(|guard| guard.flaw_of(&facts, self.env.now.wall_ms).is_some()) {
+            let flaw = guard.and_then(|guard| guard.flaw_of(&facts, self.env.now.wall_ms));
+            if flaw.is_some_and(|flaw| !may_return(flaw)) {
                 continue;
             }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);

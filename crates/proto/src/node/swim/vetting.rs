@@ -88,7 +88,15 @@ impl SwimCx<'_> {
         let Some(facts) = known.or_else(|| self.read_facts(record)) else { return false };
         // The store of facts forgets them, and the result of their check, once nothing holds them.
         self.swim.vetted = Some(Arc::clone(&facts));
-        let is_certified = self.vet_facts(&facts, record.standing.is_live());
+        let is_absent = found.is_none_or(|slot| slot != ME && !self.swim.table.is_live(slot));
+        let at_ms = match &facts.proof {
+            // A node that joins must count an expired member among the failed ones, as its peers do.
+            Some(proof) if is_absent && !record.standing.is_live() => {
+                self.env.now.wall_ms.min(proof.certificate.grant.expires_ms.saturating_sub(1))
+            }
+            _ => self.env.now.wall_ms,
+        };
+        let is_certified = self.vet_facts(&facts, record.standing.is_live(), at_ms);
         if !self.env.requires_signatures() {
             return true;
         }
@@ -122,15 +130,15 @@ impl SwimCx<'_> {
     }
 
     /// Checks the certificate and the signature of facts, and reports a live member with a flaw.
-    fn vet_facts(&mut self, facts: &Facts, is_live: bool) -> bool {
-        let (now, Some(guard)) = (self.env.now.wall_ms, &self.env.guard) else { return false };
+    fn vet_facts(&mut self, facts: &Facts, is_live: bool, at_ms: u64) -> bool {
+        let Some(guard) = &self.env.guard else { return false };
         let is_costly = facts.proof.as_ref().is_some_and(|proof| {
-            !proof.is_checked() && guard.verifier.screen(&proof.certificate, now).is_ok()
+            !proof.is_checked() && guard.verifier.screen(&proof.certificate, at_ms).is_ok()
         });
         if is_costly && !self.env.may_check() {
             return false;
         }
-        let flaw = self.env.guard.as_ref().and_then(|guard| guard.flaw_of(facts, now));
+        let flaw = self.env.guard.as_ref().and_then(|guard| guard.flaw_of(facts, at_ms));
         match flaw {
             None => return true,
             Some(Flaw::Forged) => self.env.reject_forgery(RECORD),
@@ -215,9 +223,10 @@ impl SwimCx<'_> {
         is_signed
     }
 
-    /// Ends the membership of those whose certificate does not count any more. Each node does this by
-    /// itself, so nothing is sent.
-    pub(crate) fn expel_uncertified(&mut self) {
+    /// Gives up the members whose certificate does not count any more, and reports those whose
+    /// certificate has expired since `reviewed_ms`. Each node does this by itself, so nothing is sent.
+    pub(crate) fn expel_uncertified(&mut self, reviewed_ms: u64) {
+        self.swim.partitions.decide_soon(self.env.now.mono);
         if !self.env.requires_signatures() {
             return;
         }
@@ -228,16 +237,32 @@ impl SwimCx<'_> {
         for (slot, flaw) in flawed {
             let (facts, old) =
                 (self.swim.table.facts(slot).clone(), self.swim.table.precedence(slot));
-            if flaw != Flaw::Revoked {
+            let expiry = facts.proof.as_ref().map(|proof| proof.certificate.grant.expires_ms);
+            let expiry = expiry.filter(|_| flaw == Flaw::Expired);
+            let is_new = expiry.map_or(old.standing.is_live(), |at_ms| at_ms > reviewed_ms);
+            if is_new && flaw != Flaw::Revoked {
                 self.report_uncertified(&facts, flaw);
             }
-            self.install(
-                slot,
-                None,
-                Precedence::new(old.incarnation, Standing::Left, old.sum),
-                None,
-            );
+            // Probes find an expired member first, as in a partition. If its clock is behind, it
+            // needs that time to notice that it is alone, and to give up what it owns.
+            let patience_ms = self.timeouts().max.as_millis() as u64;
+            let standing = match old.standing {
+                _ if !may_return(flaw) => Standing::Left,
+                _ if expiry.is_some_and(|at_ms| now < at_ms + patience_ms) => continue,
+                Standing::Alive => Standing::Failed,
+                Standing::Leaving => Standing::Left,
+                _ => continue,
+            };
+            if standing == Standing::Failed {
+                self.record_failure(slot, old.incarnation, Accusers::default(), "reported");
+            }
+            self.install(slot, None, Precedence::new(old.incarnation, standing, old.sum), None);
         }
+    }
+
+    /// Follows a change of whether the peers accept this node.
+    pub(crate) fn on_acceptance_changed(&mut self) {
+        self.swim.partitions.decide_soon(self.env.now.mono);
     }
 
     /// Applies an administrator's removal of a member, unless the member lives or has been back.
@@ -252,6 +277,12 @@ impl SwimCx<'_> {
             self.change_standing(slot, standing);
         }
     }
+}
+
+/// Whether a member with this flaw counts as failed, and not as gone. It may still run and own
+/// resources, and it returns with another certificate.
+pub(super) fn may_return(flaw: Flaw) -> bool {
+    !matches!(flaw, Flaw::Revoked | Flaw::Forged)
 }
 
 /// What an accuser signs.
