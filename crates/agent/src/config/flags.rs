@@ -20,7 +20,7 @@ pub(crate) struct Agent {
     /// Address for HTTP [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP[:PORT]")]
     pub(crate) http: Option<String>,
-    /// File of tokens for HTTP and Redis, with lines `read TOKEN` and `write TOKEN`; required beyond loopback.
+    /// File of tokens for HTTP and Redis, with lines `read|write|metrics TOKEN`; required beyond loopback.
     #[arg(long, value_name = "FILE")]
     pub(crate) http_tokens: Option<String>,
     /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].

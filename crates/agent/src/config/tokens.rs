@@ -1,5 +1,7 @@
 //! The file of tokens, which guards the ports for HTTP and for Redis.
 
+pub(crate) mod wrong;
+
 use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -11,9 +13,11 @@ use crate::failure::Failure;
 const TOKEN_BYTES_MIN: usize = 12;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What a token allows. To write includes to read.
+/// What a token allows. Each includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Access {
+    /// Only `/metrics`.
+    Metrics,
     Read,
     Write,
 }
@@ -21,6 +25,7 @@ pub(crate) enum Access {
 impl fmt::Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Access::Metrics => "metrics",
             Access::Read => "read",
             Access::Write => "write",
         })
@@ -88,6 +93,7 @@ impl Tokens {
             let access = match words.next() {
                 None => continue,
                 Some(comment) if comment.starts_with('#') => continue,
+                Some(word) if word.eq_ignore_ascii_case("metrics") => Some(Access::Metrics),
                 Some(word) if word.eq_ignore_ascii_case("read") => Some(Access::Read),
                 Some(word) if word.eq_ignore_ascii_case("write") => Some(Access::Write),
                 Some(_) => None,

@@ -103,13 +103,13 @@ async fn announce(node: &Node, addr: SocketAddr) -> Result<(), tidings::Error> {
 async fn accept(listener: TcpListener, server: Arc<Server>, limit: usize) {
     let mut connections = Connections::new("redis", limit);
     for id in 1.. {
-        let (stream, _) = connections.accept(&listener).await;
+        let (stream, from) = connections.accept(&listener).await;
         // These fail only for a connection that has ended already.
         let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
             continue;
         };
         let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-        let session = Session::new(Arc::clone(&server), id, local);
+        let session = Session::new(Arc::clone(&server), id, local, from);
         connections.add(|activity| connection::serve(stream, session, activity)).await;
     }
 }

@@ -12,7 +12,7 @@ use super::Server;
 use super::arguments::{integer, keyword};
 use super::errors::{self, NO_TOKEN, Outcome, SYNTAX, shown};
 use super::replies::Replies;
-use crate::config::tokens::{Access, Token, Tokens};
+use crate::config::tokens::{Access, Token, Tokens, wrong};
 
 /// Clients choose their commands by the version of Redis.
 const REDIS_VERSION: &str = "7.2.4";
@@ -26,6 +26,7 @@ pub(super) struct Session {
     pub(super) level: Level,
     pub(super) has_ended: bool,
     id: i64,
+    from: SocketAddr,
     name: Option<Bytes>,
     tokens: watch::Receiver<Option<Tokens>>,
     token: Option<Token>,
@@ -37,7 +38,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(server: Arc<Server>, id: i64, local: SocketAddr) -> Session {
+    pub(super) fn new(
+        server: Arc<Server>,
+        id: i64,
+        local: SocketAddr,
+        from: SocketAddr,
+    ) -> Session {
         let mut tokens = server.tokens.clone();
         let access = access_of(None, &mut tokens);
         Session {
@@ -46,6 +52,7 @@ impl Session {
             level: Level::default(),
             has_ended: false,
             id,
+            from,
             name: None,
             tokens,
             token: None,
@@ -244,8 +251,10 @@ impl Session {
         let token = Some(Token::of(token));
         // A copy of the receiver, so that a refusal does not mark a reload as seen.
         let access = access_of(token, &mut self.tokens.clone());
-        let access =
-            access.ok_or("WRONGPASS invalid username-password pair or user is disabled.")?;
+        let Some(access) = access else {
+            wrong::REDIS.note(self.from);
+            return Err("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
+        };
         (self.token, self.access) = (token, Some(access));
         Ok(())
     }
@@ -254,7 +263,7 @@ impl Session {
 fn access_of(token: Option<Token>, tokens: &mut watch::Receiver<Option<Tokens>>) -> Option<Access> {
     match &*tokens.borrow_and_update() {
         None => Some(Access::Write),
-        Some(tokens) => tokens.access_of(token?),
+        Some(tokens) => tokens.access_of(token?).filter(|access| *access >= Access::Read),
     }
 }
 

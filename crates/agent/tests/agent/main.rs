@@ -73,6 +73,7 @@ mod support;
 #[cfg(target_os = "linux")]
 mod systemd;
 mod tls;
+mod tokens;
 mod typed;
 mod validate;
 mod values;

@@ -17,6 +17,7 @@ use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, b
 use tidings_proto::node::PaceStatus;
 
 use crate::api::deprecated;
+use crate::config::tokens::wrong;
 use crate::http::server::{ApiError, App};
 use crate::journal::AlarmRecord;
 use crate::{handlers, log, os};
@@ -257,6 +258,10 @@ impl Page {
         self.counter("tidings_watch_events_missed_total", missed, count);
         let lines = "Log lines dropped because nobody read them.";
         self.counter("tidings_log_lines_dropped_total", lines, log::lines_dropped() as f64);
+        for wrong in [&wrong::HTTP, &wrong::REDIS] {
+            let name = format!("tidings_tokens_refused_total{{port=\"{}\"}}", wrong.port);
+            self.counter(&name, "Requests and logins with an unknown token.", wrong.count() as f64);
+        }
         for (name, help, count) in handlers::counters() {
             self.counter(name, help, count as f64);
         }

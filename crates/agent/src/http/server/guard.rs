@@ -4,7 +4,7 @@
 //! pages whose own name points to this address (DNS rebinding). The checks of `Sec-Fetch-Site` and `Origin`
 //! stop all others. Other hosts, and other users of this host, need tokens.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -16,9 +16,10 @@ use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
 use super::body::body_until;
+use super::pass::Pass;
 use super::query::Query;
 use super::{ApiError, App};
-use crate::config::tokens::{Access, Tokens};
+use crate::config::tokens::{Access, Token, Tokens, wrong};
 use crate::config::{Loaded, Settings};
 use crate::failure::Failure;
 
@@ -57,8 +58,15 @@ impl Guard {
         self.tokens == other.tokens
     }
 
+    #[cfg(test)]
     fn check(&self, request: &Parts) -> Result<(), ApiError> {
-        self.check_for(request, if request.method.is_safe() { Access::Read } else { Access::Write })
+        self.check_for(request, needed(request, false))
+    }
+
+    fn has_wrong_token(&self, request: &Parts) -> bool {
+        let presented = presented(request);
+        !presented.is_empty()
+            && self.tokens.as_ref().is_some_and(|it| it.grant(&presented).is_none())
     }
 
     fn check_for(&self, request: &Parts, needed: Access) -> Result<(), ApiError> {
@@ -69,7 +77,7 @@ impl Guard {
         if !READ_BY_ANY_SITE.contains(&path) {
             check_site(headers, host)?;
         }
-        if OPEN.contains(&path) || path.starts_with(OPEN_FOLDER) {
+        if is_open(path) {
             return Ok(());
         }
         let refused = match (&self.tokens, granted) {
@@ -81,9 +89,13 @@ impl Guard {
                 ),
             },
             (Some(_), Some(access)) if access >= needed => return Ok(()),
+            (Some(_), Some(Access::Metrics)) => {
+                format!("this token can only read /metrics: expected a {needed} token")
+            }
             (Some(_), Some(_)) => "this token can only read: expected a write token".to_owned(),
             (Some(_), None) if presented.is_empty() => format!(
-                "expected a {needed} token: Authorization: Bearer TOKEN, or TIDINGS_TOKEN for commands"
+                "expected a {} token: Authorization: Bearer TOKEN, or TIDINGS_TOKEN for commands",
+                needed.max(Access::Read)
             ),
             (Some(_), None) => {
                 "unknown token: expected one from the agent's --http-tokens file".into()
@@ -138,13 +150,21 @@ impl Guard {
 }
 
 /// Checks a request against the current rules.
-pub(super) fn check(app: &App, request: &Parts) -> Result<(), ApiError> {
+pub(super) fn check(app: &App, request: &Parts, from: SocketAddr) -> Result<(), ApiError> {
     let guard = app.guard.lock().unwrap_or_else(PoisonError::into_inner);
-    // Only the body shows whether a transaction writes, so its handler calls `check_write`.
-    match request.uri.path() == TRANSACTIONS && app.uses_consensus() {
-        true => guard.check_for(request, Access::Read),
-        false => guard.check(request),
+    let checked = guard.check_for(request, needed_at(app, request));
+    if checked.is_err() && guard.has_wrong_token(request) {
+        wrong::HTTP.note(from);
     }
+    checked
+}
+
+/// What a request that has passed the check must keep until its answer is complete.
+pub(super) fn pass(app: &App, request: &Parts) -> Pass {
+    let tokens = app.tokens.subscribe();
+    let presented = if tokens.borrow().is_some() { presented(request) } else { Vec::new() };
+    let needed = (!is_open(request.uri.path())).then(|| needed_at(app, request));
+    Pass { presented: presented.iter().map(|text| Token::of(text)).collect(), needed, tokens }
 }
 
 #[cfg(feature = "consensus")]
@@ -159,6 +179,23 @@ pub(super) async fn refuse(refusal: ApiError, body: Body) -> Response {
         let _ = body_until(body, 0, "", Instant::now() + REFUSED_WAIT).await;
     }
     refusal.into_response()
+}
+
+fn needed_at(app: &App, request: &Parts) -> Access {
+    // Only the body shows whether a transaction writes, so its handler calls `check_write`.
+    needed(request, request.uri.path() == TRANSACTIONS && app.uses_consensus())
+}
+
+fn needed(request: &Parts, is_transaction: bool) -> Access {
+    match request.method.is_safe() {
+        true if request.uri.path() == "/metrics" => Access::Metrics,
+        false if !is_transaction => Access::Write,
+        _ => Access::Read,
+    }
+}
+
+fn is_open(path: &str) -> bool {
+    OPEN.contains(&path) || path.starts_with(OPEN_FOLDER)
 }
 
 /// Refuses requests that a browser sends for a page of another site.

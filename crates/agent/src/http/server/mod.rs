@@ -18,6 +18,7 @@ pub(super) mod leave;
 pub(super) mod lines;
 pub(super) mod listing;
 pub(super) mod page;
+pub(super) mod pass;
 pub(super) mod pipeline;
 pub(super) mod publication;
 pub(super) mod query;

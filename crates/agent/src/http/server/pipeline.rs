@@ -2,6 +2,7 @@
 //!
 //! They are plain calls, because each layer of the router costs several allocations per request.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -43,9 +44,10 @@ impl Pipeline {
     }
 
     /// The boxes keep the future small, which is copied several times for every request.
-    pub(super) async fn answer(&self, request: Request<Incoming>) -> Response {
+    pub(super) async fn answer(&self, request: Request<Incoming>, from: SocketAddr) -> Response {
         let (head, body) = request.into_parts();
-        if let Err(refusal) = guard::check(&self.app, &head).and_then(|()| (self.check)(&head)) {
+        let checked = guard::check(&self.app, &head, from).and_then(|()| (self.check)(&head));
+        if let Err(refusal) = checked {
             return Box::pin(guard::refuse(refusal, Body::new(body))).await;
         }
         if head.method == Method::GET
@@ -58,7 +60,9 @@ impl Pipeline {
 
     async fn route(&self, head: Parts, body: Body) -> Response {
         let (method, uri) = (head.method.clone(), head.uri.clone());
-        let response = self.budget.limit(head, body, |request| self.router.call(request)).await;
+        let pass = guard::pass(&self.app, &head);
+        let answer = self.budget.limit(head, body, |request| self.router.call(request));
+        let response = pass.cover(method.is_safe(), answer).await;
         error::explain_method(&method, uri.path(), response)
     }
 }

@@ -59,17 +59,22 @@ pub(crate) async fn serve(listener: TcpListener, pipeline: Pipeline, files_max: 
     let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files_max));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
     loop {
-        let (stream, _) = connections.accept(&listener).await;
+        let (stream, from) = connections.accept(&listener).await;
         let _ = stream.set_nodelay(true);
         let serve = |activity| {
             let limited = HeadLimited::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
-            answer(limited, Arc::clone(&pipeline), activity)
+            answer(limited, from, Arc::clone(&pipeline), activity)
         };
         connections.add(serve).await;
     }
 }
 
-async fn answer(stream: HeadLimited<TcpStream>, pipeline: Arc<Pipeline>, activity: Arc<Activity>) {
+async fn answer(
+    stream: HeadLimited<TcpStream>,
+    from: SocketAddr,
+    pipeline: Arc<Pipeline>,
+    activity: Arc<Activity>,
+) {
     let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
     let (pipeline, activity, charges) = (&*pipeline, &*activity, &charges);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -77,7 +82,7 @@ async fn answer(stream: HeadLimited<TcpStream>, pipeline: Arc<Pipeline>, activit
         activity.answering.store(true, Ordering::Relaxed);
         async move {
             let response = match check_head(&request) {
-                Ok(()) => pipeline.answer(request).await,
+                Ok(()) => pipeline.answer(request, from).await,
                 Err(refusal) => refusal.into_response(),
             };
             activity.answering.store(false, Ordering::Relaxed);
