@@ -165,8 +165,8 @@ groups:
         annotations:
           summary: "Agents of {{ $labels.job }} whose certificate expires soon: {{ $value }}."
           action: >-
-            `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, copy the
-            file, and run `tidings reload` there. A member with an expired certificate is refused.
+            `tidings certificates` shows the dates. Run `tidings authority issue NAME` again, which keeps
+            the terms, and copy the file there. A member with an expired certificate is refused.
 
       - alert: TidingsDataRejected
         expr: count by (job) (tidings_alarm_age_seconds{alarm=~"rejected"} < 15 * 60)

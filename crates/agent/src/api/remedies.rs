@@ -140,7 +140,7 @@ fn of_signatures(alarm: &str) -> &'static str {
              files of authorities and the clocks"
         }
         "certificate_expires" => {
-            "run `tidings authority issue` again, copy the file to this host, and reload"
+            "run `tidings authority issue` again, and copy the file to this host"
         }
         "revoked" => "change the key of the keyring, and copy the file of authorities to all hosts",
         "rejected" => {

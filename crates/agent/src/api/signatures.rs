@@ -27,6 +27,16 @@ pub(crate) struct Signatures {
     pub(crate) unprotected: Vec<String>,
     /// In `warn`, whether `require` would hide external services.
     pub(crate) unsigned_externals: bool,
+    /// What would be lost with its authority. `/v1/tidings/status` leaves them out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) documents: Option<Vec<Document>>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Document {
+    pub(crate) keyspace: String,
+    pub(crate) author: String,
+    pub(crate) authority: String,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -78,8 +88,23 @@ pub(crate) struct Protected {
     pub(crate) version: Option<u64>,
     pub(crate) publisher: Option<String>,
     pub(crate) root: Option<String>,
-    /// Whether the certificate of the publisher has ceased to count.
+    /// Whether the certificate of the publisher has ceased to count, or the version is far ahead.
     pub(crate) withdrawn: bool,
+}
+
+/// What `tidings authority list` prints.
+#[derive(Serialize)]
+pub(crate) struct List {
+    /// Whether the authority has issued nothing else.
+    pub(crate) complete: bool,
+    pub(crate) certificates: Vec<Listed>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Listed {
+    #[serde(flatten)]
+    pub(crate) certificate: Certificate,
+    pub(crate) revoked: bool,
 }
 
 /// A version that an agent has signed.
@@ -106,6 +131,11 @@ impl Signatures {
             certificate: Certificate::of(certificate),
         });
         let protected = status.protected.iter().map(|(name, it)| Protected::of(name, it.as_ref()));
+        let documents = status.documents.iter().map(|it| Document {
+            keyspace: it.keyspace.clone(),
+            author: it.author.clone(),
+            authority: it.authority.clone(),
+        });
         Signatures {
             mode: status.mode.to_string(),
             certificate: status.certificate.as_ref().map(Certificate::of),
@@ -118,6 +148,7 @@ impl Signatures {
             protected: protected.collect(),
             unprotected: status.unprotected.clone(),
             unsigned_externals: status.has_unsigned_externals,
+            documents: Some(documents.collect()),
         }
     }
 }

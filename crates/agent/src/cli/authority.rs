@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use tidings::signatures::{Authority, FileError, Role, Terms, read_certificate};
+use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
 
 use super::certificates::{expiry, listed};
-use super::{plain, print_json, print_line, timestamp, to_json};
-use crate::api::signatures::Certificate;
+use super::{plain, print_json, print_line, table, timestamp, to_json};
+use crate::api::signatures::{Certificate, List, Listed};
 use crate::config::is_key;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_error};
 use crate::text;
+
+const INCOMPLETE: &str = "the list beside the key is younger than the key, or damaged";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Command {
@@ -25,8 +27,19 @@ pub(crate) enum Command {
         /// Name of the node.
         #[arg(value_parser = name)]
         name: String,
+        /// Also revoke what the list beside the key lacks, such as the work of a copy of the key.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         files: Files,
+    },
+    /// List the certificates that this authority has issued.
+    List {
+        #[command(flatten)]
+        files: Files,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Print what a certificate states, without its key.
     Show {
@@ -60,9 +73,12 @@ pub(crate) struct Issue {
     /// A role of the node; may be repeated.
     #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
     role: Vec<Role>,
-    /// The time after which the certificate expires.
-    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = lifetime)]
-    lifetime: Duration,
+    /// The time after which the certificate expires [default: as before, or 365d].
+    #[arg(long, value_name = "TIME", value_parser = lifetime)]
+    lifetime: Option<Duration>,
+    /// Keep nothing of the earlier certificate, as with --service or --role.
+    #[arg(long)]
+    reset: bool,
     /// The file to write [default: NAME.cert].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -80,7 +96,8 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Init(files) => init(files),
         Command::Issue(flags) => issue(flags),
-        Command::Revoke { name, files } => revoke(name, files),
+        Command::Revoke { name, force, files } => revoke(name, *force, files),
+        Command::List { files, json } => list(files, *json),
         Command::Show { file, json } => {
             let certificate = Certificate::of(&read_certificate(&path(file)?).map_err(refused)?);
             if *json { print_json(&to_json(&certificate)?) } else { print_terms(&certificate) }
@@ -103,11 +120,14 @@ fn init(files: &Files) -> Result<(), Failure> {
 
 fn issue(flags: &Issue) -> Result<(), Failure> {
     let file = flags.out.as_deref().map_or_else(|| default_file(&flags.name), path)?;
-    let terms = Terms::new(&flags.name).lifetime(flags.lifetime);
-    let terms = flags.service.iter().map(|name| text::trim(name)).fold(terms, Terms::service);
-    let terms = flags.role.iter().copied().fold(terms, Terms::role);
-    let is_renewal = file.exists();
-    let certificate = Certificate::of(&flags.files.open()?.issue(&terms, &file).map_err(refused)?);
+    let (authority, is_renewal) = (flags.files.open()?, file.exists());
+    let earlier = earlier(&authority, &flags.name, &file)?;
+    let issued = authority.issue(&flags.terms(earlier.as_ref()), &file).map_err(refused)?;
+    let roles = earlier.iter().flat_map(|earlier| &earlier.roles);
+    for role in roles.filter(|role| !issued.roles.contains(role)) {
+        print_error(&format!("warning: the role {role} is dropped, so the reload needs --force"));
+    }
+    let certificate = Certificate::of(&issued);
     if flags.json {
         return print_json(&to_json(&certificate)?);
     }
@@ -128,9 +148,62 @@ fn issue(flags: &Issue) -> Result<(), Failure> {
     print_line(&format!("next: {file} holds a private key; copy it only to that node, and {then}"))
 }
 
-fn revoke(name: &str, files: &Files) -> Result<(), Failure> {
+/// The certificate that a new one renews: the one in its file, or else the last one in the list.
+fn earlier(
+    authority: &Authority,
+    name: &str,
+    file: &Path,
+) -> Result<Option<CertificateStatus>, Failure> {
+    if file.exists() {
+        // The issue refuses any other file, and says why.
+        return Ok(read_certificate(file).ok());
+    }
+    let mut listed = authority.issued().map_err(refused)?.certificates.into_iter();
+    let last = listed.rfind(|(certificate, _)| certificate.name == name);
+    Ok(last.filter(|(_, is_revoked)| !is_revoked).map(|(certificate, _)| certificate))
+}
+
+fn list(files: &Files, json: bool) -> Result<(), Failure> {
+    let issued = files.open()?.issued().map_err(refused)?;
+    let all = issued.certificates.iter().map(|(it, revoked)| (Certificate::of(it), *revoked));
+    if json {
+        let all = all.map(|(certificate, revoked)| Listed { certificate, revoked });
+        return print_json(&to_json(&List {
+            complete: issued.is_complete,
+            certificates: all.collect(),
+        })?);
+    }
+    let row = |(it, is_revoked): (Certificate, bool)| {
+        let issued = format!("{:.0}", timestamp(it.issued_ms));
+        let end = if is_revoked { "revoked".to_owned() } else { expiry(&it) };
+        let cells = [&it.name, &issued, &end, &listed(&it.roles), &listed(&it.services)];
+        cells.map(|cell| plain(cell)).to_vec()
+    };
+    print_line(&table(
+        &["NAME", "ISSUED", "EXPIRES", "ROLES", "SERVICES"],
+        all.map(row).collect(),
+    ))?;
+    if issued.is_complete { Ok(()) } else { print_line(&format!("note: {INCOMPLETE}")) }
+}
+
+fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
     let authority = files.open()?;
-    authority.revoke(name).map_err(refused)?;
+    if force {
+        authority.revoke_unlisted(name).map_err(refused)?;
+    } else {
+        let issued = authority.issued().map_err(refused)?;
+        let is_listed = issued.certificates.iter().any(|(it, _)| it.name == name);
+        if issued.is_complete && !is_listed {
+            return Err(Failure::Misuse(format!(
+                "NAME {name:?}: expected a name that `tidings authority list{}` shows, or --force",
+                files.as_flags()
+            )));
+        }
+        authority.revoke(name).map_err(refused)?;
+        if !is_listed {
+            print_line(&format!("note: {INCOMPLETE}, so check the spelling of {name:?}"))?;
+        }
+    }
     let (id, file) = (authority.id(), files.authorities.display());
     print_line(&format!(
         "{file}: all certificates that the authority {id} has issued for {name:?} are revoked\n\
@@ -156,6 +229,23 @@ fn print_terms(certificate: &Certificate) -> Result<(), Failure> {
         ("services", listed(&certificate.services)),
     ];
     lines.iter().try_for_each(|(label, text)| print_line(&format!("{label:<11}{}", plain(text))))
+}
+
+impl Issue {
+    /// Without flags for services and roles, a renewal keeps the terms of the earlier certificate.
+    fn terms(&self, earlier: Option<&CertificateStatus>) -> Terms {
+        let kept =
+            earlier.filter(|_| !self.reset && self.service.is_empty() && self.role.is_empty());
+        let (services, roles) =
+            kept.map_or((&self.service, &self.role), |it| (&it.services, &it.roles));
+        let terms = Terms::new(&self.name);
+        let terms = services.iter().map(|name| text::trim(name)).fold(terms, Terms::service);
+        let terms = roles.iter().copied().fold(terms, Terms::role);
+        // After a revocation, a certificate can begin a moment later than it was made.
+        let lived = kept.and_then(|it| it.expires.duration_since(it.issued).ok());
+        let lived = lived.map(|it| Duration::from_secs_f64(it.as_secs_f64().ceil().max(1.0)));
+        self.lifetime.or(lived).into_iter().fold(terms, Terms::lifetime)
+    }
 }
 
 impl Files {

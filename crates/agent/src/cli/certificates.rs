@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use super::client::Client;
 use super::flags::Json;
 use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp};
-use crate::api::signatures::{Certificate, Protected, Signatures, Signer};
+use crate::api::signatures::{Certificate, Document, Protected, Signatures, Signer};
 use crate::failure::Failure;
 use crate::os;
 
 /// Members that one line of the status names.
 const NAMED_MAX: usize = 10;
+const HOUR_MS: u64 = 3_600_000;
 
 pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     let json = block_on(agent.get("/v1/tidings/signatures"))?;
@@ -27,6 +28,10 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
         let (header, rows) =
             (["KEYSPACE", "VERSION", "PUBLISHER", "ROOT"], report.protected.iter());
         print_line(&format!("\n{}", table(&header, rows.map(keyspace_row).collect())))?;
+    }
+    let documents: Vec<_> = report.documents.iter().flatten().map(document_row).collect();
+    if !documents.is_empty() {
+        print_line(&format!("\n{}", table(&["DOCUMENT", "AUTHOR", "AUTHORITY"], documents)))?;
     }
     print_line("")?;
     let trust = [("authorities", listed(&report.authorities)), ("revoked", revoked(&report))];
@@ -106,8 +111,11 @@ fn faults(report: &Signatures, most: usize) -> Vec<(&'static str, String)> {
         let remedy = "it is published, but this agent shows unsigned keys there: add --protect";
         lines.push(("unprotected", format!("keyspace {keyspace}: {remedy}")));
     }
-    for Protected { keyspace, .. } in report.protected.iter().filter(|it| it.withdrawn) {
-        let remedy = "its publisher is no longer trusted: run `tidings publish` again";
+    for Protected { keyspace, version, .. } in report.protected.iter().filter(|it| it.withdrawn) {
+        let remedy = match version.is_some_and(|version| version > os::unix_ms() + HOUR_MS) {
+            true => "its version is from the future: correct the clocks, and publish again",
+            false => "its publisher is no longer trusted: run `tidings publish` again",
+        };
         lines.push(("withdrawn", format!("keyspace {keyspace}: {remedy}")));
     }
     lines
@@ -117,6 +125,10 @@ fn member_row(Signer { mode, certificate }: &Signer) -> Vec<String> {
     let Certificate { name, authority, roles, services, .. } = certificate;
     let cells = [name, mode, authority, &expiry(certificate), &listed(roles), &listed(services)];
     cells.map(|cell| plain(cell)).to_vec()
+}
+
+fn document_row(Document { keyspace, author, authority }: &Document) -> Vec<String> {
+    [keyspace, author, authority].map(|cell| plain(cell)).to_vec()
 }
 
 fn keyspace_row(it: &Protected) -> Vec<String> {

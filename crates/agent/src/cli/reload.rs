@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Reload even if this cuts off a live member, or hides a service that the certificate lacks.
+    /// Reload even if this cuts off a live member, or drops a service, a role or a signed document.
     #[arg(long)]
     force: bool,
     /// Print JSON.

@@ -31,6 +31,11 @@ impl SignatureSettings {
         let signing = self.is_on().then(|| Signing::new(self.mode, certificate, authorities))?;
         Some(self.protected.iter().fold(signing, Signing::protect))
     }
+
+    /// What is doubtful in the file of authorities.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.signing().map(|signing| signing.warnings()).unwrap_or_default()
+    }
 }
 
 pub(super) fn rows() -> [Setting; 4] {
@@ -74,12 +79,13 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
     Err(loaded.refuse("signatures", signatures.mode.as_str(), expected))
 }
 
-/// A certificate without a mode looks like protection, and is none.
-pub(super) fn warning(loaded: &Loaded) -> Option<String> {
+/// A certificate without a mode looks like protection, and is none. The files may add warnings.
+pub(super) fn warning(loaded: &Loaded) -> impl Iterator<Item = String> {
     let is_unused = loaded.settings.signatures.certificate.is_some()
         && loaded.origin("signatures") == Origin::Default;
     let advice = "the certificate is not used: set signatures to warn or require";
-    is_unused.then(|| format!("{}: {advice}", loaded.origin("certificate")))
+    let unused = is_unused.then(|| format!("{}: {advice}", loaded.origin("certificate")));
+    unused.into_iter().chain(loaded.settings.signatures.warnings())
 }
 
 fn shown(path: Option<&Path>) -> String {

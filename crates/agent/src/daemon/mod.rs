@@ -2,6 +2,7 @@
 //! at the end.
 
 mod networks;
+mod renewal;
 pub(crate) mod signatures;
 pub(crate) mod systemd;
 
@@ -168,8 +169,12 @@ async fn serve(
     signals: &mut Signals,
     mut reloads: mpsc::Receiver<ReloadRequest>,
 ) -> Result<(), Failure> {
+    let mut renewal = renewal::Renewal::default();
     loop {
         tokio::select! {
+            expires_ms = renewal::due(&app.node) => {
+                renewal.look(&mut loaded.settings.signatures, app, expires_ms).await;
+            }
             action = signals.next() => match action {
                 SignalAction::Reload => {
                     note_reload(&reload(flags, loaded, app, handlers, log, false).await);
@@ -398,6 +403,7 @@ async fn reload_settings(
     handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();
     warnings.extend(app.registrar.hidden());
+    warnings.extend(signatures::warnings(&running.settings.signatures, &app.node).await);
     warnings.extend(newer.handler_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
     running.apply_reloadable(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })

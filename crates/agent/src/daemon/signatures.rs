@@ -62,6 +62,21 @@ pub(super) async fn reload(
     }
 }
 
+/// What a reload has accepted, but an operator should correct.
+pub(super) async fn warnings(settings: &SignatureSettings, node: &Node) -> Vec<String> {
+    let mut warnings = settings.warnings();
+    // A node that has stopped ends the agent, which reports that.
+    let missed = node.missed_by_revocations().await.unwrap_or_default();
+    warnings.extend(missed.iter().map(|name| {
+        format!(
+            "{name:?} is revoked, but stays a member with a certificate from the future: run \
+             `tidings authority revoke --force` for it, copy the file, and reload"
+        )
+    }));
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    warnings
+}
+
 async fn apply(wanted: &SignatureSettings, app: &App, force: bool) -> Result<(), Failure> {
     let Some(signing) = wanted.signing() else { return Ok(()) };
     if !force {

@@ -50,7 +50,10 @@ pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
     // Its peers refuse it, so what it knows is out of date.
     let own = view.trust().filter(|trust| trust.requires).map(|trust| &trust.certificate.grant);
     if own.is_some_and(|grant| grant.expires_ms <= view.now().wall_ms) {
-        return Some("the certificate of this node has expired: renew it, and reload".to_owned());
+        return Some("the certificate of this node has expired: renew its file".to_owned());
+    }
+    if let Some((peer, flaw)) = view.refusal() {
+        return Some(format!("no peer accepts this node, and {peer} refuses it because {flaw}"));
     }
     match view.why_not_synced() {
         Some(CommandError::NotSynced) => {

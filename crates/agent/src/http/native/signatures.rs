@@ -29,7 +29,7 @@ pub(super) async fn summary(app: &App) -> Result<Option<api::Signatures>, ApiErr
     if !app.about.signs {
         return Ok(None);
     }
-    Ok(Some(api::Signatures { members: None, ..report(app).await? }))
+    Ok(Some(api::Signatures { members: None, documents: None, ..report(app).await? }))
 }
 
 /// Name, description and value of each gauge. Without signatures there is none.

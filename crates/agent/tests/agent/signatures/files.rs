@@ -141,10 +141,10 @@ fn a_reload_that_fails_still_takes_the_revocations() {
     let site = Site::new();
     site.ok("authority issue a");
     let a = site.start("a", "require", "", None);
-    site.ok("authority revoke x");
+    site.ok("authority revoke x --force");
     site.configure("a", "require", "misspelt = 1");
     site.fails(&at(&a, "reload"), 2, &["nothing changed but the revocations", "misspelt"]);
-    site.ok("authority revoke y");
+    site.ok("authority revoke y --force");
     site.configure("a", "require", "");
     fs::remove_file(site.path("a.cert")).unwrap();
     site.fails(&at(&a, "reload"), 2, &["nothing changed but the revocations", "a.cert"]);

@@ -3,6 +3,7 @@
 mod cluster;
 mod files;
 mod publishing;
+mod upkeep;
 
 use std::fs;
 use std::path::PathBuf;
