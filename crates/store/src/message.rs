@@ -144,6 +144,7 @@ pub(crate) enum Answer {
         trust: Trust,
         wall_ms: u64,
         vouched: Appended<Mark>,
+        vouched_ms: Appended<u64>,
     },
     Sums {
         sums: Vec<u128>,
@@ -241,7 +242,7 @@ variants!(Answer {
     2 Record { record, is_known, trust, wall_ms },
     3 Held { newest, trust },
     4 Edited(result),
-    5 Page { records, end, trust, wall_ms, vouched },
+    5 Page { records, end, trust, wall_ms, vouched, vouched_ms },
     6 Sums { sums, trust },
     7 Partitions(sums),
     8 Walked(page),

@@ -138,6 +138,7 @@ impl Node {
                     trust,
                     wall_ms: self.now.wall_ms,
                     vouched: vouched.into(),
+                    vouched_ms: self.standing(partition).stored.vouched_ms.into(),
                 })
             }
             Question::Slots => {

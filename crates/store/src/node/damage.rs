@@ -63,7 +63,7 @@ impl Node {
             stored.is_lacking = true;
             stored.is_outdated = true;
             stored.reviewed = Mark::default();
-            stored.vouched = Mark::default();
+            (stored.vouched, stored.vouched_ms) = (Mark::default(), 0);
         });
         self.note_loss(partition);
     }

@@ -32,16 +32,21 @@ impl Node {
         Ok(())
     }
 
-    /// The time up to which a removal of tombstones up to `time` can have covered this key.
-    pub(crate) fn covered(&mut self, key: &[u8], time: u64) -> Result<u64, Refusal> {
+    /// The time up to which a removal of tombstones up to `time` can have covered this key. Its
+    /// witnesses have vouched at the moments `vouched_ms`.
+    pub(crate) fn covered(
+        &mut self,
+        key: &[u8],
+        time: u64,
+        vouched_ms: &[u64],
+    ) -> Result<u64, Refusal> {
         let Some(fresh) = self.with_shelf(|shelf| shelf.fresh::<Fresh>(key))? else {
             return Ok(time);
         };
-        // A snapshot can have a note from before the removal. The clocks can show that only if the
-        // fence was not ahead of them.
-        let fence_ms = time >> 16;
-        let is_earlier =
-            fresh.taken_ms <= fence_ms && fence_ms < self.started_ms.min(self.now.wall_ms);
+        // A snapshot can have a note from before the removal. The fence shows that unless a wrong
+        // clock has put it ahead, and the clocks of the witnesses show it unless they were wrong.
+        let since_note = fresh.taken_ms..self.started_ms.min(self.now.wall_ms);
+        let is_earlier = vouched_ms.iter().chain([&(time >> 16)]).any(|ms| since_note.contains(ms));
         Ok(if is_earlier { time } else { time.min(fresh.time.saturating_sub(1)) })
     }
 }

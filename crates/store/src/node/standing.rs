@@ -39,6 +39,8 @@ pub(crate) struct Stored {
     pub(crate) vouched: Mark,
     /// It lacks writes because of damage, so its answer does not show that nobody has more.
     pub(crate) is_damaged: bool,
+    /// When it last fetched all in order to vouch, by its own clock, or 0. A mark can be far ahead.
+    pub(crate) vouched_ms: u64,
 }
 
 /// The fields of `Stored` on the disk. The first release of the store wrote only three.
@@ -49,9 +51,10 @@ struct Written {
     reviewed: Appended<Mark>,
     vouched: Appended<Mark>,
     is_damaged: Appended<bool>,
+    vouched_ms: Appended<u64>,
 }
 
-record!(Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged });
+record!(Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged, vouched_ms });
 
 impl Wire for Stored {
     fn put(&self, out: &mut Vec<u8>) {
@@ -62,12 +65,13 @@ impl Wire for Stored {
             reviewed: self.reviewed.into(),
             vouched: self.vouched.into(),
             is_damaged: self.is_damaged.into(),
+            vouched_ms: self.vouched_ms.into(),
         };
         written.put(out);
     }
 
     fn read(from: &mut Reader<'_>) -> Decoded<Stored> {
-        let Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged } =
+        let Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged, vouched_ms } =
             Written::read(from)?;
         let trust = if is_lacking { Trust::Lacking } else { Trust::Whole };
         Ok(Stored {
@@ -77,6 +81,7 @@ impl Wire for Stored {
             reviewed: reviewed.0.unwrap_or_default(),
             vouched: trust.vouched(vouched, fence.settled),
             is_damaged: is_damaged.0.unwrap_or_default(),
+            vouched_ms: vouched_ms.0.unwrap_or_default(),
         })
     }
 }

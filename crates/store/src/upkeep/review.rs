@@ -43,6 +43,8 @@ struct Evidence {
     end: Position,
     /// The latest mark for which one of them vouches.
     vouched: Mark,
+    /// When each of them last vouched, by its own clock.
+    vouched_ms: Vec<u64>,
 }
 
 /// Reviews outdated partitions. What fails stays outdated, and is tried again.
@@ -140,7 +142,11 @@ async fn drop_deleted(
         };
         span.start = evidence.end;
         for Found { key, record, .. } in own.records.iter().filter(|it| it.position < span.start) {
-            let time = if is_fenced { time } else { task.node().covered(key, time)? };
+            let time = if is_fenced {
+                time
+            } else {
+                task.node().covered(key, time, &evidence.vouched_ms)?
+            };
             let rest = remainder(record, evidence.records.get(key), time);
             if rest.as_ref() != Some(record) {
                 let has_lost = rest.as_ref().is_none_or(|rest| rest.joined(record) != *rest);
@@ -166,10 +172,10 @@ async fn gather(
     only.sort_unstable();
     let question = Question::Scan { span: span.clone(), limit: PAGE.records, only: Some(only) };
     let ask = |&to| Ask { to, epoch: ring.epoch, scope: Some(scope), question: question.clone() };
-    let mut evidence =
-        Evidence { records: BTreeMap::new(), end: span.end, vouched: Mark::default() };
+    let (records, vouched, vouched_ms) = Default::default();
+    let mut evidence = Evidence { records, end: span.end, vouched, vouched_ms };
     for outcome in task.ask_all(witnesses.iter().map(ask).collect(), Time::NEVER).await {
-        let Answer::Page { records, end, trust, vouched, .. } = outcome? else {
+        let Answer::Page { records, end, trust, vouched, vouched_ms, .. } = outcome? else {
             return Err(Refusal::Invalid);
         };
         if end <= span.start {
@@ -177,6 +183,7 @@ async fn gather(
         }
         let settled = task.node().fence(scope.partition).settled;
         evidence.vouched = evidence.vouched.max(trust.vouched(vouched, settled));
+        evidence.vouched_ms.extend(vouched_ms.0);
         evidence.end = evidence.end.min(end);
         for (key, record) in records {
             let known = evidence.records.entry(key);

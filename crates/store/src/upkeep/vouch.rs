@@ -26,7 +26,10 @@ pub(crate) async fn run(task: Task) {
         let has_all = ring.epoch == mark.epoch && pull_from_all(&task, &ring, partition).await;
         let mut node = task.node();
         if has_all && node.epoch() == mark.epoch && node.standing(partition).secret == secret {
-            node.change(partition, |stored| stored.vouched = stored.vouched.max(mark));
+            let wall_ms = node.now.wall_ms;
+            node.change(partition, |stored| {
+                (stored.vouched, stored.vouched_ms) = (stored.vouched.max(mark), wall_ms);
+            });
         }
         // Otherwise it keeps its tombstones, but expired records still free their space.
         let commit = node.shelf.journal.last_commit();

@@ -143,6 +143,28 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
 }
 
 #[test]
+fn a_note_from_before_a_delete_keeps_nothing_although_the_fence_is_ahead() {
+    let mut world = cluster(None, 3);
+    let first = world.snapshot(1);
+    world.crash(1);
+    world.crash(2);
+    world.start(2);
+    world.machines[3].clock_error_ms = 86_400_000;
+    world.run(ms(1000));
+    world.set(3, "{a}noted", "value").unwrap();
+    world.run(ms(100));
+    let snapshot = world.snapshot(2);
+    assert!(snapshot.keys().any(|name| name.starts_with(b"\xFFn")));
+    world.start(1);
+    world.run(ms(2000));
+    collect(&mut world, "{a}noted");
+    world.roll_back(1, first);
+    world.roll_back(2, snapshot);
+    world.run(ms(5000));
+    assert_eq!(world.get(3, "{a}noted"), Ok(None));
+}
+
+#[test]
 fn reads_see_the_latest_snapshot_as_soon_as_its_owner_returns() {
     let mut world = World::cluster(1, Config::default(), 3, 0);
     let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
