@@ -52,15 +52,19 @@ impl World {
         }
     }
 
-    /// From the most advanced survivor, or else from the old backup.
+    /// From the most advanced survivor, or from the old backup if the refusal asks for one.
     pub(super) async fn recover(&self, is_forced: bool, rng: &mut Rng) {
         let (node, began) = (self.console(), self.cluster.tick());
-        let file = match node.consensus().salvage().await {
-            Ok((_, file)) => file,
-            Err(_) => {
-                self.cluster.count("recoveries from a backup", 1);
-                self.record().backup.clone()
+        let file = loop {
+            match node.consensus().salvage().await {
+                Ok((_, file)) => break file,
+                Err(error) if error.to_string().contains("--from") => {
+                    self.cluster.count("recoveries from a backup", 1);
+                    break self.record().backup.clone();
+                }
+                Err(error) => self.cluster.trace(&format!("the salvage has failed: {error}")),
             }
+            sleep(PAUSE).await;
         };
         let voters = names(&self.some_servers(3, rng));
         for attempt in 0.. {
