@@ -82,7 +82,7 @@ async fn either_end_closes_a_stream_when_one_of_them_gets_other_roles() {
     let (_to_b, _to_a) = (open(&a, &b, 0).await.unwrap(), open(&b, &a, 0).await.unwrap());
     let streams = |node: &Node| locked(&node.shared().streams.state).open.len();
     assert_eq!([&a, &b].map(streams), [2, 2]);
-    b.reload_signatures(&cluster.issue("b", Store, Require), false).await.unwrap();
+    b.reload_signatures(&cluster.issue("b", Store, Require), true).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     assert_eq!([&a, &b].map(streams), [0, 0]);
     let peer = open(&a, &b, 0).await.unwrap().1.peer();
