@@ -31,6 +31,9 @@ mod for_agent;
 mod issued;
 mod joined;
 mod offers;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+#[doc(hidden)]
+pub mod repeatable;
 mod status;
 #[cfg(all(test, feature = "encryption", feature = "_trials"))]
 mod tests;

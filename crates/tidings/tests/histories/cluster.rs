@@ -114,6 +114,7 @@ impl Cluster {
         let node = node.tune_consensus(move |settings| {
             settings.snapshot_entries = snapshot_entries;
             settings.replace_after = Duration::from_secs(1);
+            settings.replace_left_after = Duration::from_secs(1);
             settings.stale_reads = planted == Planted::StaleReads;
             if let Some(Location::Memory(disk)) = &settings.voter {
                 disks.lock().unwrap().push(disk.clone());

@@ -30,6 +30,8 @@ pub(crate) enum Failure {
     Violation(Violation),
     /// A rule of the store, and the requests that break it.
     Store(Rule, String),
+    /// Nodes on two sides of a split have owned at once.
+    TwoOwners(String),
     /// The healed cluster did not get this far in time.
     Stuck(&'static str),
     /// Tokio would only end the task, but an agent ends as a whole.
@@ -124,6 +126,7 @@ impl fmt::Display for Failure {
         match self {
             Failure::Violation(violation) => violation.fmt(f),
             Failure::Store(rule, requests) => write!(f, "the rule {rule:?} is broken:\n{requests}"),
+            Failure::TwoOwners(nodes) => write!(f, "two sides own: {nodes}"),
             Failure::Stuck(goal) => write!(f, "the cluster never {goal}"),
             Failure::Panic(panic) => write!(f, "a task {panic}"),
         }

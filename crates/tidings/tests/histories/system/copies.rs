@@ -8,7 +8,7 @@ use tidings_store::ring::{Member, Ring, StoreId};
 use tidings_store::slot::{Partition, Position};
 use tidings_store::{Bytes, Wire};
 
-use super::world::World;
+use super::world::{FIRST_WALL_MS, World};
 use crate::cluster::NAMES;
 
 /// One key on all disks at one moment.
@@ -203,4 +203,3 @@ impl fmt::Display for Copies {
 /// Of three owners.
 const MAJORITY: usize = 2;
 const RING: [u8; 4] = [0xFF, b'r', 0, 0];
-const FIRST_WALL_MS: i64 = 1_893_456_000_000;

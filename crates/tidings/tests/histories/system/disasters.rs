@@ -21,6 +21,10 @@ pub(super) enum Disaster {
     LostHost,
     WrongClock,
     RingChange,
+    Replacement,
+    Expiry {
+        is_long: bool,
+    },
     /// The operator replaces a log that works, after the other faults.
     Recovery,
 }
@@ -33,7 +37,7 @@ pub(super) enum Victims {
 }
 
 /// Those that are listed more often are more likely.
-const DISASTERS: [Disaster; 25] = [
+const DISASTERS: [Disaster; 30] = [
     Disaster::Rollback(Victims::AllServers),
     Disaster::Damage,
     Disaster::Wipe,
@@ -42,6 +46,8 @@ const DISASTERS: [Disaster; 25] = [
     Disaster::RingChange,
     Disaster::Recovery,
     Disaster::Ordinary(Fault::OneWayLinks),
+    Disaster::Expiry { is_long: false },
+    Disaster::Replacement,
     Disaster::Ordinary(Fault::Partition),
     Disaster::Ordinary(Fault::Machine(Mishap::Crash)),
     Disaster::Ordinary(Fault::Machine(Mishap::Pause)),
@@ -59,10 +65,13 @@ const DISASTERS: [Disaster; 25] = [
     Disaster::Ordinary(Fault::CrashOfAllVoters),
     Disaster::Ordinary(Fault::Loss),
     Disaster::Ordinary(Fault::VoterChange),
+    Disaster::Replacement,
+    Disaster::Expiry { is_long: false },
+    Disaster::Expiry { is_long: true },
 ];
 
 /// So many seeds in a row from 0 have each kind that the histories of strong keys lack.
-pub(super) const KINDS: u64 = 8;
+pub(super) const KINDS: u64 = 10;
 
 impl World {
     /// Returns when all faults have ended. The seed decides the last one.
@@ -73,7 +82,9 @@ impl World {
         for number in 1..=count {
             let gap = if rng.chance(0.3) { 50 } else { 1200 };
             sleep(millis(&mut rng, gap)).await;
-            let place = if number == count { seed as usize } else { rng.index(DISASTERS.len()) };
+            // The mode of signatures repeats after three seeds, and each kind must meet every mode.
+            let turn = (seed.wrapping_add(seed / DISASTERS.len() as u64)) as usize;
+            let place = if number == count { turn } else { rng.index(DISASTERS.len()) };
             running
                 .spawn(self.clone().play(DISASTERS[place % DISASTERS.len()], self.cluster.rng()));
         }
@@ -111,6 +122,8 @@ impl World {
                 self.stage.begin(&format!("ring of {:?}", names(&members)), NOW, &mut rng).await;
                 self.change_ring(self.some_servers(1, &mut rng)[0], &members, false).await;
             }
+            Disaster::Replacement => self.replace_voters(&mut rng).await,
+            Disaster::Expiry { is_long } => self.expire(is_long, &mut rng).await,
             Disaster::Recovery => self.record().round().wants_recovery = true,
         }
         self.cluster.trace(&format!("end of {disaster:?}"));
@@ -214,7 +227,7 @@ impl World {
     }
 
     /// Waits until no other fault has these machines, and leaves out those that are lost by then.
-    async fn seize(
+    pub(super) async fn seize(
         &self,
         machines: &mut Vec<usize>,
         what: &str,
@@ -229,7 +242,7 @@ impl World {
         busy
     }
 
-    async fn restart(&self, machines: &[usize], rng: &mut Rng) {
+    pub(super) async fn restart(&self, machines: &[usize], rng: &mut Rng) {
         let mut restarts = JoinSet::new();
         for &machine in machines {
             let (cluster, down) = (self.cluster.clone(), millis(rng, 1000));

@@ -6,13 +6,17 @@
 //! | `world` | the cluster, and the record of requests and faults |
 //! | `copies` | what the disks hold of a key |
 //! | `clients`, `disasters`, `operator` | those who act |
+//! | `certificates`, `replacements` | two faults with several steps |
 //! | `rounds` | the course of a history |
-//! | `rules`, `strong` | the checks of the store and of the log |
+//! | `rules`, `strong`, `ownership` | the checks of the store, of the log, and of split clusters |
 
+mod certificates;
 mod clients;
 mod copies;
 mod disasters;
 mod operator;
+mod ownership;
+mod replacements;
 mod rounds;
 mod rules;
 mod strong;
@@ -47,6 +51,7 @@ const EXPECTED: &[&str] = &[
     "one-way links",
     "ring changes",
     "recoveries",
+    "expired certificates",
 ];
 
 /// The full count must have these too.
@@ -67,6 +72,8 @@ const RARE: &[&str] = &[
     "voter changes",
     "stops",
     "lossy periods",
+    "voters that gave way to a spare",
+    "takeovers",
 ];
 
 #[test]
@@ -101,13 +108,23 @@ fn a_change_that_no_command_can_finish_is_found() {
     find(Fault::CountsLackingAsWhole, script, 0, |it| matches!(it, Failure::Stuck(_)));
 }
 
+#[test]
+fn a_policy_under_which_every_side_owns_is_found() {
+    let script = Some(&[Disaster::Expiry { is_long: true }][..]);
+    let plot = Plot { script, all_sides_own: true, planted: None };
+    // These seeds require signatures.
+    let mut seeds = (2..60).step_by(3);
+    assert!(seeds.any(|seed| matches!(run(seed, plot), Err(Failure::TwoOwners(_)))));
+}
+
 /// `first` is a seed that shows the fault. A change of the timing can move that to a later one, and
 /// the script keeps the search short. `UNSCRIPTED=1` searches the ordinary histories.
 fn find(planted: Fault, script: &'static [Disaster], first: u64, shows: impl Fn(&Failure) -> bool) {
     let script = Some(script).filter(|_| std::env::var_os("UNSCRIPTED").is_none());
     let is_found = |&seed: &u64| {
-        run(seed, Plot { planted: Some(planted), script }).is_err_and(|failure| shows(&failure))
-            && run(seed, Plot { planted: None, script }).is_ok()
+        let plot = Plot { script, ..Plot::default() };
+        run(seed, Plot { planted: Some(planted), ..plot }).is_err_and(|failure| shows(&failure))
+            && run(seed, plot).is_ok()
     };
     let seed = (first..first + 1000).find(is_found).expect("no seed shows the planted fault");
     eprintln!("seed {seed} shows the planted fault {planted:?}");

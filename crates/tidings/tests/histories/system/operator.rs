@@ -32,8 +32,10 @@ impl World {
     pub(super) async fn mend_log(&self, rng: &mut Rng) {
         let mut since = Instant::now();
         while agreement(&self.cluster).await.is_none() || !self.know_one_log() {
-            let node = self.console();
-            let status = node.strong().status().await;
+            // Only a node that remembers more than the restored voters can name their rollback.
+            let (node, asked) = (self.console(), self.cluster.remaining());
+            let asked = self.cluster.node(asked[rng.index(asked.len())]).expect("all machines run");
+            let status = asked.strong().status().await;
             self.cluster.trace(&format!("the log is not well yet: {status:?}"));
             let is_lost = |name: &str| self.cluster.is_lost(self.cluster.machine(name));
             let has_leader = status.as_ref().is_ok_and(|status| status.leader.is_some());

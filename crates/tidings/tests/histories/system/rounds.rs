@@ -25,20 +25,25 @@ type Reached = Result<(), &'static str>;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Plot {
     pub(super) planted: Option<tidings_store::Fault>,
+    /// A planted fault in the settings.
+    pub(super) all_sides_own: bool,
     /// The faults of a history with one round.
     pub(super) script: Option<&'static [Disaster]>,
 }
 
-pub(super) fn run(seed: u64, Plot { planted, script }: Plot) -> Result<History, Failure> {
+pub(super) fn run(seed: u64, plot: Plot) -> Result<History, Failure> {
     let ((mut history, record, reached), panic) = in_virtual_time(async {
-        let world = World::start(seed, planted).await;
-        let reached = world.play_rounds(seed, script).await;
+        let world = World::start(seed, plot).await;
+        let owners = tokio::spawn(world.clone().watch_owners());
+        let reached = world.play_rounds(seed, plot.script).await;
+        owners.abort();
         world.note_stamps();
         world.cluster.count("tombstones collected", world.collected());
         let record = std::mem::take(&mut *world.record());
         (world.cluster.end(), record, reached)
     });
     let mut excuses = BTreeSet::new();
+    record.two_owners.clone().map_or(Ok(()), |nodes| Err(Failure::TwoOwners(nodes)))?;
     rules::check(&record, &mut excuses)?;
     strong::check(&record.rounds, &mut history, &mut excuses).map_err(Failure::Violation)?;
     panic.map_or(Ok(()), |panic| Err(Failure::Panic(panic)))?;
@@ -150,6 +155,6 @@ impl World {
 }
 
 /// Waiting for a cluster that is stuck takes real time too.
-const SCRIPT_TIME: Duration = Duration::from_secs(40);
+const SCRIPT_TIME: Duration = Duration::from_secs(60);
 /// Written before the first snapshot.
 const FIRST_KEYS: usize = 10;

@@ -1,22 +1,21 @@
 //! The cluster of one history, and the record of its requests and faults.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use tempfile::TempDir;
-use tidings::Builder;
-use tidings::signatures::{Signatures, Signing};
+use tidings::config::SplitPolicy;
+use tidings::signatures::Signatures;
 use tidings::testing::Snapshot;
+use tidings::{Builder, Config};
 use tidings_proto::base::rng::Rng;
 use tidings_store::record::Stamp;
 use tidings_store::ring::Ring;
 
+use super::certificates::Credentials;
 use super::clients::Request;
 use super::copies::Blow;
+use super::rounds::Plot;
 use super::strong::Round;
 use crate::cluster::{Cluster, NAMES, Planted};
 use crate::faults::Stage;
@@ -24,8 +23,10 @@ use crate::faults::Stage;
 pub(super) struct World {
     pub(super) cluster: Arc<Cluster>,
     pub(super) stage: Arc<Stage>,
+    pub(super) credentials: Arc<Credentials>,
+    /// One expiry of certificates waits for the other.
+    pub(super) expiry: tokio::sync::Mutex<()>,
     record: Mutex<Record>,
-    _credentials: TempDir,
 }
 
 /// Times are those of [`Cluster::tick`].
@@ -49,6 +50,8 @@ pub(super) struct Record {
     /// Of the log, from before the first fault.
     pub(super) backup: Vec<u8>,
     pub(super) dismisses_clients: bool,
+    /// The first nodes on different sides that have both owned.
+    pub(super) two_owners: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,29 +70,27 @@ const MODES: [(Signatures, &str); 3] = [
 
 impl World {
     /// One plain node, and four or five that can vote and keep keys.
-    pub(super) async fn start(seed: u64, planted: Option<tidings_store::Fault>) -> Arc<World> {
+    pub(super) async fn start(seed: u64, Plot { planted, all_sides_own, .. }: Plot) -> Arc<World> {
         let mut rng = Rng::from_u64(seed);
         let machines = if rng.chance(0.3) { 6 } else { 5 };
         let (mode, label) = MODES[seed as usize % MODES.len()];
-        let credentials = credentials();
-        let dir = credentials.path().to_owned();
+        let credentials = Arc::new(Credentials::new(mode, &mut rng));
+        let (files, mut gossip) = (credentials.clone(), Config::lan());
+        gossip.split_policy =
+            if all_sides_own { SplitPolicy::None } else { SplitPolicy::KeepMajority };
         let describe = move |machine: usize, node: Builder| {
             let node = if machine > 0 { node.store() } else { node };
             let node = node.tune_store(move |config| {
                 config.upkeep = UPKEEP;
                 config.fault = planted;
             });
-            if mode == Signatures::Off {
-                return node;
-            }
-            let certificate = dir.join(format!("{}.cert", NAMES[machine]));
-            let signing = Signing::new(mode, certificate, dir.join("authorities.txt"));
-            node.keyring(dir.join("keyring")).signatures(signing)
+            files.equip(machine, node.config(gossip.clone()))
         };
         let cluster = Cluster::new(rng, machines, Planted::Nothing, Box::new(describe)).await;
         cluster.count(label, 1);
         let stage = Stage::new(&cluster);
-        Arc::new(World { cluster, stage, record: Mutex::default(), _credentials: credentials })
+        let (expiry, record) = Default::default();
+        Arc::new(World { cluster, stage, credentials, expiry, record })
     }
 
     pub(super) fn record(&self) -> MutexGuard<'_, Record> {
@@ -121,24 +122,7 @@ pub(super) fn names(machines: &[usize]) -> Vec<String> {
     machines.iter().map(|&machine| NAMES[machine].to_owned()).collect()
 }
 
-/// The keys are the same in every run, so that a seed repeats. Nodes refuse them in files that others
-/// can read, so this copies them.
-fn credentials() -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    let write = |name: &Path, content: &[u8]| {
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file = options.write(true).create_new(true).open(dir.path().join(name));
-        file.unwrap().write_all(content).unwrap();
-    };
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/histories/system/credentials");
-    for entry in fs::read_dir(source).unwrap().map(Result::unwrap) {
-        write(entry.file_name().as_ref(), &fs::read(entry.path()).unwrap());
-    }
-    write("keyring".as_ref(), format!("{}\n", "0123456789abcdef".repeat(4)).as_bytes());
-    dir
-}
-
+/// The wall clock at the beginning of a history.
+pub(super) const FIRST_WALL_MS: i64 = 1_893_456_000_000;
 /// Short, so that tombstones are collected between the faults.
 const UPKEEP: Duration = Duration::from_millis(1200);

@@ -1,0 +1,26 @@
+//! Files of an authority whose keys are no secret, so that a seed repeats its history. This exists
+//! for the tests in this repository, so any release may change it.
+
+use tidings_proto::trust::Signer;
+use tidings_proto::trust::certificate::{Grant, NodeCertificate};
+
+use super::files::{AUTHORITY, CERTIFICATE, NODE_KEY, line};
+use crate::secure::curve::SigningKey;
+
+/// The text of the file of authorities.
+pub fn authorities() -> String {
+    line(AUTHORITY, &key(&AUTHORITY_SEED).public_key(), "").to_string()
+}
+
+/// The text of a node's file, with the key that follows from `seed`.
+pub fn certificate(grant: Grant, seed: &[u8; 32]) -> String {
+    let issued = NodeCertificate::issue(&key(&AUTHORITY_SEED), key(seed).public_key(), grant);
+    let issued = issued.expect("a grant within the limits");
+    line(NODE_KEY, seed, "").to_string() + line(CERTIFICATE, issued.bytes(), "").as_str()
+}
+
+fn key(seed: &[u8; 32]) -> SigningKey {
+    SigningKey::new(seed).expect("any bytes are a key")
+}
+
+const AUTHORITY_SEED: [u8; 32] = [1; 32];
