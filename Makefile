@@ -141,8 +141,8 @@ bench-core:                 ## compares the hot path with foca
 bench-discovery: build      ## lookups beside a real Consul, registrations and parked requests; ONLY=rates for a part
 	./bench/discovery/run $(or $(ONLY),--page docs/results/discovery.md)
 
-bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd; QUICK=1 only tries it
-	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus.md)
+bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd, or beside PREVIOUS_BIN; QUICK=1 only tries it
+	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus$(if $(PREVIOUS_BIN),-previous).md)
 
 bench-store: $(if $(TIDINGS_BIN),,build) ## the store beside Valkey and etcd; ONLY="rates kill memory" for parts, QUICK=1 only tries it
 	./bench/store/run $(if $(QUICK),--quick,--page docs/results/store.md) $(ONLY)
@@ -168,7 +168,12 @@ predict: build              ## how long a key takes to reach 50 real agents, com
 
 soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
-	$(MAKE) soak-store
+	$(MAKE) soak-store soak-consensus
+
+.PHONY: soak-consensus
+soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/replacing
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/failover nomad opentofu
 
 soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five agents with a store (needs root); SECONDS=60 for less
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/store-faults $(if $(SECONDS),--seconds $(SECONDS))

@@ -1,0 +1,100 @@
+"""Measures three voters beside three of the previous release, and prints the page."""
+
+import argparse
+import os
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, redirect_stdout
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+import trials
+from beside_peers import FULL, QUICK, Plan, in_turns
+from voters import Cluster, Tidings
+
+PLAN = FULL._replace(idle_seconds=5, write_rounds=8, read_rounds=6, leader_kills=8)
+
+
+class Previous(Tidings):
+    name = "previous"
+
+    def install(self) -> Path:
+        return Path(os.environ["PREVIOUS_BIN"])
+
+
+def row(name: str, samples: Sequence[Sequence[float]], digits: int) -> str:
+    def cell(values: Sequence[float]) -> str:
+        low, middle, high = (f"{pick(values):,.{digits}f}" for pick in (min, median, max))
+        return f"{middle} ({low}–{high})" if len(values) > 1 else middle
+
+    now, before = map(median, samples)
+    return f"| {name} | {' | '.join(map(cell, samples))} | {now / before:.2f} |"
+
+
+def measure(plan: Plan, clusters: list[Cluster]) -> Iterator[str]:
+    for cluster in clusters:
+        cluster.found()
+        cluster.settled_leader()
+    time.sleep(plan.idle_seconds)
+
+    def load(mode: str, cluster: Cluster) -> trials.Rate:
+        time.sleep(0.5)  # for what the other cluster still writes in the background
+        return trials.rate(cluster, mode, plan.keys, plan.round_seconds)
+
+    in_turns("creating the keys", 1, clusters, partial(load, "fill"))
+    for mode, name, rounds in [
+        ("write", "durable write", plan.write_rounds),
+        ("read", "linearizable read", plan.read_rounds),
+    ]:
+        results = in_turns(f"{name}s", rounds, clusters, partial(load, mode))
+        per_second, voters, _ = zip(*(zip(*one, strict=True) for one in results), strict=True)
+        yield row(f"{name}s per second", per_second, 0)
+        yield row(f"CPU time of all voters per {name}, µs", voters, 0)
+    sizes = [[trials.megabytes(cluster, "Pss")] for cluster in clusters]
+    yield row("PSS per voter after the load, MB", sizes, 1)
+    gaps = in_turns("killing the leader", plan.leader_kills, clusters, trials.time_without_writes)
+    yield row("leader killed: seconds without writes", gaps, 2)
+
+
+def page(plan: Plan, rows: list[str]) -> str:
+    table = "\n".join(rows)
+    return f"""\
+# Consensus, beside the previous release
+
+Written by `make bench-consensus PREVIOUS_BIN=FILE`, with [the same method](consensus.md#method) as
+beside Consul and etcd, on a machine with {os.cpu_count()} cores. Both programs are built with the \
+same settings.
+The clusters take turns: {plan.write_rounds} rounds of writes, {plan.read_rounds} of reads, and \
+{plan.leader_kills} killed leaders. Cells have the median and the range.
+
+| | now | previous | ratio |
+|---|--:|--:|--:|
+{table}
+"""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=__doc__)
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--page", type=Path, help="also write the page to this file")
+    choice.add_argument("--quick", action="store_true", help="only show that everything runs")
+    options = parser.parse_args()
+    plan = QUICK if options.quick else PLAN
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
+    with ExitStack() as stack, redirect_stdout(sys.stderr):
+        # /tmp may be in memory, where a flush costs nothing.
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
+        folders = [Path(tempfile.mkdtemp(dir=scratch)) for _ in range(2)]
+        rows = list(measure(plan, [Tidings(folders[0], stack), Previous(folders[1], stack)]))
+    text = page(plan, rows)
+    print(text, end="")
+    if options.page:
+        options.page.write_text(text)
+
+
+if __name__ == "__main__":
+    main()
