@@ -12,7 +12,7 @@ use super::tasks::Address;
 use crate::config::Fault;
 use crate::io::{Overstep, Refusal, Rights};
 use crate::limits::WAITING_ANSWERS_MAX;
-use crate::message::{self, Call, Fence, Mark, Message, Outcome, Question};
+use crate::message::{self, Answer, Call, Fence, Mark, Message, Outcome, Question, Trust};
 use crate::ring::{Member, StoreId};
 use crate::slot::Partition;
 
@@ -166,8 +166,7 @@ impl Node {
         let Some(open) = self.calls.close(id, peer) else { return };
         if let Some((scope, (epoch, theirs))) = open.scope.zip(fence) {
             self.observe(scope.partition, epoch, theirs);
-            let promised = scope.promised.min(theirs.promised);
-            if outcome.is_ok() && self.is_fenced(Scope { promised, ..scope }) {
+            if outcome.as_ref().is_ok_and(|answer| !self.accepts(answer, scope, theirs)) {
                 outcome = Err(Refusal::Fenced);
             }
         }
@@ -177,6 +176,26 @@ impl Node {
             self.hints.note(owner, key);
         }
         self.tasks.deliver(open.address, outcome);
+    }
+
+    /// Whether an answer counts, given the fence of its sender.
+    ///
+    /// Owners take no fence from a node that may not replicate, so after a restore it may be the only
+    /// one with that fence. A whole owner has compared with all others, and so shows that they lack it.
+    fn accepts(&mut self, answer: &Answer, scope: Scope, theirs: Fence) -> bool {
+        if !self.is_fenced(Scope { promised: scope.promised.min(theirs.promised), ..scope }) {
+            return true;
+        }
+        match answer {
+            _ if self.is_fenced(scope) || self.is_member() => false,
+            Answer::Record { trust: Trust::Whole, .. }
+            | Answer::Page { trust: Trust::Whole, .. } => {
+                self.forget_fence(scope.partition);
+                true
+            }
+            // The write is stamped above the fence, so a review keeps it.
+            answer => matches!(answer, Answer::Held { .. }),
+        }
     }
 
     /// Sends the ring to a node that has named an earlier epoch.

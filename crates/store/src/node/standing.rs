@@ -170,9 +170,8 @@ impl Node {
         }
     }
 
-    /// For a node outside the ring, once every owner has shown that it lacks the fence. Owners take no
-    /// fence from a node that may not replicate, which would refuse their answers for ever.
-    pub(crate) fn forget_fence(&mut self, partition: Partition) {
+    /// Only for a node outside the ring.
+    pub(super) fn forget_fence(&mut self, partition: Partition) {
         self.change(partition, |stored| stored.fence = Fence::default());
         self.forgotten_fences += 1;
     }

@@ -68,6 +68,7 @@ impl Request<'_> {
     ) -> Result<Option<Copies>, Stop> {
         let (task, scope, began) = (self.task, self.scope, self.task.now());
         let mut quorum = Quorum::new(&task.node(), ring, scope.partition, self.level, R::WRITES);
+        let settled = task.node().fence(scope.partition).settled;
         task.begin_round();
         let mut until = Time::ZERO;
         loop {
@@ -89,15 +90,15 @@ impl Request<'_> {
             }
             let mut node = task.node();
             let is_late = node.now.mono >= self.deadline;
-            if quorum.is_met(&node, is_late) && !quorum.has_unasked_owner() {
+            // An earlier answer may be from an owner that was rolled back to before this fence.
+            if !R::WRITES && node.fence(scope.partition).settled > settled {
+                return Err(if is_late { Stop::Silent(quorum.silent(true)) } else { Stop::Fenced });
+            } else if quorum.is_met(&node, is_late) && !quorum.has_unasked_owner() {
                 return Ok(Some(quorum.copies(ring.epoch)));
             } else if node.is_fenced(scope) && !is_late {
                 return Err(Stop::Fenced);
             } else if node.epoch() != ring.epoch && !is_late {
                 return Ok(None);
-            } else if quorum.all_lack_fence() && !node.is_member() && !is_late {
-                node.forget_fence(scope.partition);
-                return Err(Stop::Fenced);
             } else if is_late || quorum.is_hopeless(&node) {
                 return Err(Stop::Silent(quorum.silent(is_late)));
             }
@@ -193,13 +194,6 @@ impl<'a> Quorum<'a> {
 
     fn has_unasked_owner(&self) -> bool {
         self.writes && self.voices.iter().any(|it| it.is_owner() && it.state == State::Unasked)
-    }
-
-    /// Only for a round that is not fenced itself: then the fence that an answer has missed is this
-    /// node's.
-    fn all_lack_fence(&self) -> bool {
-        let mut owners = self.voices.iter().filter(|voice| voice.is_owner());
-        owners.all(|voice| matches!(voice.state, State::Refused { why: Refusal::Fenced, .. }))
     }
 
     fn is_hopeless(&self, node: &Node) -> bool {

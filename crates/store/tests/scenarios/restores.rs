@@ -43,8 +43,9 @@ fn a_node_without_roles_gives_up_a_fence_only_when_every_owner_lacks_it() {
         world.roll_back(node, snapshot);
         world.run(ms(3000));
     }
-    assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
+    world.crash(1);
     world.set(3, "{a}new", "value").unwrap();
+    assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
     world.run(ms(2000));
     assert!(world.troubles.contains(&Trouble::DeletesLost { partitions: 1 }));
 }
