@@ -43,14 +43,15 @@ impl Node {
         self.raise_alarms();
     }
 
-    fn causes(&self) -> Vec<Trouble> {
-        let others = self.ring.as_ref().map_or(0, |ring| ring.members().count());
+    fn causes(&mut self) -> Vec<Trouble> {
+        let members = self.ring.as_ref().map_or(0, |ring| ring.members().count());
+        let others = members - usize::from(self.is_member());
         let causes = [
             self.disk_failure.clone().map(|reason| Trouble::Disk { reason }),
             self.damage.clone().map(|reason| Trouble::FileDamaged { reason }),
             self.room.is_low.then_some(Trouble::Full(self.room)),
             self.stuck.clone(),
-            self.clocks.wrong(self.peers.name(), self.now, others - usize::from(self.is_member())),
+            self.clocks.compare(self.peers.name(), self.now, others),
         ];
         causes.into_iter().flatten().collect()
     }

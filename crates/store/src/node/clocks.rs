@@ -10,7 +10,11 @@ use tidings_proto::{Now, Time};
 use crate::io::Trouble;
 
 #[derive(Default)]
-pub(super) struct Clocks(BTreeMap<Arc<str>, Sample>);
+pub(super) struct Clocks {
+    samples: BTreeMap<Arc<str>, Sample>,
+    /// The time that most clocks showed at the last comparison, if they agreed.
+    usual: Option<Now>,
+}
 
 /// A time of day that a node has named between these two moments.
 struct Sample {
@@ -25,12 +29,22 @@ const SAMPLE_LIFE: Duration = Duration::from_secs(80);
 
 impl Clocks {
     pub(super) fn note(&mut self, peer: Arc<str>, wall_ms: u64, between: Range<Time>) {
-        self.0.insert(peer, Sample { wall_ms, between });
+        self.samples.insert(peer, Sample { wall_ms, between });
     }
 
-    /// The clock that is furthest off. If most differ from this node's, it is that one.
-    pub(super) fn wrong(&self, own: &str, now: Now, other_members: usize) -> Option<Trouble> {
-        let recent = self.0.iter().filter(|(_, it)| now.mono < it.between.end + SAMPLE_LIFE);
+    /// The time for timestamps: this node's, unless most other clocks contradict it. A write that is
+    /// stamped far ahead would replace later ones that a rollback has kept from seeing it.
+    pub(super) fn wall_ms(&self, now: Now) -> u64 {
+        let passed =
+            |then: Now| then.wall_ms.saturating_add(now.mono.since(then.mono).as_millis() as u64);
+        let usual = self.usual.map(passed);
+        usual.filter(|it| it.abs_diff(now.wall_ms) > TOLERANCE_MS as u64).unwrap_or(now.wall_ms)
+    }
+
+    /// Returns the clock that is furthest off. If most differ from this node's, it is that one.
+    pub(super) fn compare(&mut self, own: &str, now: Now, other_members: usize) -> Option<Trouble> {
+        self.usual = None;
+        let recent = self.samples.iter().filter(|(_, it)| now.mono < it.between.end + SAMPLE_LIFE);
         let mut leads: Vec<_> = recent.map(|(name, it)| (it.ahead_ms(now), &**name)).collect();
         // One other clock cannot show which of the two is wrong.
         if leads.len() < other_members.min(2) {
@@ -41,6 +55,10 @@ impl Clocks {
         let middle = &leads[(leads.len() - 1) / 2..=leads.len() / 2];
         let usual = middle.iter().map(|(lead, _)| *lead).min_by_key(|lead| lead.unsigned_abs())?;
         let errors = leads.iter().map(|&(lead, name)| (lead.saturating_sub(usual), name));
+        let agreeing = errors.clone().filter(|(error, _)| error.saturating_abs() <= TOLERANCE_MS);
+        if leads.len() > 2 && 2 * agreeing.count() > leads.len() {
+            self.usual = Some(Now { wall_ms: now.wall_ms.saturating_add_signed(usual), ..now });
+        }
         let (ahead_ms, name) = errors.max_by_key(|(error, _)| error.unsigned_abs())?;
         (ahead_ms.saturating_abs() > TOLERANCE_MS)
             .then(|| Trouble::Clock { name: name.to_owned(), ahead_ms })

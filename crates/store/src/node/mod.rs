@@ -207,7 +207,7 @@ impl Node {
     /// A timestamp above `time`. It does not move this node's clock, so a wrong clock elsewhere
     /// affects only the keys that were written there.
     pub(crate) fn stamp_above(&mut self, time: u64) -> Stamp {
-        let wall = tidings_proto::base::clocks::Hlc::new(self.now.wall_ms, 0).0;
+        let wall = tidings_proto::base::clocks::Hlc::new(self.clocks.wall_ms(self.now), 0).0;
         let was_set_back = self.last_stamp.saturating_sub(wall) >> 16 > 1000;
         self.last_stamp = if was_set_back { wall } else { wall.max(self.last_stamp + 1) };
         Stamp { time: self.last_stamp.max(time.saturating_add(1)), tie: self.rng.u64() }

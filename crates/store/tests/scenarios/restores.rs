@@ -137,9 +137,30 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
         assert!(!world.snapshot(0).keys().any(|name| name.starts_with(b"\xFFn")));
         world.get(0, "{a}fresh")
     };
-    for errors_ms in [[86_400_000, 0], [0, -86_400_000]] {
+    for errors_ms in [[SLIGHT_ERROR_MS, 0], [0, -86_400_000]] {
         assert_eq!(run(None, errors_ms), Ok(text("value")));
         assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
+    }
+}
+
+#[test]
+fn a_write_after_a_restore_wins_over_an_earlier_one_through_a_clock_that_was_ahead() {
+    for writer in [2, 3] {
+        let mut world = cluster(None, 3);
+        world.set(3, "{a}other", "value").unwrap();
+        world.run(ms(1500));
+        let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
+        world.machines[writer].clock_error_ms = 86_400_000;
+        world.set(writer, "{a}kept", "earlier").unwrap();
+        world.run(ms(100));
+        world.machines[writer].clock_error_ms = 0;
+        world.crash(2);
+        snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
+        world.run(ms(1000));
+        world.set(0, "{a}kept", "later").unwrap();
+        world.start(2);
+        world.run(ms(3000));
+        (0..4).for_each(|node| assert_eq!(world.get(node, "{a}kept"), Ok(text("later"))));
     }
 }
 
@@ -150,7 +171,7 @@ fn a_note_from_before_a_delete_keeps_nothing_although_the_fence_is_ahead() {
     world.crash(1);
     world.crash(2);
     world.start(2);
-    world.machines[3].clock_error_ms = 86_400_000;
+    world.machines[3].clock_error_ms = SLIGHT_ERROR_MS;
     world.run(ms(1000));
     world.set(3, "{a}noted", "value").unwrap();
     world.run(ms(100));
@@ -392,3 +413,5 @@ fn act(world: &mut World, lives: &mut Vec<Life>) {
 }
 
 const STEPS: usize = 24;
+/// A node would not stamp by a clock that is further off.
+const SLIGHT_ERROR_MS: i64 = 4_900;
