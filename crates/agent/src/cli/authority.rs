@@ -14,7 +14,8 @@ use crate::config::is_key;
 use crate::failure::{Failure, print_error};
 use crate::text;
 
-const INCOMPLETE: &str = "the list beside the key is younger than the key, or damaged";
+const INCOMPLETE: &str =
+    "an earlier release has used this key without a list, or the list is damaged";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Command {

@@ -30,9 +30,16 @@ impl<'a> View<'a> {
         self.node.env.guard.as_ref()?.flaw_of(facts, wall_ms)
     }
 
-    /// One of the peers that refuse the certificate of this node, if none accepts it.
+    /// One of the peers that refuse the certificate of this node, if none accepts it. Members that were
+    /// revoked together still accept each other, so that refusal also counts in any minority.
     pub fn refusal(&self) -> Option<(SocketAddr, Flaw)> {
-        self.node.env.refusal()
+        const REMEMBERED: std::time::Duration = std::time::Duration::from_secs(600);
+        let env = &self.node.env;
+        env.refusal().or_else(|| {
+            let (peer, at) = env.guard.as_ref()?.revoked_by?;
+            let counts = env.now.mono.since(at) < REMEMBERED && !self.node.swim.is_majority();
+            counts.then_some((peer, Flaw::Revoked))
+        })
     }
 
     /// The signed documents without which readers would see something else.

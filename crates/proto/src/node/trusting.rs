@@ -95,7 +95,12 @@ impl Node {
     /// this node, because any host with the keyring can send a refusal unasked.
     #[doc(hidden)]
     pub fn on_refused_by(&mut self, peer: SocketAddr, flaw: Flaw) {
-        self.env.guard.iter_mut().for_each(|guard| guard.refused_by = Some((peer, flaw)));
+        if let Some(guard) = &mut self.env.guard {
+            guard.refused_by = Some((peer, flaw));
+            if flaw == Flaw::Revoked {
+                guard.revoked_by = Some((peer, self.env.now.mono));
+            }
+        }
         self.swim().on_acceptance_changed();
     }
 
@@ -133,6 +138,7 @@ impl Node {
         if let Some(guard) = &mut self.env.guard {
             guard.verifier = Arc::new(verifier);
             guard.refused_by.take_if(|_| is_renewed);
+            guard.revoked_by.take_if(|_| is_renewed);
         }
         let Some(mut signed) = self.signed() else { return Ok(()) };
         revocations.into_iter().for_each(|revocation| signed.revoke(revocation));

@@ -146,6 +146,36 @@ async fn a_revoked_member_finds_that_nobody_accepts_it_and_owns_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_that_are_revoked_together_find_that_they_are_refused() {
+    let fixture = Fixture::new(8);
+    let nodes = cluster(&fixture, &["a", "b", "c", "d"], &[]).await;
+    ["c", "d"].into_iter().for_each(|name| fixture.revoke(name));
+    fixture.reload(&nodes[0], Require).await;
+    sleep(30 * SECOND).await;
+    for node in &nodes {
+        let refusal = node.query(|view, _| view.refusal()).await.unwrap();
+        assert_eq!(refusal.is_some(), node.name() >= "c", "{}", node.name());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_that_restarts_in_a_partition_does_not_own() {
+    let (fixture, names) = (Fixture::new(9), ["a", "b", "c", "d", "e"]);
+    let mut nodes = cluster(&fixture, &names, &[]).await;
+    sleep(40 * SECOND).await;
+    fixture.network.partition(["a", "b"]);
+    names[..2].iter().for_each(|name| fixture.network.crash(name));
+    for at in [0, 1] {
+        nodes[at] = start(&fixture, names[at], "a").await;
+    }
+    for _ in 0..45 {
+        assert_eq!(owners(&nodes[..2]).await, [""; 0]);
+        sleep(SECOND).await;
+    }
+    assert_eq!(owners(&nodes).await, ["c", "d", "e"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_peer_with_a_wrong_clock_does_not_make_a_member_think_that_it_is_shut_out() {
     let fixture = Fixture::new(6);
     fixture.issue("a", |terms| terms.lifetime(3600 * SECOND));

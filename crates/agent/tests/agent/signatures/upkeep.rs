@@ -42,7 +42,7 @@ fn an_authority_revokes_the_names_of_its_list_and_any_name_without_one() {
     fs::remove_file(site.path("authority.key.issued")).unwrap();
     site.ok("authority issue e");
     assert_has(&site.ok("authority revoke d"), &["check the spelling", "are revoked"]);
-    assert_has(&site.ok("authority list"), &["younger than the key"]);
+    assert_has(&site.ok("authority list"), &["without a list"]);
 }
 
 #[test]

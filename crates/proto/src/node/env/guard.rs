@@ -29,6 +29,8 @@ pub(crate) struct Guard {
     pub sum: u64,
     /// The last peer that has refused this node, unless another has accepted it since.
     pub refused_by: Option<(SocketAddr, Flaw)>,
+    /// The last peer that has called its certificate revoked, and when.
+    pub revoked_by: Option<(SocketAddr, Time)>,
     accepted_at: Time,
     /// The member that has sent the present input, if it is known, and its address.
     sender: (Option<Arc<Facts>>, SocketAddr),
@@ -45,6 +47,7 @@ impl Guard {
             removals: BTreeMap::new(),
             sum: 0,
             refused_by: None,
+            revoked_by: None,
             accepted_at: Time::ZERO,
             sender: (None, own),
             checks_left: 0,

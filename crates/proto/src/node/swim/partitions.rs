@@ -167,6 +167,9 @@ impl SwimCx<'_> {
         } else if !self.swim.synced || self.swim.joining.is_searching {
             // A node that has not found its cluster does not know which members it is missing.
             (Ownership::Undecided, now.mono + self.env.config.probe_period)
+        } else if self.swim.absent().count() > lost && !self.swim.is_majority() {
+            // After a restart, members that only the disk knows may be running on another side.
+            (Ownership::Undecided, now.mono + self.env.config.probe_period)
         } else if lost == 0 {
             (Ownership::Yes, Time::NEVER)
         } else if now.mono < give_up {
