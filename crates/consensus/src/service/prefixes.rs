@@ -178,7 +178,7 @@ impl Shared {
                 Err(Error::NoQuorum { .. } | Error::OutcomeUnknown { .. })
                     if Instant::now() < end =>
                 {
-                    sleep(self.heartbeat).await
+                    sleep(self.heartbeat).await;
                 }
                 outcome => return outcome,
             }

@@ -24,8 +24,9 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
         answers().any(|(name, hello)| *name == voter.name && is_other(hello))
     };
     if 2 * directory.voters.iter().filter(is_lost).count() < directory.voters.len() {
-        return "a majority of the voters has to run; if it is lost for good, or runs and still \
-                elects no leader, run `tidings consensus recover VOTER...`"
+        return "a majority of the voters has to run, reach each other and have valid certificates: \
+                see `tidings status` on them; if it is lost for good, or all that holds and it \
+                still elects no leader, run `tidings consensus recover VOTER...`"
             .to_owned();
     }
     let usable = answers().filter(|(_, hello)| matches!(hello.voter, Some(Ok(_))));

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::answering::blocked;
 use super::messages::{Answer, Task};
+use super::times::CONTACT_BEATS;
 use super::{Consensus, Shared};
 use crate::Error;
 use crate::cluster::Health;
@@ -90,18 +91,24 @@ impl Consensus {
         }
     }
 
-    /// An operator has removed a member. If it is a voter, a spare takes its place. This waits only
-    /// briefly for that, and the work goes on afterwards.
+    /// An operator has removed a member. If it is a voter, a spare takes its place, also one that
+    /// starts later. This waits only briefly for that, and the work goes on afterwards.
     pub async fn replace_removed(&self, name: String) {
-        if !self.0.can_replace(&name) {
+        if !self.0.is_removed_voter(&name) {
             return;
         }
         let (shared, (done, ended)) = (self.0.clone(), oneshot::channel::<()>());
         self.spawn(async move {
-            if let Err(error) = shared.have_replaced(&name).await {
-                tracing::warn!("no spare has taken the place of the voter {name:?} yet: {error}");
+            let (mut done, end) = (Some(done), Instant::now() + shared.replace_after);
+            while shared.is_removed_voter(&name) && (done.is_some() || Instant::now() < end) {
+                let outcome = shared.have_replaced(&name).await;
+                if let (Err(error), Some(_)) = (outcome, done.take()) {
+                    tracing::warn!(
+                        "no spare has taken the place of the voter {name:?} yet: {error}"
+                    );
+                }
+                sleep(shared.beats(CONTACT_BEATS)).await;
             }
-            drop(done);
         });
         if timeout(REMOVAL_WAIT, ended).await.is_err() {
             tracing::info!("a spare is still catching up: see `tidings consensus status`");
@@ -110,6 +117,11 @@ impl Consensus {
 }
 
 impl Shared {
+    fn is_removed_voter(&self, name: &str) -> bool {
+        self.knowledge.directory().is_some_and(|it| it.voters.iter().any(|it| it.name == name))
+            && self.cluster.member(name).is_none_or(|it| it.health != Health::Alive)
+    }
+
     /// Whether the member is a voter and there is a spare, as far as this node knows.
     fn can_replace(&self, name: &str) -> bool {
         self.knowledge.directory().is_some_and(|known| {

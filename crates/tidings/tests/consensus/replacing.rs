@@ -134,6 +134,16 @@ async fn all_voters_are_killed_and_removed_twice_over_under_a_held_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_spare_that_starts_after_a_removal_takes_over_at_once() {
+    let mut cluster = Cluster::founded(2).await;
+    cluster.take_down("b", Way::KillAndRemove).await;
+    pass(3).await;
+    cluster.start("d").await;
+    pass(3).await;
+    assert_eq!(cluster.voter_names().await, ["a", "c", "d"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restart_swaps_nothing_and_a_longer_absence_does() {
     let mut cluster = Cluster::zoned(1).await;
     cluster.start_voter("d", "d").await;

@@ -62,7 +62,7 @@ impl Pass {
                 return;
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 
