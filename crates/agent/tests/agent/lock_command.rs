@@ -141,6 +141,7 @@ fn a_command_that_ends_by_itself_leaves_only_its_daemons() {
     let pids = holder.pids();
     assert_eq!(holder.code(), 0);
     assert_eq!(pids.iter().map(runs).collect::<Vec<_>>(), [false, true]);
+    holder.says(&format!("the daemon {} goes on without the lock", pids[1]));
 }
 
 #[test]
@@ -248,7 +249,8 @@ fn a_command_reads_the_terminal_and_gives_it_back() {
 fn ctrl_c_ends_the_script_too_even_if_a_grandchild_has_read_the_terminal() {
     let cluster = Voters::found(1, &STRONG);
     let reader = "timeout --foreground 1h sh -c 'read a; echo $a; read a'";
-    for locked in ["sh -c 'echo typed; exec sleep 1h'", reader] {
+    let trapping = r#"sh -c 'trap "exit 1" INT; echo typed; while sleep 0.1; do :; done'"#;
+    for locked in ["sh -c 'echo typed; exec sleep 1h'", trapping, reader] {
         let terminal = nix::pty::openpty(None, None).unwrap();
         let script = format!(r#""$0" lock locks/a --timeout 0 -- {locked}; exit 7"#);
         let mut command = Command::new("setsid");

@@ -81,6 +81,9 @@ impl Claim {
                 Ok(Attempt::Taken { holder, index }) => {
                     (format!("{:?} is held by {holder}", self.key), Some(index))
                 }
+                Ok(Attempt::Delayed) if self.is_withheld(&said).await => {
+                    (WITHHELD.to_owned(), None)
+                }
                 Ok(Attempt::Delayed) => (format!("{:?} is in its lock delay", self.key), None),
                 Err(Trouble::Passing(text)) => (text, None),
                 Err(lasting) => return Err(lasting),
@@ -171,6 +174,17 @@ impl Claim {
             }
         }
         Err(Trouble::Passing("the key keeps changing".to_owned()))
+    }
+
+    /// Whether a delay is that of a recovery. The status asks all voters, so once is enough.
+    async fn is_withheld(&self, said: &str) -> bool {
+        if said == WITHHELD || said.ends_with("lock delay") {
+            return said == WITHHELD;
+        }
+        let answer = self.ask(Method::GET, "/v1/tidings/consensus?brief", None, Duration::ZERO);
+        let status =
+            answer.await.ok().and_then(|it| serde_json::from_slice::<Value>(&it.body).ok());
+        status.is_some_and(|status| status["withholds_locks"] == true)
     }
 
     async fn try_release(&self) -> Result<(), Trouble> {
@@ -342,3 +356,6 @@ const RENEWAL_PERIOD: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The longest blocking read of a contender.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+
+const WITHHELD: &str = "the log was recovered, and grants no lock until the sessions from before \
+    must have ended: `tidings consensus allow-locks` ends that wait";

@@ -101,6 +101,10 @@ impl Group {
     /// Whether Ctrl-C has ended the command, and who has seen it.
     pub(super) fn interruption(&self) -> Option<Interruption> {
         match self.passed_on {
+            // Otherwise a program has sent it, and expects the exit code of the command.
+            Some(Signal::SIGINT) if self.terminal.is_in_foreground() => {
+                Some(Interruption::OfThisProcess)
+            }
             _ if self.code != Some(SIGNALLED + Signal::SIGINT as i32) => None,
             Some(Signal::SIGINT) => Some(Interruption::OfThisProcess),
             _ => self.terminal.is_lent().then_some(Interruption::OfCommandAlone),
@@ -130,6 +134,13 @@ impl Group {
             }
             sleep(POLL_INTERVAL).await;
         };
+        if let (true, [first, ..]) = (has_ended, &self.descendants()[..]) {
+            print_error(&format!(
+                "the daemon {} goes on without the lock: to keep the lock for it, run it in the \
+                 foreground, or with `setsid -w`",
+                first.id
+            ));
+        }
         // The last processes may have ended since the last look.
         self.reap();
         self.guard.dismiss();

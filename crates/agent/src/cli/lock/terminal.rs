@@ -23,6 +23,11 @@ impl Terminal {
         self.lent
     }
 
+    /// Whether Ctrl-C reaches this process.
+    pub(super) fn is_in_foreground(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| tcgetpgrp(file) == Ok(getpgrp()))
+    }
+
     pub(super) fn may_be_needed(&self) -> bool {
         self.file.is_some() && !self.lent && stdin().is_terminal()
     }
