@@ -77,10 +77,7 @@ impl World {
         self.note_stamps();
         let ring = self.latest_ring();
         let keys = self.record().keys.clone();
-        let copies = || {
-            let owners = |key: &String| ring.owners(Partition::of(key.as_bytes()));
-            keys.iter().map(|key| self.copies_at(key, owners(key))).collect::<Vec<_>>()
-        };
+        let copies = || keys.iter().map(|key| self.copies_for_good(key, &ring)).collect::<Vec<_>>();
         let rings =
             || (0..self.cluster.size()).map(|it| self.stored(it, &RING)).collect::<Vec<_>>();
         let (before, rings_before, collected) = (copies(), rings(), self.collected());
@@ -138,6 +135,17 @@ impl World {
         let mut record = self.record();
         record.ring = latest.or(record.ring.take());
         record.ring.clone().expect("the first ring comes before all faults")
+    }
+
+    /// An owner from which the ring does not read passes its records on, but vouches for no delete.
+    fn copies_for_good(&self, key: &str, ring: &Ring) -> Copies {
+        let partition = Partition::of(key.as_bytes());
+        let has_record = |owner| self.machine_of(owner).and_then(|it| self.stored(it, &place(key)));
+        let counts = |owner: &Member| ring.read_layout().owns(owner.id, partition);
+        self.copies_at(
+            key,
+            ring.owners(partition).filter(|it| counts(it) || has_record(it).is_some()),
+        )
     }
 
     fn copies_at<'a>(&self, key: &str, owners: impl Iterator<Item = &'a Member>) -> Copies {

@@ -1,14 +1,14 @@
 //! Watches that at most one side of a split cluster owns its resources.
 //!
-//! A node must stop owning before another one owns without it. It may own again only once it has
-//! rejoined that node, which can learn of this a moment later.
+//! A node must stop owning before another one owns without it. Two nodes that have just rejoined
+//! the same side can each learn of the other a moment later.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::{Node, Status};
-use tokio::time::{sleep, timeout};
+use tidings::{Member, Node, Status};
+use tidings_proto::io::Ownership;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::world::World;
 use crate::cluster::NAMES;
@@ -16,35 +16,36 @@ use crate::cluster::NAMES;
 impl World {
     /// Until its task is ended.
     pub(super) async fn watch_owners(self: Arc<Self>) {
-        // The first of each pair has given up the second, which has since been seen not to own.
-        let mut yielded = BTreeSet::new();
+        // When each machine was last seen down, or certain that it may not own.
+        let mut yielded = [None; NAMES.len()];
         loop {
-            sleep(Duration::from_millis(500)).await;
-            for first in 0..self.cluster.size() {
-                for second in 0..self.cluster.size() {
-                    self.compare_owners([first, second], &mut yielded).await;
+            sleep(Duration::from_millis(250)).await;
+            let mut owners = Vec::new();
+            for (machine, yielded) in yielded.iter_mut().enumerate().take(self.cluster.size()) {
+                let node = self.cluster.node(machine);
+                match ownership(node.as_ref()).await {
+                    Ownership::Yes => owners.extend(node.map(|node| (node, *yielded))),
+                    Ownership::No => *yielded = Some(Instant::now()),
+                    _ => {}
                 }
             }
+            self.compare_owners(&owners);
         }
     }
 
-    async fn compare_owners(&self, pair: [usize; 2], yielded: &mut BTreeSet<[usize; 2]>) {
-        let ([node, other], [name, other_name]) =
-            (pair.map(|it| self.cluster.node(it)), pair.map(|it| NAMES[it]));
-        let Some(node) = node.filter(|node| has_given_up(node, other_name)) else {
-            yielded.remove(&pair);
-            return;
-        };
-        let (takes_over, other) = (owns(&node).await, owning(other).await);
-        self.cluster.count("takeovers", takes_over.into());
-        let Some(other) = other else {
-            yielded.insert(pair);
-            return;
-        };
-        let has_rejoined = yielded.contains(&pair) && !has_given_up(&other, name);
-        if takes_over && !has_rejoined && has_given_up(&node, other_name) {
-            let text = format!("{name} and {other_name} at {}", self.cluster.tick());
-            self.record().two_owners.get_or_insert(text);
+    fn compare_owners(&self, owners: &[(Node, Option<Instant>)]) {
+        for (node, yielded) in owners {
+            let gone = Vec::from_iter(NAMES.into_iter().filter(|name| has_given_up(node, name)));
+            self.cluster.count("takeovers", (!gone.is_empty()).into());
+            for (other, other_yielded) in owners.iter().filter(|it| gone.contains(&it.0.name())) {
+                let is_back = yielded.max(other_yielded).is_some_and(|at| at.elapsed() < REJOINING);
+                let is_shared = |it: &Member| other.members().healthy().any(|own| own.id == it.id);
+                if !(is_back && node.members().healthy().any(is_shared)) {
+                    let text =
+                        format!("{} and {} at {}", node.name(), other.name(), self.cluster.tick());
+                    self.record().two_owners.get_or_insert(text);
+                }
+            }
         }
     }
 }
@@ -55,12 +56,12 @@ fn has_given_up(node: &Node, name: &str) -> bool {
     named.peek().is_some() && named.all(|it| matches!(it.status, Status::Failed | Status::Left))
 }
 
-async fn owning(node: Option<Node>) -> Option<Node> {
-    let node = node?;
-    owns(&node).await.then_some(node)
+/// A node that is paused or has stopped does nothing with what it owns.
+async fn ownership(node: Option<&Node>) -> Ownership {
+    let Some(node) = node else { return Ownership::No };
+    let answer = timeout(Duration::from_millis(1), node.owning()).await;
+    answer.ok().and_then(Result::ok).unwrap_or(Ownership::No)
 }
 
-/// A node that is paused or has stopped does nothing with what it owns.
-async fn owns(node: &Node) -> bool {
-    matches!(timeout(Duration::from_millis(1), node.may_own()).await, Ok(Ok(true)))
-}
+/// The time in which gossip spreads the return of a member, also through loss.
+const REJOINING: Duration = Duration::from_secs(10);

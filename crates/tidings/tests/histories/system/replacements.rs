@@ -28,6 +28,8 @@ impl World {
             let mut victims = vec![self.cluster.machine(&voter.name)];
             let _busy = self.seize(&mut victims, &format!("replacement by {way:?}"), rng).await;
             let Some(&machine) = victims.first() else { continue };
+            let now = self.cluster.tick();
+            self.record().round().departures.push((machine, now));
             // Other faults can keep a command waiting, and the group then destroys the host anyway.
             let _ = timeout(PATIENCE, self.take_down(machine, way)).await;
             sleep(millis(rng, 3000)).await;

@@ -15,6 +15,8 @@ pub(super) struct Round {
     pub(super) voter_rolled_back: Option<i64>,
     /// How many logs of voters were destroyed.
     pub(super) logs_lost: usize,
+    /// The machines that have left for good, and when they began to. That ends their sessions.
+    pub(super) departures: Vec<(usize, i64)>,
     pub(super) wants_recovery: bool,
     pub(super) recoveries: Vec<Range<i64>>,
     /// An earlier round has recovered the log a short time ago.
@@ -51,6 +53,7 @@ impl Round {
         };
         let events = history.events.iter().filter(|it| it.group == group && !is_withheld(it));
         let mut events: Vec<Event> = events.cloned().collect();
+        events.extend(self.ends_by_departure(&events));
         let Some(recovery) = self.recoveries.first() else { return events };
         let mut ends: Vec<Event> = Vec::new();
         for event in &events {
@@ -69,6 +72,22 @@ impl Round {
         }
         events.extend(ends);
         events
+    }
+
+    fn ends_by_departure(&self, events: &[Event]) -> Vec<Event> {
+        let mut ends: Vec<Event> = Vec::new();
+        for event in events {
+            if let Call::Acquire(session) | Call::Renew(session) = event.call
+                && let Some(&(_, began)) =
+                    self.departures.iter().find(|it| it.0 == event.client as usize)
+                && !session.expires
+                && ends.iter().all(|end| end.call != Call::Destroy(session))
+            {
+                let (call, answer) = (Call::Destroy(session), Answer::Unknown);
+                ends.push(Event { began, ended: began, call, answer, ..*event });
+            }
+        }
+        ends
     }
 }
 
