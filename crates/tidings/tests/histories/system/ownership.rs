@@ -3,10 +3,11 @@
 //! A node must stop owning before another one owns without it. Two nodes that have just rejoined
 //! the same side can each learn of the other a moment later.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings::{Member, Node, Status};
+use tidings::{Node, Status};
 use tidings_proto::io::Ownership;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -39,10 +40,10 @@ impl World {
             self.cluster.count("takeovers", (!gone.is_empty()).into());
             for (other, other_yielded) in owners.iter().filter(|it| gone.contains(&it.0.name())) {
                 let is_back = yielded.max(other_yielded).is_some_and(|at| at.elapsed() < REJOINING);
-                let is_shared = |it: &Member| other.members().healthy().any(|own| own.id == it.id);
-                if !(is_back && node.members().healthy().any(is_shared)) {
-                    let text =
-                        format!("{} and {} at {}", node.name(), other.name(), self.cluster.tick());
+                let (side, other_side) = (side_of(node), side_of(other));
+                if !is_back || side.is_disjoint(&other_side) {
+                    let (names, at) = ([node.name(), other.name()], self.cluster.tick());
+                    let text = format!("{names:?} at {at}, with {side:?} and {other_side:?}");
                     self.record().two_owners.get_or_insert(text);
                 }
             }
@@ -50,10 +51,15 @@ impl World {
     }
 }
 
-fn has_given_up(node: &Node, name: &str) -> bool {
+/// The names of the members that a node has not given up.
+fn side_of(node: &Node) -> BTreeSet<String> {
     let members = node.members();
-    let mut named = members.iter().filter(|member| member.name == name).peekable();
-    named.peek().is_some() && named.all(|it| matches!(it.status, Status::Failed | Status::Left))
+    let live = members.iter().filter(|it| !matches!(it.status, Status::Failed | Status::Left));
+    live.map(|member| member.name.clone()).collect()
+}
+
+fn has_given_up(node: &Node, name: &str) -> bool {
+    node.members().iter().any(|member| member.name == name) && !side_of(node).contains(name)
 }
 
 /// A node that is paused or has stopped does nothing with what it owns.
