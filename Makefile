@@ -4,7 +4,8 @@
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
 TEST = env -u MAKEFLAGS -u MFLAGS $(CARGO) test --workspace --locked --no-fail-fast
-REAL = --tests --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
+# The unit tests of libraries have a step of their own.
+REAL = --test '*' --bins --example greeter --exclude tidings-proto --exclude tidings-sim --exclude tidings-lab
 SIMULATED_LOG = target/tmp/simulated.log
 # The only simulation with a limit in real time. It runs alone.
 TIMED = a_thousand_idle_nodes_run_fast
