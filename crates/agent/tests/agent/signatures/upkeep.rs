@@ -60,7 +60,7 @@ fn an_agent_takes_a_renewed_file_by_itself_unless_that_drops_a_role() {
     eventually("it has expired", || (a.get("/readyz").status == 503).then_some(()));
     site.ok("authority issue a --role publisher");
     a.wait_until_ready();
-    assert_has(&a.log(), &["took the renewed certificate"]);
+    eventually("it says so", || a.log().contains("took the renewed certificate").then_some(()));
 }
 
 #[test]
