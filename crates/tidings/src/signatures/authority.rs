@@ -115,7 +115,8 @@ impl Authority {
         }
         let seed = random_seed().map_err(unwritable(key_file))?;
         let key = files::signing_key(key_file, &seed)?;
-        let authority = Authority::new(key, key_file, authorities);
+        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
+        let authority = Authority { key, authorities: authorities.to_owned(), list };
         let head = format!("# The key of the authority {}. Keep it offline.\n", authority.id());
         files::create_secret(key_file, &[&head, &line(files::AUTHORITY_KEY, &*seed, "")])
             .map_err(unwritable(key_file))?;
@@ -132,7 +133,8 @@ impl Authority {
     /// Reads the key of an authority that the file of authorities lists.
     pub fn open(key_file: &Path, authorities: &Path) -> Result<Authority, FileError> {
         let key = files::read_authority_key(key_file)?;
-        let authority = Authority::new(key, key_file, authorities);
+        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
+        let authority = Authority { key, authorities: authorities.to_owned(), list };
         if !files::read_authorities(authorities)?.keys.contains(&authority.key.public_key()) {
             let (id, key_file) = (authority.id(), key_file.display());
             return Err(expected(
@@ -230,11 +232,6 @@ impl Authority {
     /// Revokes the certificates of a name that were issued until this time, as on a test network.
     pub fn revoke_until(&self, name: &str, time: SystemTime) -> Result<(), FileError> {
         self.write_revocation(name, time, 0)
-    }
-
-    fn new(key: SigningKey, key_file: &Path, authorities: &Path) -> Authority {
-        let list = List::beside(key_file, AuthorityId::of(&key.public_key()));
-        Authority { key, authorities: authorities.to_owned(), list }
     }
 
     fn revoke_beyond_clocks(&self, name: &str, latest_ms: Option<u64>) -> Result<(), FileError> {
