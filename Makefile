@@ -1,5 +1,5 @@
-# `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: demo demo-locks demo-store bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
+# `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
+.PHONY: help check-loads demo demo-locks demo-store bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -15,6 +15,9 @@ demo:                       ## five agents on loopback: a key spreads, a node di
 	@test -e target/debug/tidings || echo "The first build takes one to two minutes on two cores."
 	$(CARGO) build --locked --no-default-features -p tidings-agent --features tokio/rt-multi-thread,tokio/test-util
 	./target/debug/tidings demo
+
+help:                       ## lists these targets
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
 
 demo-locks:                 ## three voters and three contenders: a lock outlives the leader and passes on
 	@echo "The first build with consensus takes some minutes on two cores."
@@ -77,7 +80,7 @@ test-integrations:          ## clients of Consul, a comparison with it, the dash
 
 test-clients: test-integrations
 
-verify: check-format check-python check-clippy check-docs check-api ## changes no source
+verify: check-format check-python check-clippy check-docs check-api check-loads ## checks formatting, lints, docs and the API; changes no source
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -99,6 +102,11 @@ check-api:                  ## the rules for the public API, and that it has all
 	./release/api
 	./release/promised.py
 	./release/examples.py
+
+check-loads:                ## compiles the programs that the benchmarks give to rustc
+	for program in consensus/load store/load discovery/main; do \
+		rustc --edition 2024 --emit=metadata --out-dir target/check-loads bench/$$program.rs || exit; \
+	done
 
 check-portable:             ## `cargo check` for macOS and Windows
 	./.ci/portable
