@@ -169,23 +169,27 @@ otherwise all have their default timing. Only Tidings encrypts the traffic betwe
 """
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=__doc__)
+def compare(plan: Plan, scratch: Path, stack: ExitStack) -> str:
+    clusters = [Tidings(scratch, stack), Consul(scratch, stack), Etcd(scratch, stack)]
+    rows = []
+    for line in measure(plan, clusters):
+        progress(line)
+        rows.append(line)
+    return page(plan, rows)
+
+
+def main(about: str | None, full: Plan, write: Callable[[Plan, Path, ExitStack], str]) -> None:
+    """`write` measures in a folder and returns the page. Its servers end with the stack."""
+    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=about)
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--page", type=Path, help="also write the page to this file")
     choice.add_argument("--quick", action="store_true", help="only show that everything runs")
     options = parser.parse_args()
-    plan = QUICK if options.quick else FULL
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
-    rows = []
     with ExitStack() as stack, redirect_stdout(sys.stderr):
         # /tmp may be in memory, where a flush costs nothing.
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-        clusters = [Tidings(scratch, stack), Consul(scratch, stack), Etcd(scratch, stack)]
-        for line in measure(plan, clusters):
-            progress(line)
-            rows.append(line)
-    text = page(plan, rows)
+        text = write(QUICK if options.quick else full, scratch, stack)
     print(text, end="")
     if options.page:
         options.page.write_text(text)
@@ -193,4 +197,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(__doc__, FULL, compare)

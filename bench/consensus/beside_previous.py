@@ -1,19 +1,16 @@
 """Measures three voters beside three of the previous release, and prints the page."""
 
-import argparse
 import os
-import signal
-import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, redirect_stdout
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from statistics import median
 
 import trials
-from beside_peers import FULL, QUICK, Plan, in_turns
+from beside_peers import FULL, Plan, in_turns, main
 from voters import Cluster, Tidings
 
 PLAN = FULL._replace(idle_seconds=5, write_rounds=8, read_rounds=6, leader_kills=8)
@@ -77,24 +74,11 @@ The clusters take turns: {plan.write_rounds} rounds of writes, {plan.read_rounds
 """
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=__doc__)
-    choice = parser.add_mutually_exclusive_group()
-    choice.add_argument("--page", type=Path, help="also write the page to this file")
-    choice.add_argument("--quick", action="store_true", help="only show that everything runs")
-    options = parser.parse_args()
-    plan = QUICK if options.quick else PLAN
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
-    with ExitStack() as stack, redirect_stdout(sys.stderr):
-        # /tmp may be in memory, where a flush costs nothing.
-        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-        folders = [Path(tempfile.mkdtemp(dir=scratch)) for _ in range(2)]
-        rows = list(measure(plan, [Tidings(folders[0], stack), Previous(folders[1], stack)]))
-    text = page(plan, rows)
-    print(text, end="")
-    if options.page:
-        options.page.write_text(text)
+def compare(plan: Plan, scratch: Path, stack: ExitStack) -> str:
+    folders = [Path(tempfile.mkdtemp(dir=scratch)) for _ in range(2)]
+    clusters: list[Cluster] = [Tidings(folders[0], stack), Previous(folders[1], stack)]
+    return page(plan, list(measure(plan, clusters)))
 
 
 if __name__ == "__main__":
-    main()
+    main(__doc__, PLAN, compare)
