@@ -188,7 +188,9 @@ impl Cluster {
 
     pub(crate) fn has_voted(&self, machine: usize) -> bool {
         self.voters();
-        self.state().voters.iter().any(|voter| voter.name == NAMES[machine])
+        // During a change, a new voter counts before any node lists it.
+        let runs_voter = self.consensus(machine).is_some_and(|it| it.counters().voter.is_some());
+        runs_voter || self.state().voters.iter().any(|voter| voter.name == NAMES[machine])
     }
 
     /// The machine that leads in the highest term.

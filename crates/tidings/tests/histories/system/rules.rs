@@ -105,7 +105,7 @@ impl Case<'_> {
             if later().any(|other| other.act == Act::Delete) || has_expired(Clocks::Right) {
                 continue;
             }
-            let stamp = self.stamp_of(value);
+            let stamp = self.stamp_of_write(write, value);
             let excuse = (has_expired(Clocks::AsInjected).then_some(Excuse::ClockPastLease))
                 .or_else(|| self.excuse_miss(write, stamp))
                 .or_else(|| self.excuse_blindness(write, above(stamp)));
@@ -179,6 +179,14 @@ impl Case<'_> {
     /// No fault can have taken a value that no disk has ever had.
     fn stamp_of(&self, value: u64) -> Stamp {
         self.record.stamps.get(&value).copied().unwrap_or(Stamp { time: u64::MAX, tie: 0 })
+    }
+
+    /// A value reaches no disk if a concurrent one has won on each, which then stands for it.
+    fn stamp_of_write(&self, write: &Request, value: u64) -> Stamp {
+        let stamp = |value| self.record.stamps.get(&value).copied();
+        let concurrent = self.others.iter().filter(|it| !it.precedes(write) && !write.precedes(it));
+        let winner = || concurrent.filter_map(|it| stamp(value_of(it)?)).min();
+        stamp(value).or_else(winner).unwrap_or_else(|| self.stamp_of(value))
     }
 
     fn describe(&self) -> String {
