@@ -89,12 +89,11 @@ impl Record {
         self.generation.max(self.lease.map(|lease| lease.stamp).max(birth).unwrap_or_default())
     }
 
-    /// The earliest of its timestamps. Every tombstone that was removed before is older.
-    pub(crate) fn oldest(&self) -> Stamp {
-        let generation = Some(self.generation).filter(|&it| it != Stamp::default());
+    /// The earliest timestamp of a value or a writer. Every tombstone that was removed before is
+    /// older. That does not hold for a delete, because a restored owner can bring an old one back.
+    pub(crate) fn oldest_write(&self) -> Option<Stamp> {
         let birth = self.merging.as_ref().and_then(|merging| merging.first_birth());
-        let stamps = [generation, self.lease.map(|lease| lease.stamp), birth];
-        stamps.into_iter().flatten().min().unwrap_or_default()
+        self.plain.as_ref().map(|_| self.generation).into_iter().chain(birth).min()
     }
 
     /// Whether its value needs more space than that of the record which it replaces.

@@ -7,7 +7,7 @@ use tidings_proto::Time;
 
 use super::pull::Source;
 use super::review::review;
-use super::sources::{Heard, Progress, verdict};
+use super::sources::{Answers, Progress, verdict};
 use super::{INTERVAL, is_down, ready};
 use crate::config::Fault;
 use crate::io::Trouble;
@@ -61,11 +61,11 @@ fn is_current(node: &Node, ring: &Ring) -> bool {
 async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Progress) {
     let (layout, own) = (ring.read_layout(), task.node().id);
     let secrets: Vec<_> = group.iter().map(|&it| task.node().standing(it).secret).collect();
-    let mut sources = BTreeMap::<Partition, Vec<Heard>>::new();
+    let mut sources = BTreeMap::<Partition, Answers>::new();
     for member in layout.members().iter().filter(|member| member.id != own) {
         let is_wanted = |it: &Partition| {
-            let has_enough =
-                task.node().config.has(Fault::CopiesFromOne) && sources.contains_key(it);
+            let has_one = sources.get(it).is_some_and(|it| !it.heard.is_empty());
+            let has_enough = task.node().config.has(Fault::CopiesFromOne) && has_one;
             layout.owns(member.id, *it) && !has_enough
         };
         let partitions: Vec<_> = group.iter().copied().filter(is_wanted).collect();
@@ -74,8 +74,9 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
         }
         // What fails is tried again, and `tidings ring status` shows that it is left.
         let outcomes = Source { task, member, epoch: ring.epoch }.pull(&partitions).await;
-        for (partition, outcome) in partitions.into_iter().zip(outcomes.unwrap_or_default()) {
-            sources.entry(partition).or_default().extend(outcome);
+        let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); partitions.len()]);
+        for (partition, outcome) in partitions.into_iter().zip(outcomes) {
+            sources.entry(partition).or_default().add(member.id, outcome);
         }
     }
     let mut node = task.node();
@@ -87,7 +88,7 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
             && node.epoch() == ring.epoch
             && progress.accepts(partition, verdict(&node, ring, partition, &sources))
         {
-            let vouched = sources.iter().map(|it| it.vouched).max().unwrap_or_default();
+            let vouched = sources.heard.iter().map(|it| it.vouched).max().unwrap_or_default();
             node.to_copy.remove(&partition);
             node.change(partition, |stored| {
                 stored.is_lacking = false;

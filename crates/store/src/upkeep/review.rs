@@ -12,7 +12,7 @@ use tidings_proto::Time;
 use tidings_proto::wire::record::Bytes;
 
 use super::pull::Source;
-use super::sources::{Heard, Progress, verdict};
+use super::sources::{Answers, Heard, Progress, verdict};
 use super::{BREATH, is_down};
 use crate::config::Fault;
 use crate::io::Refusal;
@@ -53,14 +53,13 @@ pub(super) async fn review(task: &Task, ring: &Ring, group: &[Partition], progre
     for &partition in group {
         let before = *task.node().standing(partition);
         let settled = before.stored.fence.settled;
-        let mut heard = answers.remove(&partition).unwrap_or_default();
+        let mut answers = answers.remove(&partition).unwrap_or_default();
         // Such an owner was rolled back too, and did not know it when it answered.
-        heard
-            .iter_mut()
-            .filter(|it| it.promised < settled)
-            .for_each(|it| it.trust = Trust::Lacking);
+        let behind = answers.heard.iter_mut().filter(|it| it.promised < settled);
+        behind.for_each(|it| it.trust = Trust::Lacking);
         let is_empty = !task.node().shelf.sums.has_records(partition);
-        let verdict = verdict(&task.node(), ring, partition, &heard);
+        let verdict = verdict(&task.node(), ring, partition, &answers);
+        let heard = answers.heard;
         let is_hasty = task.node().config.has(Fault::DiscardsFirst);
         if !is_empty && !is_hasty && !progress.accepts(partition, verdict) {
             continue;
@@ -89,30 +88,33 @@ pub(super) async fn review(task: &Task, ring: &Ring, group: &[Partition], progre
     }
 }
 
-async fn ask_owners(
-    task: &Task,
-    ring: &Ring,
-    group: &[Partition],
-) -> BTreeMap<Partition, Vec<Heard>> {
+async fn ask_owners(task: &Task, ring: &Ring, group: &[Partition]) -> BTreeMap<Partition, Answers> {
     let (layout, own) = (ring.read_layout(), task.node().id);
-    let mut answers = BTreeMap::<_, Vec<_>>::new();
+    let mut answers = BTreeMap::<_, Answers>::new();
     for member in layout.members().iter().filter(|member| member.id != own) {
         let owned: Vec<_> =
             group.iter().copied().filter(|&it| layout.owns(member.id, it)).collect();
         if owned.is_empty() || is_down(&task.node(), member) {
             continue;
         }
-        // An owner that does not answer is missing from the verdict.
         let source = Source { task, member, epoch: ring.epoch };
-        let sums = source.sums(&owned).await;
-        for (partition, sum) in owned.into_iter().zip(sums.unwrap_or_default()) {
+        let sums = match source.sums(&owned).await {
+            Ok(sums) => sums,
+            Err(why) => {
+                owned
+                    .iter()
+                    .for_each(|&it| answers.entry(it).or_default().add(member.id, Err(why)));
+                continue;
+            }
+        };
+        for (partition, sum) in owned.into_iter().zip(sums) {
             task.node().observe(partition, ring.epoch, sum.fence);
             let scope = task.node().scope(partition);
             if sum.fence.promised < task.node().fence(partition).settled {
                 // The fence in this call makes it review its own records, so it will refuse.
                 let _ = source.ask(Some(scope), Question::Slots).await;
             }
-            answers.entry(partition).or_default().push(Heard::new(member.id, &sum));
+            answers.entry(partition).or_default().add(member.id, Ok(Heard::new(member.id, &sum)));
         }
     }
     answers
@@ -201,6 +203,7 @@ fn remainder(own: &Encoded, theirs: Option<&Encoded>, time: u64) -> Option<Encod
     }
     let Some(theirs) = theirs else { return own.after(time).map(Encoded::new) };
     // A tombstone that covered anything later would have covered a part of their record too.
-    let rest = own.after(time.min(theirs.oldest().time.saturating_sub(1)));
+    let time = theirs.oldest_write().map_or(time, |it| time.min(it.time.saturating_sub(1)));
+    let rest = own.after(time);
     Some(rest.map_or_else(|| theirs.clone(), |rest| Encoded::new(rest).joined(theirs)))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::config::Fault;
+use crate::io::Refusal;
 use crate::message::{Mark, PartitionSum, Trust};
 use crate::node::Node;
 use crate::ring::{Member, Ring, StoreId};
@@ -17,6 +18,13 @@ pub(super) struct Heard {
     pub(super) promised: Mark,
     pub(super) vouched: Mark,
     pub(super) is_damaged: bool,
+}
+
+/// What the other owners have answered about one partition.
+#[derive(Default)]
+pub(super) struct Answers {
+    pub(super) heard: Vec<Heard>,
+    refusals: Vec<(StoreId, Refusal)>,
 }
 
 pub(super) enum Verdict {
@@ -54,6 +62,26 @@ impl Heard {
     }
 }
 
+impl Answers {
+    pub(super) fn add(&mut self, id: StoreId, outcome: Result<Heard, Refusal>) {
+        match outcome {
+            Ok(heard) => self.heard.push(heard),
+            Err(why) => self.refusals.push((id, why)),
+        }
+    }
+
+    /// Whether another attempt can get the records of this owner.
+    fn may_answer(&self, node: &Node, id: StoreId) -> bool {
+        self.refusals.iter().filter(|(owner, _)| *owner == id).any(|(_, why)| match why {
+            Refusal::Epoch | Refusal::Fenced | Refusal::Busy | Refusal::Unready => true,
+            // The disk of this node can be the cause.
+            Refusal::Full => true,
+            Refusal::Disk => node.has_disk_failed(),
+            Refusal::Silent | Refusal::Stranger | Refusal::Invalid => false,
+        })
+    }
+}
+
 impl Progress {
     /// Returns whether the repair of the partition may go on.
     pub(super) fn accepts(&mut self, partition: Partition, verdict: Verdict) -> bool {
@@ -72,7 +100,7 @@ impl Progress {
 
 /// N - W + 1 whole owners have every acknowledged write. With fewer, some writes may be lost, but
 /// nothing more can be had once all have answered. A damaged owner may still have more in its files.
-pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &[Heard]) -> Verdict {
+pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &Answers) -> Verdict {
     let (layout, stored) = (ring.read_layout(), node.standing(partition).stored);
     let own = layout.owns(node.id, partition).then(|| Heard {
         id: node.id,
@@ -81,7 +109,7 @@ pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &[
         vouched: stored.vouched,
         is_damaged: stored.is_damaged,
     });
-    let all = || others.iter().chain(&own);
+    let all = || others.heard.iter().chain(&own);
     let needed = if node.config.has(Fault::CopiesFromOne) { 1 } else { layout.cover() };
     if all().filter(|it| it.is_whole()).count() >= needed {
         return Verdict::Enough;
@@ -90,9 +118,10 @@ pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &[
     let is_intact = |it: &Heard| !it.is_damaged || node.config.has(Fault::TrustsDamaged);
     let open: Vec<_> =
         layout.owners(partition).filter(|it| !heard(it).is_some_and(is_intact)).collect();
-    // A member that is given up but stays is damaged, and has to offer what it can read.
+    // A member that is given up has to offer what it can read, unless it leaves and cannot answer.
+    let is_gone = |id| !ring.layout.has(id) && !others.may_answer(node, id);
     let is_given_up =
-        |it: &Member| ring.has_abandoned(it.id) && (heard(it).is_some() || !ring.layout.has(it.id));
+        |it: &Member| ring.has_abandoned(it.id) && (heard(it).is_some() || is_gone(it.id));
     let awaited: Vec<_> =
         open.iter().filter(|it| !is_given_up(it)).map(|it| Arc::clone(&it.name)).collect();
     match (open.is_empty(), awaited.is_empty()) {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use tidings_proto::Time;
 use tidings_proto::base::rng::Rng;
 use tidings_store::io::{Operation, Trouble, notes};
+use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
 
 use crate::random::chosen_seeds;
@@ -92,6 +93,24 @@ fn a_delete_holds_if_only_the_latest_snapshot_has_its_fence() {
         world.run(ms(2000));
         assert!(world.troubles.contains(&Trouble::Outdated { records: 1 }));
     }
+}
+
+#[test]
+fn a_tombstone_that_a_restore_has_brought_back_hides_no_later_delete() {
+    let mut world = cluster(None, 3);
+    world.strict(3, "{a}deleted", Operation::Delete).unwrap();
+    world.run(ms(20));
+    let with_tombstone = world.snapshot(0);
+    world.set(3, "{a}deleted", "again").unwrap();
+    world.run(ms(20));
+    let with_value = world.snapshot(1);
+    collect(&mut world, "{a}deleted");
+    world.roll_back(0, with_tombstone);
+    let has_tombstone = |world: &World| world.store(2).record(b"{a}deleted").unwrap().is_some();
+    assert!(world.run_until(ms(10_000), has_tombstone));
+    world.roll_back(1, with_value);
+    world.run(ms(5000));
+    assert_eq!(world.get(3, "{a}deleted"), Ok(None));
 }
 
 #[test]
@@ -267,6 +286,27 @@ fn two_damaged_members_wait_for_the_command_that_merges_what_is_readable() {
         waits && alarms
     };
     assert_eq!([None, Some(Fault::TrustsDamaged)].map(waits), [true, false]);
+}
+
+#[test]
+fn a_forced_change_takes_what_a_damaged_member_can_read_although_it_leaves() {
+    let mut world = cluster(None, 5);
+    let mut readable = [0, 1, 2].map(|node| world.snapshot(node));
+    world.set(5, "{a}last", "value").unwrap();
+    world.run(ms(20));
+    readable[2] = world.snapshot(2);
+    (0..3).for_each(|node| world.crash(node));
+    readable.into_iter().enumerate().for_each(|(node, it)| salvage(&mut world, node, it));
+    world.run(ms(5000));
+    // So the two that leave take longer for their reviews than the one that stays.
+    world.network.detours.insert((2, 1), ms(100));
+    let (ring, layout) = (world.ring(), world.layout(&[0, 3, 4], 3));
+    let damaged = ring.members().map(|member| member.id).collect();
+    world.decide(ring.changed_to(layout, damaged).unwrap().into());
+    assert!(world.run_until(ms(60_000), |world| world.ring().step() != Some(Step::Copying)));
+    for node in [0, 3, 4] {
+        assert!(world.store(node).record(b"{a}last").unwrap().is_some(), "node {node} lacks it");
+    }
 }
 
 #[test]
