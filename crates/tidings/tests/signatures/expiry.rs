@@ -97,6 +97,20 @@ async fn a_member_that_restarts_or_joins_counts_the_expired_ones_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_joins_counts_expired_ones_that_its_seed_still_lists_as_alive() {
+    let (fixture, names) = (Fixture::new(8), ["a", "b", "c", "d"]);
+    let nodes = cluster(&fixture, &names, &names).await;
+    sleep(LIFE).await;
+    renew(&fixture, &nodes[0]).await;
+    let new = start(&fixture, "new", "a").await;
+    assert_eq!((failed_at(&nodes[0]), failed_at(&new)), (0, 3));
+    for _ in 0..40 {
+        assert_eq!(owners([&new]).await, [""; 0]);
+        sleep(SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn members_that_are_renewed_by_a_restart_do_not_wait_for_an_expired_one() {
     let (fixture, names) = (Fixture::new(7), ["a", "b", "c"]);
     let mut nodes = cluster(&fixture, &names, &names).await;

@@ -10,7 +10,7 @@ use crate::anti_entropy::digest::MembersEnd;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
 use crate::base::policy::CORRECTIONS_TAG;
-use crate::config::Zones;
+use crate::config::{SplitPolicy, Zones};
 use crate::detection::message::put_accusation;
 use crate::detection::probe::Purpose;
 use crate::dissemination::queue::Topic;
@@ -170,6 +170,12 @@ impl SwimCx<'_> {
             return self.apply_admitted(found, record, via);
         }
         if !self.admits(found, record, via) {
+            // A peer that was cut off may still list an expired member as alive. It must count
+            // here too, or a node that joins a minority would take that for the whole cluster.
+            if found.is_none() && !via.is_pushed() && self.is_alive_but_expired(record) {
+                let (standing, accusers) = (Standing::Failed, Accusers::default());
+                return self.apply_fresh(None, &Record { standing, accusers, ..*record }, via);
+            }
             return Handled::Limited;
         }
         let accusers = self.vet_accusers(record.id, record.incarnation, record.accusers.clone());
@@ -228,6 +234,9 @@ impl SwimCx<'_> {
         if record.standing == Standing::Failed {
             self.record_failure(slot, record.incarnation, record.accusers.clone(), "reported");
             self.persist_member(slot, true);
+            if self.env.config.split_policy != SplitPolicy::None {
+                self.swim.partitions.decide_soon(now.mono);
+            }
             if self.env.requires_signatures() {
                 // The sender may lie. If the member lives, it refutes.
                 self.probe(slot, Purpose::Recontact, self.env.config.probe_period);

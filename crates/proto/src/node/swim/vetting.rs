@@ -129,6 +129,14 @@ impl SwimCx<'_> {
         is_signed || (record.incarnation, record.standing) == UNMET
     }
 
+    /// For a record that `admits` has just refused.
+    pub(super) fn is_alive_but_expired(&self, record: &Record<'_>) -> bool {
+        let facts = self.swim.vetted.as_ref().filter(|facts| facts.id == record.id);
+        let proof = facts.and_then(|facts| facts.proof.as_ref());
+        record.standing == Standing::Alive
+            && proof.is_some_and(|it| it.certificate.grant.expires_ms <= self.env.now.wall_ms)
+    }
+
     /// Checks the certificate and the signature of facts, and reports a live member with a flaw.
     fn vet_facts(&mut self, facts: &Facts, is_live: bool, at_ms: u64) -> bool {
         let Some(guard) = &self.env.guard else { return false };
