@@ -44,14 +44,12 @@ impl Node {
     }
 
     fn causes(&mut self) -> Vec<Trouble> {
-        let members = self.ring.as_ref().map_or(0, |ring| ring.members().count());
-        let others = members - usize::from(self.is_member());
         let causes = [
             self.disk_failure.clone().map(|reason| Trouble::Disk { reason }),
             self.damage.clone().map(|reason| Trouble::FileDamaged { reason }),
             self.room.is_low.then_some(Trouble::Full(self.room)),
             self.stuck.clone(),
-            self.clocks.compare(self.peers.name(), self.now, others),
+            self.compare_clocks(),
         ];
         causes.into_iter().flatten().collect()
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidings_proto::{Now, Time};
 
+use super::Node;
 use crate::io::Trouble;
 
 #[derive(Default)]
@@ -14,6 +15,8 @@ pub(super) struct Clocks {
     samples: BTreeMap<Arc<str>, Sample>,
     /// The time that most clocks showed at the last comparison, if they agreed.
     usual: Option<Now>,
+    /// A write has asked for the time, and no other needs to before this moment.
+    next_question: Time,
 }
 
 /// A time of day that a node has named between these two moments.
@@ -26,6 +29,29 @@ struct Sample {
 const TOLERANCE_MS: i64 = 5000;
 /// Owners hear from each other twice in this time.
 const SAMPLE_LIFE: Duration = Duration::from_secs(80);
+
+impl Node {
+    /// Whether a write has to hear more clocks before it is stamped, as after a start.
+    pub(crate) fn needs_clocks(&mut self) -> bool {
+        let is_due =
+            |it: &Node| it.clocks.usual.is_none() && it.now.mono >= it.clocks.next_question;
+        if is_due(self) {
+            self.compare_clocks();
+        }
+        is_due(self)
+    }
+
+    /// Writes go on with this node's clock, because too few others answer or agree.
+    pub(crate) fn do_without_clocks(&mut self) {
+        self.clocks.next_question = self.now.mono + SAMPLE_LIFE;
+    }
+
+    pub(super) fn compare_clocks(&mut self) -> Option<Trouble> {
+        let members = self.ring.as_ref().map_or(0, |ring| ring.members().count());
+        let others = members - usize::from(self.is_member());
+        self.clocks.compare(self.peers.name(), self.now, others)
+    }
+}
 
 impl Clocks {
     pub(super) fn note(&mut self, peer: Arc<str>, wall_ms: u64, between: Range<Time>) {
@@ -42,7 +68,7 @@ impl Clocks {
     }
 
     /// Returns the clock that is furthest off. If most differ from this node's, it is that one.
-    pub(super) fn compare(&mut self, own: &str, now: Now, other_members: usize) -> Option<Trouble> {
+    fn compare(&mut self, own: &str, now: Now, other_members: usize) -> Option<Trouble> {
         self.usual = None;
         let recent = self.samples.iter().filter(|(_, it)| now.mono < it.between.end + SAMPLE_LIFE);
         let mut leads: Vec<_> = recent.map(|(name, it)| (it.ahead_ms(now), &**name)).collect();

@@ -4,7 +4,8 @@ use tidings_proto::wire::record::Bytes;
 
 use super::Request;
 use crate::io::{Done, Error, Operation};
-use crate::node::{LaneId, Place, Turn, Weight};
+use crate::message::Question;
+use crate::node::{Ask, LaneId, Place, Turn, Weight};
 use crate::record::{Edit, Value};
 
 impl Request<'_> {
@@ -27,6 +28,9 @@ impl Request<'_> {
         };
         (self.scope, self.deadline) = (task.node().scope(self.scope.partition), turn.deadline);
         let last = turn.others.last().map_or(operation, |(_, last)| last);
+        if !passes && !matches!(last, Operation::Get) {
+            self.hear_clocks(key).await;
+        }
         let (result, others) = match operation {
             Operation::Edit(edit) if passes => (self.pass_on(key, edit).await, Vec::new()),
             Operation::Edit(_) => {
@@ -47,6 +51,33 @@ impl Request<'_> {
         };
         task.node().end_lane_turn(&lane, turn, others, weight);
         result
+    }
+
+    /// Asks the owners for a key only because their answers carry the time of day.
+    async fn hear_clocks(&self, key: &Bytes) {
+        let task = self.task;
+        if !task.node().needs_clocks() {
+            return;
+        }
+        let (ring, scope) = (self.ring(), Some(self.scope));
+        let now = task.now();
+        let until = self.deadline.min(now + task.node().config.patience);
+        let is_up = |name| !task.node().peers.health(name).is_down(now);
+        let owners: Vec<_> =
+            ring.owners(self.scope.partition).filter(|it| is_up(&it.name)).collect();
+        task.begin_round();
+        for (tag, &to) in owners.iter().enumerate() {
+            let question = Question::Read { key: key.clone(), known: None };
+            task.call(tag, Ask { to, epoch: ring.epoch, scope, question });
+        }
+        for _ in &owners {
+            if task.next(until).await.is_none() {
+                break;
+            } else if !task.node().needs_clocks() {
+                return;
+            }
+        }
+        task.node().do_without_clocks();
     }
 
     /// The size of the record after an operation.

@@ -134,7 +134,7 @@ fn a_record_that_the_owner_with_the_fence_had_missed_is_not_taken_for_deleted() 
 
 #[test]
 fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_the_fence() {
-    // The clock of the guest is fast before the restore, or slow after it.
+    // The clock of the guest is fast before the restore, or those that run after it are slow.
     let run = |fault, errors_ms: [i64; 2]| {
         let mut world = cluster(fault, 3);
         let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
@@ -142,7 +142,7 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
         collect(&mut world, "{a}deleted");
         [2, 3].into_iter().for_each(|node| world.crash(node));
         snapshots.into_iter().for_each(|(node, it)| world.roll_back(node, it));
-        world.machines[3].clock_error_ms = errors_ms[1];
+        [0, 1, 3].into_iter().for_each(|node| world.machines[node].clock_error_ms = errors_ms[1]);
         world.start(3);
         world.run(ms(1000));
         world.set(3, "{a}fresh", "value").unwrap();
@@ -164,12 +164,17 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
 
 #[test]
 fn a_write_after_a_restore_wins_over_an_earlier_one_through_a_clock_that_was_ahead() {
-    for writer in [2, 3] {
+    for (writer, has_just_started) in [(2, false), (3, false), (2, true), (3, true)] {
         let mut world = cluster(None, 3);
         world.set(3, "{a}other", "value").unwrap();
         world.run(ms(1500));
         let snapshots = [0, 1].map(|node| (node, world.snapshot(node)));
         world.machines[writer].clock_error_ms = 86_400_000;
+        if has_just_started {
+            world.crash(writer);
+            world.start(writer);
+            world.run(ms(200));
+        }
         world.set(writer, "{a}kept", "earlier").unwrap();
         world.run(ms(100));
         world.machines[writer].clock_error_ms = 0;
