@@ -16,7 +16,7 @@ NOTICE = re.compile(
     r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|c|h)$)", re.IGNORECASE
 )
 GLIBC = [Path("/usr/share/doc/libc6/copyright"), Path("/usr/share/common-licenses/LGPL-2.1")]
-DASHBOARD_LIBRARIES = Path("crates/agent/src/http/ui/site/vendor")
+DASHBOARD_LIBRARIES = Path("crates/http/src/ui/site/vendor")
 OWN = [Path("LICENSE-MIT"), Path("LICENSE-APACHE")]
 
 

@@ -64,7 +64,8 @@ def fields(value: object, path: str) -> Iterator[str]:
 
 def routes(agent: Agent, commit: str) -> Iterator[str]:
     """The source builds some routes from parts, so the manual adds those. No route takes TRACE."""
-    grep = ["git", "grep", "-h", "", commit, "--", "crates/agent/src/http", "docs/*.md"]
+    sources = ["crates/http/src", "crates/agent/src/http"]  # the second in older releases
+    grep = ["git", "grep", "-h", "", commit, "--", *sources, "docs/*.md"]
     text = subprocess.check_output(grep, cwd=HERE.parent, text=True)
     paths = re.findall(r'\.route\(\s*"(/.*?)"', text)
     paths += re.findall(r"/v1/(?:session|txn|tidings/ring)[a-z/]*", text)

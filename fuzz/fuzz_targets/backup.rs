@@ -1,21 +1,9 @@
 //! Fuzzes the readers of snapshots and exports: every record that they accept survives a snapshot.
 #![no_main]
 
-// The agent is no library, so its files are compiled here again.
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/backup"]
-mod backup {
-    pub(crate) mod consul;
-    pub(crate) mod file;
-    pub(crate) mod logical;
-    pub(crate) mod record;
-}
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/text.rs"]
-mod text;
-
-use backup::consul;
-use backup::file::{Reader, Writer};
+use tidings_server::backup::consul;
+use tidings_server::backup::file::{Reader, Writer};
+use tidings_server::text;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     assert!(!text::read_from(data, 1 << 20).is_ok_and(|text| text.contains('\r')));

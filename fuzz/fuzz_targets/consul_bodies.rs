@@ -1,14 +1,10 @@
 //! Fuzzes the readers of sessions and transactions: what they accept is within the limits of the log.
 #![no_main]
 
-// The agent is no library, so its files are compiled here again.
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/http/consul/bodies/mod.rs"]
-mod bodies;
-
 use tidings_consensus::limits::SESSION_BYTES_MAX;
 use tidings_consensus::model::{Command, SessionId};
 use tidings_consensus::state;
+use tidings_http::bodies;
 
 libfuzzer_sys::fuzz_target!(|body: &[u8]| {
     if let Ok(spec) = bodies::session::parse(body, "own") {

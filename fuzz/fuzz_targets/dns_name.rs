@@ -1,11 +1,7 @@
 //! Fuzzes the reader of names in DNS queries: what it finds must fit the name.
 #![no_main]
 
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/dns/names.rs"]
-mod names;
-
-use names::{Domain, Subject, below, host_name, readings};
+use tidings_dns::names::{Domain, Subject, below, host_name, readings};
 
 libfuzzer_sys::fuzz_target!(|labels: &str| {
     let domain = Domain::new("consul", "dc1").unwrap();

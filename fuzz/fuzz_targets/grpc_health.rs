@@ -1,9 +1,7 @@
 //! Fuzzes the reader of the answers to gRPC health checks.
 #![no_main]
 
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/checks/grpc/messages.rs"]
-mod messages;
+use tidings_server::checks::grpc::messages;
 
 libfuzzer_sys::fuzz_target!(|fields: &[u8]| {
     let message = [&[0][..], &(fields.len() as u32).to_be_bytes(), fields].concat();

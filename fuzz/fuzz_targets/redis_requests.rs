@@ -1,12 +1,7 @@
 //! Fuzzes the reader of Redis requests: it finds the same in any pieces, and holds few bytes.
 #![no_main]
 
-#[path = "../../crates/agent/src/redis/inline.rs"]
-mod inline;
-#[path = "../../crates/agent/src/redis/requests.rs"]
-mod requests;
-
-use requests::{Limits, Request, Requests};
+use tidings_redis::requests::{Limits, Request, Requests};
 
 const LIMITS: Limits = Limits { arguments: 8, argument_bytes: 64, request_bytes: 256 };
 

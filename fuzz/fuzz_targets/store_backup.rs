@@ -1,12 +1,7 @@
 //! Fuzzes the reader of the store's backups: the items that it accepts survive another file.
 #![no_main]
 
-// The agent is no library, so its file is compiled here again.
-#[allow(dead_code)]
-#[path = "../../crates/agent/src/backup/store/mod.rs"]
-mod file;
-
-use file::{Item, Reader, Writer};
+use tidings_server::backup::store::{Item, Reader, Writer};
 use tidings_store::Wire;
 
 fn read(file: &[u8]) -> std::io::Result<Vec<Item>> {

@@ -65,7 +65,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 9] = [
+const DIRECTION: [(&str, &[&str]); 13] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &[]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -78,7 +78,7 @@ const DIRECTION: [(&str, &[&str]); 9] = [
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
     (
-        "agent",
+        "server",
         &[
             "tidings-proto",
             "tidings-files",
@@ -86,8 +86,36 @@ const DIRECTION: [(&str, &[&str]); 9] = [
             "tidings-store",
             "tidings-settings",
             "tidings",
+        ],
+    ),
+    // No port depends on another, so cargo builds them at the same time.
+    (
+        "http",
+        &[
+            "tidings-proto",
+            "tidings-consensus",
+            "tidings-store",
+            "tidings-settings",
+            "tidings",
+            "tidings-server",
+        ],
+    ),
+    ("dns", &["tidings", "tidings-server"]),
+    ("redis", &["tidings-store", "tidings", "tidings-server"]),
+    (
+        "agent",
+        &[
+            "tidings-proto",
+            "tidings-files",
+            "tidings-store",
+            "tidings-settings",
+            "tidings",
             "tidings-sim",
             "tidings-lab",
+            "tidings-server",
+            "tidings-http",
+            "tidings-dns",
+            "tidings-redis",
         ],
     ),
 ];
@@ -470,5 +498,8 @@ fn crates_depend_one_way() {
             }
         }
     }
-    report("proto <- consensus <- tidings <- agent, proto <- sim <- lab <- agent", findings);
+    report(
+        "proto <- consensus <- tidings <- server <- ports <- agent, proto <- sim <- lab <- agent",
+        findings,
+    );
 }

@@ -1,8 +1,9 @@
 //! `tidings agent`: runs the agent in the foreground.
 
-use crate::config::flags::Agent;
+use tidings_server::config::flags::Agent;
+use tidings_server::failure::Failure;
+
 use crate::daemon;
-use crate::failure::Failure;
 
 pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     daemon::run(flags)

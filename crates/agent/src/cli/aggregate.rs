@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use hyper::Method;
 use hyper::body::Bytes;
+use tidings_server::api::aggregate::{Contribution, Estimate};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json, to_json};
-use crate::api::aggregate::{Contribution, Estimate};
-use crate::failure::Failure;
 
 /// Longer than 10,000 members need with the profile `wan`.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);

@@ -1,10 +1,11 @@
 //! `tidings anomalies`: lists how other nodes misbehaved.
 
+use tidings_server::api::security::Anomaly;
+use tidings_server::failure::Failure;
+
 use super::client::Client;
 use super::flags::Json;
 use super::{block_on, plain, print_json, print_line, read_json, table, timestamp};
-use crate::api::security::Anomaly;
-use crate::failure::Failure;
 
 pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     let json = block_on(agent.get("/v1/tidings/anomalies"))?;

@@ -6,18 +6,17 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use tidings_server::config::flags::Agent;
+use tidings_server::failure::print_error;
+use tidings_server::text;
 
 use super::flags::Json;
+#[cfg(feature = "lab")]
+use super::lab::{advise, plan, sim::Sim};
 use super::{
     aggregate, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv, manual,
     members, monitor, receipt, reload, rtt, services, status, tags, validate, why,
 };
-use crate::config::flags::Agent;
-use crate::failure::print_error;
-use crate::text;
-
-#[cfg(feature = "lab")]
-use super::lab::{advise, plan, sim::Sim};
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
 

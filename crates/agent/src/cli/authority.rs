@@ -6,13 +6,13 @@ use std::time::Duration;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
+use tidings_server::api::signatures::{Certificate, List, Listed};
+use tidings_server::config::is_key;
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::text;
 
 use super::certificates::{expiry, listed};
 use super::{plain, print_json, print_line, table, timestamp, to_json};
-use crate::api::signatures::{Certificate, List, Listed};
-use crate::config::is_key;
-use crate::failure::{Failure, print_error};
-use crate::text;
 
 const INCOMPLETE: &str =
     "an earlier release has used this key without a list, or the list is damaged";

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use tidings_server::api::signatures::{Certificate, Document, Protected, Signatures, Signer};
+use tidings_server::failure::Failure;
+use tidings_server::os;
+
 use super::client::Client;
 use super::flags::Json;
 use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp};
-use crate::api::signatures::{Certificate, Document, Protected, Signatures, Signer};
-use crate::failure::Failure;
-use crate::os;
 
 /// Members that one line of the status names.
 const NAMED_MAX: usize = 10;
@@ -140,7 +141,7 @@ fn keyspace_row(it: &Protected) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::signatures::Refused;
+    use tidings_server::api::signatures::Refused;
 
     #[test]
     fn a_revoked_name_that_is_still_a_member_stands_out() {

@@ -11,11 +11,10 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tidings_server::failure::Failure;
+use tidings_server::text;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-
-use crate::failure::Failure;
-use crate::text;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// How long to wait for an answer. Longer than any request takes that has no timeout of its own.

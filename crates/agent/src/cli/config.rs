@@ -2,11 +2,11 @@
 
 use clap::Subcommand;
 use serde::Serialize;
+use tidings_server::config;
+use tidings_server::config::flags::Agent;
+use tidings_server::failure::Failure;
 
 use super::{print_json, print_line, table, to_json};
-use crate::config;
-use crate::config::flags::Agent;
-use crate::failure::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Config {

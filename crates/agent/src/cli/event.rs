@@ -4,14 +4,14 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Subcommand;
+use tidings_server::api::events::UserEvent;
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::monitor::decoded;
 use super::{
     block_on, confirm, plain, print_json, print_line, read_json, read_stdin, table, timestamp,
 };
-use crate::api::events::UserEvent;
-use crate::failure::Failure;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Event {

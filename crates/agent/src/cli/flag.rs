@@ -6,13 +6,13 @@ use clap::Subcommand;
 use hyper::Method;
 use hyper::body::Bytes;
 use serde_json::Value;
+use tidings_server::api::flags::{self as api, AlarmRequest, SetRequest, Stage, StageRequest};
+use tidings_server::api::watch::{Line, Record};
+use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
 use super::flags::{how_many, timeout, word};
 use super::{block_on, follow, plain, print_json, print_line, read_json, table, to_json};
-use crate::api::flags::{self as api, AlarmRequest, SetRequest, Stage, StageRequest};
-use crate::api::watch::{Line, Record};
-use crate::failure::{Failure, print_error};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Flag {

@@ -12,7 +12,7 @@ pub(crate) struct Json {
 
 /// A word that the agent or the command checks later, in any case and with stray spaces.
 pub(super) fn word(text: &str) -> Result<String, Infallible> {
-    Ok(crate::text::word(text))
+    Ok(tidings_server::text::word(text))
 }
 
 /// Parses a timeout that the agent accepts.

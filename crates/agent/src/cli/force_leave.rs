@@ -1,10 +1,10 @@
 //! `tidings force-leave`: declares a failed member as left.
 
 use serde_json::Value;
+use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
 use super::{block_on, confirm, plain, read_json};
-use crate::failure::{Failure, print_error};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -1,8 +1,7 @@
 //! `tidings --help`: the commands in groups, each with an example.
 
 use clap::Command;
-
-use crate::failure::Failure;
+use tidings_server::failure::Failure;
 
 /// A title, an example, and the commands of the group.
 const GROUPS: [(&str, &str, &[&str]); 5] = [

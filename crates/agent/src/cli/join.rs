@@ -1,9 +1,10 @@
 //! `tidings join`: succeeds after one complete sync with any of the addresses.
 
+use tidings_server::config;
+use tidings_server::failure::{Failure, print_error};
+
 use super::client::{Client, segment};
 use super::{block_on, print_line};
-use crate::config;
-use crate::failure::{Failure, print_error};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use tidings_server::config::is_key;
+use tidings_server::failure::Failure;
+
 use super::print_line;
-use crate::config::is_key;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

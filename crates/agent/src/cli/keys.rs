@@ -1,10 +1,11 @@
 //! Shows which key a cluster uses, and which members lack the others.
 
+use tidings_server::api::security::KeyStatus;
+use tidings_server::failure::Failure;
+
 use super::client::Client;
 use super::flags::Json;
 use super::{block_on, plain, print_json, print_line, read_json, table};
-use crate::api::security::KeyStatus;
-use crate::failure::Failure;
 
 /// Members named in one line.
 const NAMED_MAX: usize = 3;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use hyper::Method;
+use tidings_server::api::keyspace::{self as api, Declaration};
+use tidings_server::failure::Failure;
 use tidings_settings::duration;
 
 use super::client::{Client, refused, segment};
 use super::flags::word;
 use super::{block_on, plain, print_json, print_line, read_json, table, to_json};
-use crate::api::keyspace::{self as api, Declaration};
-use crate::failure::Failure;
 
 const PATH: &str = "/v1/tidings/keyspace";
 

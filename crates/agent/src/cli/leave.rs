@@ -7,13 +7,13 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
+use tidings_server::api::leave::Left;
+use tidings_server::failure::{Failure, print_error};
 use tokio::time::timeout;
 
 use super::client::{Answer, Client, refused};
 use super::progress::Progress;
 use super::{agree, block_on, confirm, plain, read_json};
-use crate::api::leave::Left;
-use crate::failure::{Failure, print_error};
 
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 

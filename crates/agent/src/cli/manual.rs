@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap_mangen::Man;
+use tidings_server::failure::Failure;
 
 use super::args;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Completions {

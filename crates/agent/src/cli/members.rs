@@ -4,13 +4,13 @@ use std::io::IsTerminal;
 
 use serde::Deserialize;
 use serde_json::Value;
+use tidings_server::api::members::Member;
+use tidings_server::api::search::Search;
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::text;
 
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json, table};
-use crate::api::members::Member;
-use crate::api::search::Search;
-use crate::failure::{Failure, print_error};
-use crate::text;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -53,11 +53,11 @@ use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidings_proto::limits::VALUE_BYTES_MAX;
+use tidings_server::failure::Failure;
 use tokio::sync::oneshot;
 
 use self::args::Command;
 use self::client::Client;
-use crate::failure::Failure;
 use crate::name_service;
 
 /// Calls the function of each command.
@@ -186,7 +186,7 @@ fn agree(effect: &str) -> Result<(), Failure> {
     write!(std::io::stderr(), "{effect}\nType yes to go on: ")
         .and_then(|()| std::io::stdin().read_line(&mut answer))
         .map_err(|error| Failure::Failed(format!("cannot ask for confirmation: {error}")))?;
-    match crate::text::word(&answer) == "yes" {
+    match tidings_server::text::word(&answer) == "yes" {
         true => Ok(()),
         false => Err(Failure::Failed("not confirmed, so nothing was changed".to_owned())),
     }

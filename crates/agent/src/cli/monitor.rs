@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use tidings_server::api::members::Member;
+use tidings_server::api::watch::{self, Line, Record};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::{follow, plain, print_json, print_line, read_json, shown, timestamp};
-use crate::api::members::Member;
-use crate::api::watch::{self, Line, Record};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tidings_proto::limits::VALUE_BYTES_MAX;
+use tidings_server::api::signatures;
+use tidings_server::backup::file::Reader;
+use tidings_server::backup::record::Record;
+use tidings_server::backup::version::Version;
+use tidings_server::failure::Failure;
+use tidings_server::text::{self, Decoder};
 
 use super::client::{Client, segment};
 use super::{
     backup, block_on, counted, plain, print_json, print_line, read_json, read_some, to_json,
 };
-use crate::api::signatures;
-use crate::backup::file::Reader;
-use crate::backup::record::Record;
-use crate::backup::version::Version;
-use crate::failure::Failure;
-use crate::text::{self, Decoder};
 
 /// Folders that are read. Links can make a walk much longer than the tree is large.
 const FOLDERS_MAX: usize = 100_000;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings::queries::{PAYLOAD_BYTES_MAX, Reason, check_name};
+use tidings_server::api::query::{self as api, Answer, Results};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::flags::timeout;
 use super::progress::Progress;
 use super::{block_on, counted, plain, print_json, print_line, read_json, read_stdin, shown};
-use crate::api::query::{self as api, Answer, Results};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Exit code: 0 if all chosen members answered, 1 if some did not, 2 if the \

@@ -7,13 +7,13 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
+use tidings_server::api::kv::Written;
+use tidings_server::api::receipt::{self as api, Holder, Receipt, Waited};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, refused, segment, segment_of_bytes};
 use super::flags::timeout;
 use super::{block_on, counted, plain, print_json, print_line, read_json, table};
-use crate::api::kv::Written;
-use crate::api::receipt::{self as api, Holder, Receipt, Waited};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Trace {

@@ -1,11 +1,12 @@
 //! `tidings reload`: prints the settings that changed, those that need a restart, and the warnings
 //! about service files.
 
+use tidings_server::api::reload::Reloaded;
+use tidings_server::failure::Failure;
+
 use super::client::Client;
 use super::{block_on, plain, print_json, print_line, read_json};
-use crate::api::reload::Reloaded;
 use crate::daemon::systemd::reload;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

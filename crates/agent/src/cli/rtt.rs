@@ -1,9 +1,10 @@
 //! `tidings rtt`: estimates the round trip between two members.
 
+use tidings_server::api::members::RoundTrip;
+use tidings_server::failure::Failure;
+
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json};
-use crate::api::members::RoundTrip;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tidings_server::api::catalog::{Check, HealthEntry, Service};
+use tidings_server::api::search::Search;
+use tidings_server::api::services::ServiceSummary;
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::{block_on, plain, print_json, print_line, read_json, table};
-use crate::api::catalog::{Check, HealthEntry, Service};
-use crate::api::search::Search;
-use crate::api::services::ServiceSummary;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -26,20 +26,18 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-impl HealthEntry {
-    /// The worst status of its checks.
-    fn status(&self) -> &str {
-        let has = |status: &&str| self.checks.iter().any(|check| check.status == *status);
-        ["critical", "warning"].into_iter().find(has).unwrap_or("passing")
-    }
+/// The worst status of its checks.
+fn status(entry: &HealthEntry) -> &str {
+    let has = |status: &&str| entry.checks.iter().any(|check| check.status == *status);
+    ["critical", "warning"].into_iter().find(has).unwrap_or("passing")
+}
 
-    fn target(&self) -> String {
-        let own = Some(&self.service.address).filter(|address| !address.is_empty());
-        let address = own.unwrap_or(&self.node.address);
-        match address.contains(':') {
-            true => format!("[{address}]:{}", self.service.port),
-            false => format!("{address}:{}", self.service.port),
-        }
+fn target(entry: &HealthEntry) -> String {
+    let own = Some(&entry.service.address).filter(|address| !address.is_empty());
+    let address = own.unwrap_or(&entry.node.address);
+    match address.contains(':') {
+        true => format!("[{address}]:{}", entry.service.port),
+        false => format!("{address}:{}", entry.service.port),
     }
 }
 
@@ -53,7 +51,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         return Err(Failure::Failed(text));
     }
     let is_found = |it: &HealthEntry| {
-        search.finds_service(&[&it.node.name, &it.service.id, &it.target()], &it.service.tags)
+        search.finds_service(&[&it.node.name, &it.service.id, &target(it)], &it.service.tags)
     };
     if flags.json {
         return print_found(&json, &search, is_found);
@@ -83,10 +81,10 @@ fn row(entry: &HealthEntry) -> Vec<String> {
     let bad = |check: &&Check| check.status != "passing";
     let bad: Vec<String> = entry.checks.iter().filter(bad).map(|c| plain(&c.name)).collect();
     let status = match bad.is_empty() {
-        true => entry.status().to_owned(),
-        false => format!("{} ({})", entry.status(), bad.join(", ")),
+        true => status(entry).to_owned(),
+        false => format!("{} ({})", status(entry), bad.join(", ")),
     };
-    vec![plain(&entry.node.name), plain(id), plain(&entry.target()), status, plain(&tags.join(" "))]
+    vec![plain(&entry.node.name), plain(id), plain(&target(entry)), status, plain(&tags.join(" "))]
 }
 
 fn list(agent: &Client, search: &Search, json: bool) -> Result<(), Failure> {

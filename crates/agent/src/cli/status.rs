@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use tidings_server::api::overview::{History, States, Zone};
+use tidings_server::api::status::{
+    Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Store, Tombstones,
+};
+use tidings_server::failure::Failure;
+
 use super::client::Client;
 use super::flags::timeout;
 use super::{
     block_on, counted, plain, print_json, print_line, read_json, receipt, table, timestamp,
 };
-use crate::api::overview::{History, States, Zone};
-use crate::api::status::{
-    Broadcast, Consensus, Pace, Protocol, Quiet, StateGroups, Status, Store, Tombstones,
-};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

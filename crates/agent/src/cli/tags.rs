@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use tidings_server::failure::Failure;
 
 use super::client::Client;
 use super::{block_on, confirm, plain, print_json, print_line, read_json};
-use crate::failure::Failure;
 
 const PATH: &str = "/v1/tidings/tags";
 
@@ -35,7 +35,7 @@ pub(crate) fn run(agent: &Client, command: &Tags) -> Result<(), Failure> {
         Tags::List { json } => return list(agent, *json),
         Tags::Set { tags } => tags
             .iter()
-            .map(|tag| match crate::text::pair(tag) {
+            .map(|tag| match tidings_server::text::pair(tag) {
                 Some((key, value)) => Ok((key, Some(value))),
                 None => Err(Failure::Misuse(format!("tag {tag:?}: expected KEY=VALUE"))),
             })

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde_json::Value;
+use tidings_http::Guard;
+use tidings_server::config::consul::{self, Outcome, Verdict};
+use tidings_server::config::{self, Loaded, Settings};
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::{checks, os, text};
 
 use super::{counted, plain, print, print_json, print_line, to_json};
-use crate::config::consul::{self, Outcome, Verdict};
-use crate::config::{self, Loaded, Settings};
 use crate::daemon::signatures::check_services;
-use crate::failure::{Failure, print_error};
-use crate::http::Guard;
-use crate::{checks, os, text};
 
 const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
     write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";

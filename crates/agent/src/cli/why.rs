@@ -2,12 +2,12 @@
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
+use tidings_server::api::members::{Details, Offer, PastSuspicion, Why};
+use tidings_server::api::services::{CheckResult, Instance, ServiceSummary};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, refused, segment};
 use super::{block_on, counted, plain, print_json, print_line, read_json, timestamp};
-use crate::api::members::{Details, Offer, PastSuspicion, Why};
-use crate::api::services::{CheckResult, Instance, ServiceSummary};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

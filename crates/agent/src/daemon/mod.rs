@@ -15,21 +15,21 @@ use tidings::config::Zones;
 use tidings::errors::CommandError;
 use tidings::keyring::Rekeyed;
 use tidings::{Config, Node, StartError};
+#[cfg(feature = "dns")]
+use tidings_dns::Dns;
+use tidings_http::{AgentInfo, App, Guard, ReloadRequest};
+use tidings_server::api::reload::Reloaded;
+use tidings_server::checks::{self, Defined, Registrar, Saved};
+use tidings_server::config::flags::Agent;
+use tidings_server::config::{self, Loaded, Settings};
+use tidings_server::failure::Failure;
+use tidings_server::handlers::Handlers;
+use tidings_server::log::{self, Log};
+use tidings_server::os;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::api::reload::Reloaded;
-use crate::checks::{self, Defined, Registrar, Saved};
-use crate::config::flags::Agent;
-use crate::config::{self, Loaded, Settings};
-#[cfg(feature = "dns")]
-use crate::dns::Dns;
-use crate::failure::Failure;
-use crate::handlers::Handlers;
-use crate::http::{self, AgentInfo, App, Guard, ReloadRequest};
-use crate::log::{self, Log};
 use crate::open_files::Shares;
-use crate::os;
 
 /// How long a leaving agent waits for its peers to hear of it.
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
@@ -107,7 +107,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     signatures::check_services(&loaded.settings.signatures, services.services())?;
     let data_dir = loaded.settings.data_dir.clone();
     let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
-    let listener = http::listen(wanted).map_err(|error| {
+    let listener = tidings_http::listen(wanted).map_err(|error| {
         Failure::Failed(format!("http {wanted}: {}", bind_reason(&error, "Consul", "--http")))
     })?;
     let http = listener.local_addr().unwrap_or(wanted);
@@ -122,9 +122,10 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
-    let about = AgentInfo::new(&loaded.settings, http);
     #[cfg(feature = "dns")]
-    let about = AgentInfo { dns: dns.as_ref().map(Dns::addr), ..about };
+    let about = AgentInfo::new(&loaded.settings, http, dns.as_ref().map(Dns::addr));
+    #[cfg(not(feature = "dns"))]
+    let about = AgentInfo::new(&loaded.settings, http, None);
     let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
         .map_err(|error| Failure::Failed(format!("services: {error}")))?;
     let mut handlers = Handlers::new(node.clone(), Arc::clone(&registrar), http);
@@ -134,7 +135,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let app = Arc::new(app);
     let listener = listener.into_std();
     listener
-        .and_then(|listener| http::start(listener, Arc::clone(&app), shares.http))
+        .and_then(|listener| tidings_http::start(listener, Arc::clone(&app), shares.http))
         .map_err(|error| Failure::Failed(format!("http {http}: {error}")))?;
     #[cfg(feature = "dns")]
     if let Some(dns) = dns {
@@ -145,7 +146,8 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     #[cfg(feature = "store")]
     if let Some(listener) = redis {
         let started =
-            crate::redis::start(listener, node.clone(), app.tokens.subscribe(), shares.redis).await;
+            tidings_redis::start(listener, node.clone(), app.tokens.subscribe(), shares.redis)
+                .await;
         started.map_err(|error| Failure::Failed(format!("redis: {error}")))?;
     }
     tokio::spawn(systemd::supervise(node.clone()));
@@ -450,7 +452,7 @@ fn note_reload(result: &Result<Reloaded, Failure>) {
 
 #[cfg(feature = "store")]
 fn listen_for_redis(addr: std::net::SocketAddr) -> Result<tokio::net::TcpListener, Failure> {
-    http::listen(addr).map_err(|error| {
+    tidings_http::listen(addr).map_err(|error| {
         Failure::Failed(format!("redis {addr}: {}", bind_reason(&error, "Redis", "--redis")))
     })
 }

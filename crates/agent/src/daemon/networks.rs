@@ -3,8 +3,7 @@
 use ipnet::IpNet;
 use tidings::errors::AllowListError;
 use tidings::{Member, Node, Status};
-
-use crate::failure::Failure;
+use tidings_server::failure::Failure;
 
 /// Unless it is forced, this refuses a list that excludes another live member.
 pub(super) async fn reload(networks: &[IpNet], node: &Node, force: bool) -> Result<(), Failure> {

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use tidings::Node;
 use tidings::signatures::read_certificate;
+use tidings_http::App;
 use tidings_proto::trust::certificate::Grant;
+use tidings_server::api::signatures::Certificate;
+use tidings_server::config::signatures::SignatureSettings;
+use tidings_server::failure::Failure;
+use tidings_server::os;
 
 use super::signatures;
-use crate::api::signatures::Certificate;
-use crate::config::signatures::SignatureSettings;
-use crate::failure::Failure;
-use crate::http::App;
-use crate::os;
 
 #[derive(Default)]
 pub(super) struct Renewal {

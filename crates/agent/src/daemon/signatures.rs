@@ -5,12 +5,11 @@ use std::path::PathBuf;
 
 use tidings::signatures::{Signatures, SigningError, read_certificate};
 use tidings::{Node, Service};
+use tidings_http::App;
 use tidings_proto::trust::PublicKey;
-
-use crate::checks::unlisted;
-use crate::config::signatures::SignatureSettings;
-use crate::failure::Failure;
-use crate::http::App;
+use tidings_server::checks::unlisted;
+use tidings_server::config::signatures::SignatureSettings;
+use tidings_server::failure::Failure;
 
 /// Refuses the first service that `require` would hide, because the certificate does not list it.
 pub(crate) fn check_services<'a>(

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_server::api::status::Status;
+use tidings_server::backup::capture::Capture;
+use tidings_server::backup::file::Reader;
+use tidings_server::backup::record::{Record, Selection};
+use tidings_server::failure::{Failure, print_error};
 
-use crate::api::status::Status;
-use crate::backup::capture::Capture;
-use crate::backup::file::Reader;
-use crate::backup::record::{Record, Selection};
 use crate::cli::client::{Client, segment, segment_of_bytes};
 use crate::cli::{block_on, read_json};
-use crate::failure::{Failure, print_error};
 
 pub(super) use self::restore::{import, open};
 pub(super) use self::save::export;

@@ -11,16 +11,16 @@ use std::path::Path;
 use hyper::{Method, StatusCode};
 use tempfile::SpooledTempFile;
 use tidings::kv::{Policy, Values};
+use tidings_server::api::snapshot::Outcome;
+use tidings_server::backup::consul;
+use tidings_server::backup::file::{Reader, Writer};
+use tidings_server::backup::record::{KeyspaceRecord, Record, Selection};
+use tidings_server::failure::{Failure, print_error};
 
 use super::{Import, ROUTE, Records};
-use crate::api::snapshot::Outcome;
-use crate::backup::consul;
-use crate::backup::file::{Reader, Writer};
-use crate::backup::record::{KeyspaceRecord, Record, Selection};
 use crate::cli::client::Client;
 use crate::cli::progress::Progress;
 use crate::cli::{block_on, confirm, counted, plain, print_line, read_json};
-use crate::failure::{Failure, print_error};
 
 /// A request is sent when it has this size.
 const BATCH_BYTES: usize = 128 * 1024;

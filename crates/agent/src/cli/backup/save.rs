@@ -8,15 +8,15 @@ use serde::Serializer;
 use serde::ser::SerializeSeq;
 use serde_json::ser::PrettyFormatter;
 use tidings_files::Replacement;
+use tidings_server::backup::consul::Exported;
+use tidings_server::backup::file::Writer;
+use tidings_server::backup::record::{PlainRecord, Record, Selection};
+use tidings_server::failure::{Failure, print_error};
 
 use super::{Export, Records, Source};
-use crate::backup::consul::Exported;
-use crate::backup::file::Writer;
-use crate::backup::record::{PlainRecord, Record, Selection};
 use crate::cli::client::Client;
 use crate::cli::progress::Progress;
 use crate::cli::{confirm, counted, output_failure};
-use crate::failure::{Failure, print_error};
 
 pub(super) fn save(
     agent: &Client,

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 
 use hyper::Method;
 use hyper::body::Bytes;
+use tidings_server::api::consensus as api;
+use tidings_server::config::strong::{self, PREFIX_EXPECTED};
+use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
 use super::flags::Json;
 use super::progress::Progress;
 use super::{block_on, confirm, counted, plain, print_json, print_line, read_json, to_json};
-use crate::api::consensus as api;
-use crate::config::strong::{self, PREFIX_EXPECTED};
-use crate::failure::{Failure, print_error};
 
 const ROUTE: &str = "/v1/tidings/consensus";
 

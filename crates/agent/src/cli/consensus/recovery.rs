@@ -9,17 +9,17 @@ use hyper::Method;
 use hyper::body::Bytes;
 use percent_encoding::percent_decode;
 use tidings_files::Replacement;
+use tidings_server::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::text;
 
 use super::{Names, ROUTE, operate, screen};
-use crate::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
 use crate::cli::client::{Answer, Client, refused, segment};
 use crate::cli::flags::Json;
 use crate::cli::progress::Progress;
 use crate::cli::{
     agree, block_on, confirm, counted, plain, print, print_json, print_line, read_json,
 };
-use crate::failure::{Failure, print_error};
-use crate::text;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

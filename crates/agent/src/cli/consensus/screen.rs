@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use tidings_server::api::consensus::{Lock, Locks, Prefix, Session, Status, Voter};
+use tidings_server::api::kv::Key;
 use tidings_settings::duration;
 
-use crate::api::consensus::{Lock, Locks, Prefix, Session, Status, Voter};
-use crate::api::kv::Key;
 use crate::cli::{counted, plain, shown, table};
 
 pub(super) fn status(status: &Status) -> String {

@@ -8,12 +8,13 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use tidings_server::api::members::Member;
+use tidings_server::api::status::Status;
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::os;
+
 use super::{POLL_INTERVAL, eventually};
-use crate::api::members::Member;
-use crate::api::status::Status;
 use crate::cli::client::Client;
-use crate::failure::{Failure, print_error};
-use crate::os;
 
 /// Below the range from which systems assign ports, so nothing takes one in the meantime.
 const PORTS: std::ops::Range<u16> = 15_000..32_000;

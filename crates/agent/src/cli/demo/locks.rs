@@ -6,11 +6,11 @@ use std::process::Child;
 use std::time::Instant;
 
 use serde_json::{Value, json};
+use tidings_server::failure::Failure;
 
 use super::cluster::{Cluster, DemoAgent};
 use super::{assemble, done, eventually, ms, spread_key};
 use crate::cli::{print_line, read_json};
-use crate::failure::Failure;
 
 pub(super) const AGENTS: usize = 6;
 const VOTERS: usize = 3;

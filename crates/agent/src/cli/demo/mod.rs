@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use hyper::Method;
 use hyper::body::Bytes;
+use tidings_server::failure::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::cluster::Cluster;
 use super::{block_on, print_line, read_json, why};
-use crate::failure::Failure;
 
 /// Time for all steps together.
 const STEPS_WAIT: Duration = Duration::from_secs(58);

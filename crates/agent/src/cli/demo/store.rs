@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use hyper::{Method, StatusCode};
 use serde_json::json;
+use tidings_server::api::ring::{Member, Plan, Status};
+use tidings_server::failure::Failure;
 
 use super::cluster::{Cluster, DemoAgent};
 use super::{assemble, done, eventually, ms};
-use crate::api::ring::{Member, Plan, Status};
 use crate::cli::ring::screen;
 use crate::cli::{print_line, read_json};
-use crate::failure::Failure;
 
 pub(super) const AGENTS: usize = 4;
 const VOTERS: usize = 3;

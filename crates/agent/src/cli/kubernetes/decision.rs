@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
-
-use crate::api::members::Member;
+use tidings_server::api::members::Member;
 
 /// The type of the condition.
 pub(super) const TYPE: &str = "TidingsAgentFailed";

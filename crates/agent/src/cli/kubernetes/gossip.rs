@@ -7,14 +7,14 @@ use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use tidings_proto::io::MissingReason;
+use tidings_server::api::members::Member;
+use tidings_server::api::receipt::Receipt;
+use tidings_server::failure::Failure;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::api::members::Member;
-use crate::api::receipt::Receipt;
 use crate::cli::client::Client;
 use crate::cli::read_json;
-use crate::failure::Failure;
 
 /// The stream is opened anew after this time, in case it has ended unnoticed.
 const STREAM_LIFE: Duration = Duration::from_secs(600);

@@ -11,6 +11,8 @@ mod writer;
 
 use std::path::PathBuf;
 
+use tidings_server::failure::Failure;
+use tidings_server::log;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 use tracing_subscriber::filter::LevelFilter;
@@ -18,8 +20,6 @@ use tracing_subscriber::filter::LevelFilter;
 use self::server::Server;
 use super::block_on;
 use super::client::Client;
-use crate::failure::Failure;
-use crate::log;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidings_server::failure::Failure;
 use tokio::sync::Notify;
 use tokio::sync::watch::Receiver;
 use tokio::time::sleep;
@@ -18,7 +19,6 @@ use super::gossip;
 use super::server::Server;
 use super::writer::Writer;
 use crate::cli::client::Client;
-use crate::failure::Failure;
 
 /// The least time between two rounds. It limits the cost of many changes.
 const ROUND_GAP: Duration = Duration::from_millis(200);

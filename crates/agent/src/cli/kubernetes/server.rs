@@ -8,14 +8,14 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
+use tidings_server::failure::Failure;
+use tidings_server::outbound::{self, Trust, Verification};
+use tidings_server::text;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use url::Url;
 
 use super::Flags;
-use crate::failure::Failure;
-use crate::outbound::{self, Trust, Verification};
-use crate::text;
 
 /// The largest page or event. A larger one is an error.
 pub(super) const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::{Method, StatusCode};
 use serde_json::json;
+use tidings_server::os;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -14,7 +15,6 @@ use super::decision::{Change, TYPE};
 use super::server::{Problem, Server};
 use crate::cli::client::segment;
 use crate::cli::{plain, timestamp};
-use crate::os;
 
 const WRITES_AT_ONCE: usize = 8;
 const WRITE_WAIT: Duration = Duration::from_secs(5);

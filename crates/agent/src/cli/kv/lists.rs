@@ -6,15 +6,15 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::body::Bytes;
 use serde_json::Value;
+use tidings_server::api::conflict::{Conflict, Write};
+use tidings_server::api::kv::Entry;
+use tidings_server::api::writers::Author;
+use tidings_server::failure::Failure;
+use tidings_server::text;
 
 use super::space::{Space, key_of};
-use crate::api::conflict::{Conflict, Write};
-use crate::api::kv::Entry;
-use crate::api::writers::Author;
 use crate::cli::client::Client;
 use crate::cli::{block_on, plain, print_json, print_line, read_json, shown, table, to_json};
-use crate::failure::Failure;
-use crate::text;
 
 #[derive(clap::Args, Debug, Default)]
 pub(crate) struct Search {

@@ -16,6 +16,9 @@ use hyper::{Method, StatusCode};
 use serde::de::IgnoredAny;
 use tidings::session::Session;
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use tidings_server::api::kv::OperationRequest;
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::text;
 use tidings_settings::duration;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -28,9 +31,6 @@ use super::{
     backup, block_on, confirm, counted, follow, print, print_json, read_json, read_some,
     read_stdin, shown, to_json,
 };
-use crate::api::kv::OperationRequest;
-use crate::failure::{Failure, print_error};
-use crate::text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Kv {

@@ -9,11 +9,11 @@ use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_server::config::strong::ALL_KEYS;
+use tidings_server::failure::{Failure, print_error};
 
 use crate::cli::client::{Answer, Client, refused, segment, segment_of_bytes};
 use crate::cli::{read_json, to_json};
-use crate::config::strong::ALL_KEYS;
-use crate::failure::{Failure, print_error};
 
 /// A keyspace as one agent has it.
 #[derive(Clone)]

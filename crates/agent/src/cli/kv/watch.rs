@@ -11,17 +11,17 @@ use hyper::Method;
 use hyper::body::Bytes;
 use serde::Serialize;
 use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_server::api::kv::{Entry, Key};
+use tidings_server::api::watch::{Line, Record};
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::os;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::lists::{self, Search};
 use super::space::{Space, list_in, strong_path};
-use crate::api::kv::{Entry, Key};
-use crate::api::watch::{Line, Record};
 use crate::cli::client::Client;
 use crate::cli::{print_json, print_line, read_json, shown, to_json};
-use crate::failure::{Failure, print_error};
-use crate::os;
 
 /// How long one blocking query waits.
 const WAIT: Duration = Duration::from_secs(60);

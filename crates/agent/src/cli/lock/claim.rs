@@ -14,13 +14,13 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tidings_server::api::status::Status;
+use tidings_server::failure::print_error;
 use tidings_settings::duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::api::status::Status;
 use crate::cli::client::{Answer, Client, segment};
 use crate::cli::{plain, read_json};
-use crate::failure::print_error;
 
 /// One contender for a lock.
 pub(super) struct Claim {

@@ -10,6 +10,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, getpid, getsid};
 use rustix::process::{WaitOptions, wait};
+use tidings_server::failure::print_error;
 use tokio::signal::unix;
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +19,6 @@ use super::processes::{self, Process};
 use super::signals::{Interruption, Signals, catch};
 use super::terminal::Terminal;
 use super::tether::{self, Guard};
-use crate::failure::print_error;
 
 pub(super) struct Group {
     /// The id of the command, and so of its group.

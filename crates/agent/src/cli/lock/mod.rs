@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use tidings_proto::limits::KEY_BYTES_MAX;
+use tidings_server::failure::{Failure, print_error};
 use tidings_settings::duration;
 use tokio::time::Instant;
 
@@ -20,7 +21,6 @@ use self::claim::{Claim, Held, Trouble};
 use self::group::Group;
 use self::signals::{Interruption, Signals};
 use super::client::{self, Client};
-use crate::failure::{Failure, print_error};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\

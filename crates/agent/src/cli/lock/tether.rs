@@ -11,12 +11,12 @@ use nix::errno::Errno;
 use nix::sys::signal::Signal::{SIGINT, SIGKILL};
 use nix::sys::signal::{SigSet, Signal, killpg, raise};
 use nix::unistd::{Pid, getpgrp, getpid, getppid};
+use tidings_server::failure::{Failure, print_error};
 use tokio::time::Instant;
 
 use super::processes::{self, Process};
 use super::signals::Interruption;
 use super::{CANNOT_RUN, FAILED, NOT_FOUND, SIGNALLED};
-use crate::failure::{Failure, print_error};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Tether {
@@ -113,7 +113,7 @@ pub(super) fn bound_to_this_process(command: &[OsString]) -> io::Result<Command>
 }
 
 fn tether(name: &str) -> io::Result<Command> {
-    let mut command = Command::new(crate::os::own_program()?);
+    let mut command = Command::new(tidings_server::os::own_program()?);
     command.arg0("tidings").args(["lock-tether", name]);
     Ok(command)
 }
@@ -177,7 +177,7 @@ impl Ward {
 /// Returns an exit code, and only if the command cannot be run.
 fn exec(parent: u32, command: &[OsString]) -> i32 {
     // On Linux this outlasts `exec`, and works even if the guard is killed too.
-    if !crate::os::die_with_parent(parent) {
+    if !tidings_server::os::die_with_parent(parent) {
         return FAILED;
     }
     let error = match SigSet::from(Signal::SIGTTOU).thread_unblock() {

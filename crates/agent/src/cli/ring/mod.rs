@@ -7,13 +7,13 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use hyper::body::Bytes;
+use tidings_server::api::ring::{Plan, Status};
+use tidings_server::failure::Failure;
 
 use super::client::{Client, segment, segment_of_bytes};
 use super::flags::Json;
 use super::progress::Progress;
 use super::{block_on, plain, print_json, print_line, read_json};
-use crate::api::ring::{Plan, Status};
-use crate::failure::Failure;
 
 const ROUTE: &str = "/v1/tidings/ring";
 

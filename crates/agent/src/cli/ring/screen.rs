@@ -1,6 +1,9 @@
 //! The ring, a plan and the owners of a key, as text for a terminal.
 
-use crate::api::ring::{Member, Offer, Owner, Owners, Plan, PlannedMember, Report, Status};
+use tidings_server::api::ring::{
+    Member, Offer, Owner, Owners, Plan, PlannedMember, Report, Status,
+};
+
 use crate::cli::{counted, plain, table};
 
 pub(in crate::cli) fn status(status: &Status) -> String {

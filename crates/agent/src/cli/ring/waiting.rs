@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tidings_server::api::ring::{Member, Plan, Status};
+use tidings_server::api::status;
+use tidings_server::failure::{Failure, print_error};
+
 use super::ROUTE;
-use crate::api::ring::{Member, Plan, Status};
-use crate::api::status;
 use crate::cli::client::Client;
 use crate::cli::flags::Json;
 use crate::cli::progress::Progress;
 use crate::cli::{plain, print_line, read_json};
-use crate::failure::{Failure, print_error};
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 

@@ -8,17 +8,17 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use tidings_files::Replacement;
+use tidings_server::api::snapshot::Outcome;
+use tidings_server::api::store::NEXT;
+use tidings_server::backup::store::{Item, Reader, Writer};
+use tidings_server::failure::{Failure, print_error};
 use tidings_store::io::Error;
 use tidings_store::slot::Position;
 
 use super::{number, refusal};
-use crate::api::snapshot::Outcome;
-use crate::api::store::NEXT;
-use crate::backup::store::{Item, Reader, Writer};
 use crate::cli::client::{Answer, Client};
 use crate::cli::progress::Progress;
 use crate::cli::{block_on, counted, output_failure, plain, print_line, read_json};
-use crate::failure::{Failure, print_error};
 
 const ROUTE: &str = "/v1/tidings/store-backup";
 /// A short loss of a quorum should not end long work, so a part is tried again after these pauses.

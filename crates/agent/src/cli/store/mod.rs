@@ -12,12 +12,12 @@ use base64::prelude::BASE64_STANDARD;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidings_server::api::store::{ACKS, EPOCH, HINTS, KIND, TTL_MS, WARNING};
+use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Answer, Client, refused, segment, segment_of_bytes};
 use super::flags::{Json, word};
 use super::{block_on, confirm, counted, kv, plain, print, print_json, read_json, shown, to_json};
-use crate::api::store::{ACKS, EPOCH, HINTS, KIND, TTL_MS, WARNING};
-use crate::failure::{Failure, print_error};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Store {

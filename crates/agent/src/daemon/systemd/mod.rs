@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 use tidings::Node;
+use tidings_http::ready;
 use tokio::time::sleep;
-
-use crate::http::ready;
 
 /// A node whose seeds do not answer retries forever. Other units do not wait longer than this.
 const READY_WITHIN: Duration = Duration::from_secs(60);

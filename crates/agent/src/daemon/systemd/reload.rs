@@ -10,13 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
+use tidings_http::ReloadRequest;
+use tidings_server::failure::Failure;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
-
-use crate::failure::Failure;
-use crate::http::ReloadRequest;
 
 const VARIABLE: &str = "TIDINGS_RELOAD_SOCKET";
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);

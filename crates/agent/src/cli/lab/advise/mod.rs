@@ -13,6 +13,7 @@ use tidings_lab::plan::{Gossip, NODE_BY_NODE_MAX, Plan, Timers, plan};
 use tidings_lab::tree::TreeModel;
 use tidings_proto::Config;
 use tidings_proto::config::Broadcast;
+use tidings_server::failure::Failure;
 use tidings_settings::duration;
 use tidings_sim::work::Work;
 
@@ -21,7 +22,6 @@ use self::rules::{
 };
 use super::plan::cluster;
 use crate::cli::{counted, print, print_line};
-use crate::failure::Failure;
 
 /// From this round trip on, a network spans several data centres.
 const FAR: Duration = Duration::from_millis(20);

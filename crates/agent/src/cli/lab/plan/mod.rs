@@ -13,17 +13,17 @@ use tidings_lab::tree::MESSAGE_BYTES_MAX;
 use tidings_proto::Config;
 use tidings_proto::config::{Broadcast, Detector};
 use tidings_proto::flow::Healing;
+use tidings_server::api::status::Status;
+use tidings_server::config;
+use tidings_server::config::flags::Agent;
+use tidings_server::failure::Failure;
 use tidings_settings::duration;
 use tidings_sim::Latency;
 use tidings_sim::work::Work;
 
 use self::output::{as_json, as_text, show};
-use crate::api::status::Status;
 use crate::cli::client::Client;
 use crate::cli::{block_on, print_line, read_json};
-use crate::config;
-use crate::config::flags::Agent;
-use crate::failure::Failure;
 
 const MARGIN_MAX: f64 = 10.0;
 const PROBABILITY_MAX: f64 = 0.999;

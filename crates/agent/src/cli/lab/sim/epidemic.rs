@@ -5,10 +5,10 @@ use tidings_lab::epidemic::{
     Engine, FANOUT_MAX, LOSS_MAX, Mode, NODES_MAX, Setting, Spread, baseline, chain, jittered,
     rounds, sample,
 };
+use tidings_server::failure::Failure;
 
 use super::Effort;
 use crate::cli::{print_line, table};
-use crate::failure::Failure;
 
 /// Simulating every node needs one bit of memory per node, but much time.
 const NODE_LEVEL_MAX: u64 = 1_000_000;

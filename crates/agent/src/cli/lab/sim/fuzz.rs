@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tidings_server::failure::Failure;
 use tidings_sim::statistics::Summary;
 use tidings_sim::swarm::{
     BatchResults, NO_RULE, Passed, Scenario, Violation, Workload, run_scenario, run_seeds, shrink,
@@ -14,7 +15,6 @@ use tidings_sim::work::Work;
 
 use super::Effort;
 use crate::cli::print_line;
-use crate::failure::Failure;
 
 /// Failing scenarios that one run makes smaller. The others can be replayed.
 const SHRUNK_MAX: usize = 5;
@@ -216,7 +216,7 @@ fn shrink_and_report(flags: &Flags, work: &Work<'_>, violation: &Violation) -> R
 
 fn replay(flags: &Flags, effort: &Effort, path: &Path) -> Result<(), Failure> {
     let shown = path.display();
-    let file = crate::text::read(path)
+    let file = tidings_server::text::read(path)
         .map_err(|e| Failure::Misuse(format!("cannot read {shown}: {e}")))?;
     let scenario = Scenario::parse(&file).map_err(|e| Failure::Misuse(format!("{shown}: {e}")))?;
     match run_scenario(&scenario, text(flags), NO_RULE) {

@@ -16,9 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
-
-use crate::failure::Failure;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Sim {

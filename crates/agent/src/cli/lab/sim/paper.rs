@@ -1,10 +1,10 @@
 //! `tidings sim paper`: reproduces the results of published papers.
 
 use tidings_lab::paper::{self, PAPERS, Paper};
+use tidings_server::failure::Failure;
 
 use super::table::{Experiment, OutputFlags};
 use crate::cli::{print_line, table};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -1,10 +1,10 @@
 //! `tidings sim question`: answers questions about gossip with experiments.
 
 use tidings_lab::question::{self, QUESTIONS, Question};
+use tidings_server::failure::Failure;
 
 use super::table::{Experiment, OutputFlags};
 use crate::cli::{print_line, table};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -3,11 +3,11 @@
 use serde_json::json;
 use tidings_lab::reconcile::{self, Measured};
 use tidings_proto::config::Reconciliation;
+use tidings_server::failure::Failure;
+use tidings_server::os::cpu_time;
 use tidings_sim::reconcile::{Cost, Difference, Lacks, Replicas};
 
 use crate::cli::print_line;
-use crate::failure::Failure;
-use crate::os::cpu_time;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -10,12 +10,12 @@ use std::time::Instant;
 use tidings_lab::paper::{PAPERS, Paper};
 use tidings_lab::question::QUESTIONS;
 use tidings_lab::report::table::{Table, plain};
+use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
 use super::Effort;
 use super::table::{write, write_charts};
 use crate::cli::print_line;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

@@ -3,10 +3,10 @@
 use serde_json::json;
 use tidings_lab::epidemic::Mode;
 use tidings_lab::epidemic::rumor::{Interest, K_MAX, NODES_MAX, Outcomes, Rumor, Stop, sample};
+use tidings_server::failure::Failure;
 
 use super::Effort;
 use crate::cli::{print_line, table};
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {

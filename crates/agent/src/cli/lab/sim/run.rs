@@ -9,12 +9,12 @@ use tidings_lab::scenario::document::{Document, ScenarioError};
 use tidings_lab::scenario::outcome::{Line, Outcome, Summary};
 use tidings_lab::scenario::{self, Scenario};
 use tidings_proto::Config;
+use tidings_server::config;
+use tidings_server::failure::Failure;
 use tidings_sim::{script, setup};
 
 use super::Effort;
 use crate::cli::{print, print_line};
-use crate::config;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -51,7 +51,7 @@ pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
-    crate::text::read(path).map_err(|error| {
+    tidings_server::text::read(path).map_err(|error| {
         Failure::Misuse(format!("{}: {error}: expected a readable scenario file", path.display()))
     })
 }

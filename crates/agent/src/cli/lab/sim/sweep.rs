@@ -9,11 +9,11 @@ use std::sync::Mutex;
 use tidings_lab::report;
 use tidings_lab::scenario::document::{Document, ScenarioError};
 use tidings_lab::scenario::sweep::{Cell, SweepPlan};
+use tidings_server::failure::Failure;
 
 use super::Effort;
 use super::run::{read_file, scenario_of};
 use crate::cli::print_line;
-use crate::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -75,12 +75,13 @@ const RESULTS_BYTES_MAX: u64 = 1 << 30;
 
 /// Results of an earlier run of the same scenario.
 fn earlier_rows(plan: &SweepPlan, out: &Path) -> Result<Vec<(usize, String)>, Failure> {
-    let text =
-        match File::open(out).and_then(|file| crate::text::read_from(file, RESULTS_BYTES_MAX)) {
-            Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(unwritable(out, &error)),
-        };
+    let text = match File::open(out)
+        .and_then(|file| tidings_server::text::read_from(file, RESULTS_BYTES_MAX))
+    {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(unwritable(out, &error)),
+    };
     let refuse = |why| Failure::Misuse(format!("--out {}: {why}", out.display()));
     let rows = plan.sweep.resume(&text).map_err(refuse)?;
     Ok(rows.kept.into_iter().map(|(cell, row)| (cell, row.to_owned())).collect())

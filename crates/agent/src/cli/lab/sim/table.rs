@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tidings_lab::report::table::{Row, Table, Tolerance, verdict};
+use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
 use super::Effort;
 use crate::cli::{print, print_line, table};
-use crate::failure::Failure;
 
 /// Options of commands that run one experiment or all.
 #[derive(clap::Args, Debug)]

@@ -1,9 +1,0 @@
-//! The answer of `/v1/tidings/leave`.
-
-use serde::{Deserialize, Serialize};
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Left {
-    /// What the cluster lacks now, each with its remedy.
-    pub(crate) warnings: Vec<String>,
-}

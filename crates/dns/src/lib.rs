@@ -1,0 +1,127 @@
+//! Answers DNS queries about services and nodes, with the names of Consul: `web.service.consul` and
+//! `node-1.node.consul`.
+//!
+//! These answers come from the catalog and the member table of this node, so they never wait for
+//! another node. Queries are handled on a separate thread, so that clients cannot delay gossip.
+//!
+//! | Part | Job |
+//! |---|---|
+//! | `server`, `socket`, `clients` | Receive the queries of those who may ask. |
+//! | `responder` | Has `zone` or `recursors` answer a query. |
+//! | `recursors` | Asks other servers about other names. |
+//! | `zone` | Reads a name (`names`), looks it up (`directory`, `addresses`) and makes `records`. |
+//! | `reply` | Encodes an answer. |
+
+mod addresses;
+mod clients;
+mod directory;
+pub mod names; // public for its fuzz target
+mod records;
+mod recursors;
+mod reply;
+mod responder;
+mod server;
+mod socket;
+mod zone;
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::Arc;
+
+use tidings::Node;
+use tidings_server::config::Loaded;
+use tidings_server::config::dns::DnsAnswers;
+use tidings_server::failure::Failure;
+
+use self::clients::Clients;
+use self::recursors::Recursors;
+use self::responder::Responder;
+use self::socket::Socket;
+use self::zone::Zone;
+
+/// The sockets of the DNS interface, and who may use them.
+pub struct Dns {
+    addr: SocketAddr,
+    datagrams: UdpSocket,
+    streams: TcpListener,
+    clients: Clients,
+    datacenter: String,
+    answers: DnsAnswers,
+}
+
+impl Dns {
+    /// Binds the sockets. `None` if DNS is off, or if the default address is taken.
+    pub fn bind(loaded: &Loaded) -> Result<Option<Dns>, Failure> {
+        let settings = &loaded.settings;
+        let Some(addr) = settings.dns else { return Ok(None) };
+        if !addr.ip().to_canonical().is_loopback() && settings.dns_clients.is_empty() {
+            let expected = "`dns_clients` as well, the networks that may ask, such as 10.0.0.0/8, \
+                or a loopback address";
+            return Err(loaded.refuse("dns", &addr.to_string(), expected));
+        }
+        if let Some(own) = settings.dns_answers.recursors.iter().find(|r| reaches(**r, addr)) {
+            let expected = "another server than this agent";
+            return Err(loaded.refuse("dns_recursors", &own.to_string(), expected));
+        }
+        // The TCP port that the system picks may be taken for UDP.
+        let tries = if addr.port() == 0 { BIND_TRIES } else { 1 };
+        match (1..tries).fold(sockets(addr), |bound, _| bound.or_else(|_| sockets(addr))) {
+            Ok((datagrams, streams)) => Ok(Some(Dns {
+                addr: streams.local_addr().unwrap_or(addr),
+                datagrams,
+                streams,
+                clients: Clients::new(settings.dns_clients.clone()),
+                datacenter: settings.datacenter.clone(),
+                answers: settings.dns_answers.clone(),
+            })),
+            Err(error) if loaded.is_default("dns") => {
+                tracing::info!("no DNS: {addr}: {error}; --dns sets another address");
+                Ok(None)
+            }
+            Err(error) => Err(Failure::Failed(format!("dns {addr}: {error}"))),
+        }
+    }
+
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Answers queries until the process ends, on a separate thread. `files_max` is how many files
+    /// the connections of clients may take.
+    pub fn start(self, node: Node, files_max: usize) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (datagrams, streams) = {
+            let _inside = runtime.enter();
+            (Socket::new(self.datagrams)?, tokio::net::TcpListener::from_std(self.streams)?)
+        };
+        let recursors = Recursors::new(&self.answers);
+        let zone = Zone::new(node, &self.datacenter, self.answers)?;
+        let responder = Arc::new(Responder::new(zone, recursors));
+        let answer = async move {
+            tokio::join!(
+                server::serve_datagrams(Arc::new(datagrams), &self.clients, &responder),
+                server::serve_streams(&streams, &self.clients, &responder, files_max),
+            );
+        };
+        let thread = std::thread::Builder::new().name("dns".to_owned());
+        thread.spawn(move || runtime.block_on(answer))?;
+        Ok(())
+    }
+}
+
+const BIND_TRIES: usize = 32;
+
+/// Both kinds of socket on one port, which may be 0.
+fn sockets(addr: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
+    let streams = TcpListener::bind(addr)?;
+    let datagrams = UdpSocket::bind(streams.local_addr()?)?;
+    streams.set_nonblocking(true)?;
+    datagrams.set_nonblocking(true)?;
+    Ok((datagrams, streams))
+}
+
+/// Whether a query to `server` certainly arrives at a socket that is bound to `bound`.
+fn reaches(server: SocketAddr, bound: SocketAddr) -> bool {
+    let is_local = server.ip().is_loopback() && server.is_ipv4() == bound.is_ipv4();
+    server == bound || (is_local && bound.ip().is_unspecified() && server.port() == bound.port())
+}

@@ -1,0 +1,185 @@
+//! Consul's agent endpoints: this agent, joining, leaving and reloading.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use tidings::Error;
+use tidings::errors::{CommandError, JoinFailure};
+use tidings::stats::Stats;
+use tidings_proto::View;
+use tidings_server::config::contact;
+
+use super::coordinates::Coord;
+use super::members::{MemberRecord, VERSION};
+use super::shape::uuid;
+use crate::server::query::Query;
+use crate::server::reload::reloaded;
+use crate::server::{ApiError, App, json};
+
+/// Consul's number for a port that is not open.
+const NO_PORT: i32 = -1;
+
+/// The answer of `/v1/agent/self`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ThisAgent<'a> {
+    config: Config<'a>,
+    debug_config: DebugConfig<'a>,
+    coord: Coord,
+    member: MemberRecord,
+    /// By section and name. `consul info` expects every value to be text.
+    stats: BTreeMap<&'a str, BTreeMap<&'a str, String>>,
+    meta: &'a BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Config<'a> {
+    datacenter: &'a str,
+    primary_datacenter: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "NodeID")]
+    node_id: String,
+    server: bool,
+    revision: &'a str,
+    version: &'a str,
+}
+
+#[derive(Serialize)]
+struct DebugConfig<'a> {
+    #[serde(rename = "HTTPAddrs")]
+    http_addrs: [String; 1],
+    #[serde(rename = "DNSAddrs")]
+    dns_addrs: Vec<String>,
+    #[serde(rename = "DNSPort")]
+    dns_port: i32,
+    /// Nomad keeps jobs that need a service mesh away from a node without this port.
+    #[serde(rename = "GRPCPort")]
+    grpc_port: i32,
+    #[serde(rename = "ConnectEnabled")]
+    connect_enabled: bool,
+    #[serde(rename = "SerfAdvertiseAddrLAN")]
+    gossip_addr: SocketAddr,
+    #[serde(rename = "DataDir")]
+    data_dir: Option<&'a str>,
+}
+
+pub(super) async fn this_agent(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let read =
+        |view: &View<'_>, counters: &Stats| (view.me(), Coord::own(view), stats(view, counters));
+    let (me, coord, mut stats) = app.node.query(read).await?;
+    stats.insert("agent", [("profile", app.about.profile())].into());
+    let (datacenter, dns) = (app.datacenter(), app.about.dns);
+    let dns_addrs = dns.iter().flat_map(|addr| [format!("tcp://{addr}"), format!("udp://{addr}")]);
+    let answer = ThisAgent {
+        config: Config {
+            datacenter,
+            primary_datacenter: datacenter,
+            node_name: &me.name,
+            node_id: uuid(me.id.as_u128()),
+            server: false,
+            revision: "",
+            version: VERSION,
+        },
+        debug_config: DebugConfig {
+            http_addrs: [format!("tcp://{}", app.about.http)],
+            dns_addrs: dns_addrs.collect(),
+            dns_port: dns.map_or(NO_PORT, |addr| addr.port().into()),
+            grpc_port: NO_PORT,
+            connect_enabled: false,
+            gossip_addr: me.addr,
+            data_dir: app.about.data_dir.as_deref(),
+        },
+        coord,
+        member: MemberRecord::new(&me, datacenter),
+        stats,
+        meta: &me.tags,
+    };
+    json(&answer, query.pretty())
+}
+
+fn stats(
+    view: &View<'_>,
+    counters: &Stats,
+) -> BTreeMap<&'static str, BTreeMap<&'static str, String>> {
+    let (alive, failed, left) = view.counts();
+    let serf_lan = [
+        ("members", (alive + failed + left).to_string()),
+        ("failed", failed.to_string()),
+        ("left", left.to_string()),
+        ("health_score", view.local_health().to_string()),
+        ("member_time", view.member_index().to_string()),
+    ];
+    // The leader and the servers are those of `/v1/status`.
+    let consul = [
+        ("acl", "disabled".to_owned()),
+        ("known_datacenters", "1".to_owned()),
+        ("known_servers", alive.to_string()),
+        ("leader_addr", view.me().addr.to_string()),
+        ("server", "false".to_owned()),
+    ];
+    let build = [("prerelease", ""), ("revision", ""), ("version", env!("CARGO_PKG_VERSION"))];
+    BTreeMap::from([
+        ("build", build.map(|(name, value)| (name, value.to_owned())).into()),
+        ("consul", consul.into()),
+        ("serf_lan", serf_lan.into()),
+        ("tidings", counters.each().map(|(name, value)| (name, value.to_string())).collect()),
+    ])
+}
+
+pub(super) async fn join(
+    State(app): State<Arc<App>>,
+    Path(addr): Path<String>,
+) -> Result<Response, ApiError> {
+    let expected = || ApiError::bad(format!("address {addr:?}: expected HOST:PORT"));
+    let target = contact(&addr).ok_or_else(expected)?;
+    let addrs: Vec<_> = match target.parse() {
+        Ok(addr) => vec![addr],
+        Err(_) => match tokio::net::lookup_host(&target).await {
+            Ok(found) => found.collect(),
+            Err(error) => {
+                let text = format!("cannot join {target}: {error}");
+                return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+            }
+        },
+    };
+    let has_address = !addrs.is_empty();
+    match app.node.join(addrs).await {
+        Ok(_) => Ok(StatusCode::OK.into_response()),
+        // The address leads to this agent. Scripts give all agents the same list of addresses.
+        Err(Error::Refused(CommandError::JoinFailed {
+            reason: JoinFailure::NoAddress, ..
+        })) if has_address => Ok(StatusCode::OK.into_response()),
+        // The request was correct, so the failure to join is not the caller's fault.
+        Err(Error::Refused(refused)) => Err(ApiError::internal(refused)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    crate::server::leave::leave(app, true).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+pub(super) async fn force_leave(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    app.node.force_leave(name, query.has("prune")).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+/// As in Consul, the answer is empty.
+pub(super) async fn reload(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    reloaded(&app, false).await?;
+    Ok(StatusCode::OK.into_response())
+}

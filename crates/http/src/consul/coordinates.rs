@@ -1,0 +1,120 @@
+//! The coordinates of members, in Consul's format.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use tidings::{Member, Status};
+use tidings_proto::View;
+use tidings_proto::detection::coordinates::{Coordinate, DIMENSIONS};
+
+use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// A coordinate with its lengths in seconds.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Coord {
+    vec: [f64; DIMENSIONS],
+    error: f64,
+    adjustment: f64,
+    height: f64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Placed {
+    node: String,
+    segment: &'static str,
+    coord: Coord,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Datacenter<'a> {
+    datacenter: &'a str,
+    #[serde(rename = "AreaID")]
+    area_id: &'static str,
+    coordinates: Vec<Placed>,
+}
+
+/// `/v1/coordinate/nodes`: all members with a known coordinate, by name.
+pub(super) async fn nodes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let reading = read(&app, &query).await?;
+    Ok((blocking::headers(reading.index), json(&reading.value, query.pretty())?).into_response())
+}
+
+/// `/v1/coordinate/node/NODE`: a list with one element.
+pub(super) async fn node(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let ReadResult { index, value: mut placed, .. } = read(&app, &query).await?;
+    let is_exact = placed.iter().any(|it| it.node == name);
+    placed.retain(|it| it.node == name || !is_exact && it.node.eq_ignore_ascii_case(&name));
+    if placed.is_empty() {
+        return Ok((StatusCode::NOT_FOUND, blocking::headers(index)).into_response());
+    }
+    Ok((blocking::headers(index), json(&placed, query.pretty())?).into_response())
+}
+
+/// `/v1/coordinate/datacenters`: the only one. Consul lists its servers, and this all members.
+pub(super) async fn datacenters(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let datacenter = app.datacenter();
+    let coordinates = app.node.query(|view, _| placed(view)).await?;
+    json(&[Datacenter { datacenter, area_id: "wan", coordinates }], query.pretty())
+}
+
+impl Coord {
+    /// The coordinate of this node. Before its first round trip it is at the origin, as in Consul.
+    pub(super) fn own(view: &View<'_>) -> Coord {
+        let origin = Coord { vec: [0.0; DIMENSIONS], error: 1.5, adjustment: 0.0, height: 1e-5 };
+        view.coordinate(view.me().id).map_or(origin, Coord::new)
+    }
+
+    fn new(place: Coordinate) -> Coord {
+        Coord {
+            vec: place.vector.map(|ms| ms / 1e3),
+            error: place.error,
+            adjustment: place.adjustment / 1e3,
+            height: place.height / 1e3,
+        }
+    }
+}
+
+/// Coordinates move with every probe, so a blocking read waits for a change of members instead.
+async fn read(app: &App, query: &Query) -> Result<ReadResult<Vec<Placed>>, ApiError> {
+    query.check_common(app.datacenter())?;
+    let base = app.index_base;
+    // All members are in the segment without a name.
+    let is_empty = query.bytes("segment").is_some_and(|name| !matches!(name, b"" | b"_all"));
+    let known = move |view: &View<'_>, _: &_| {
+        let signature = view.member_index();
+        let value = if is_empty { Vec::new() } else { placed(view) };
+        ReadResult { index: base + signature, signature, value }
+    };
+    let read = || async { Ok(app.node.query(known).await?) };
+    Wait::parse(query)?.read(app.node.indexes(), |at| at.members, IndexKind::Counter, read).await
+}
+
+fn placed(view: &View<'_>) -> Vec<Placed> {
+    let me = view.me().id;
+    let place = |member: Member| {
+        let coord = match member.id == me {
+            true => Coord::own(view),
+            false => Coord::new(view.coordinate(member.id)?),
+        };
+        Some(Placed { node: member.name, segment: "", coord })
+    };
+    let members = view.members().filter(|member| member.status != Status::Left);
+    let mut placed: Vec<Placed> = members.filter_map(place).collect();
+    placed.sort_by(|a, b| a.node.cmp(&b.node));
+    placed
+}

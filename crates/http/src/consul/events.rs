@@ -1,0 +1,141 @@
+//! Consul's event endpoints: fires events and lists them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::Serialize;
+use tidings::NodeId;
+use tidings_server::journal::{EventFilter, Listed};
+
+use super::filter::{Element, Filter};
+use super::shape::uuid;
+use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::query::{Query, path_bytes};
+use crate::server::{ApiError, App, body_within, json};
+
+/// The largest payload that is read. The node itself has a lower limit.
+const PAYLOAD_READ_MAX: usize = 64 * 1024;
+/// For this long after an event has arrived, every client with another index gets it at once.
+const NEW_FOR: Duration = Duration::from_millis(500);
+
+#[derive(Serialize)]
+struct EventRecord<'a> {
+    #[serde(rename = "ID")]
+    id: String,
+    #[serde(rename = "Name")]
+    name: &'a str,
+    #[serde(rename = "Payload")]
+    payload: Option<String>,
+    #[serde(rename = "NodeFilter")]
+    node_filter: &'a str,
+    #[serde(rename = "ServiceFilter")]
+    service_filter: &'a str,
+    #[serde(rename = "TagFilter")]
+    tag_filter: &'a str,
+    #[serde(rename = "Version")]
+    version: u8,
+    #[serde(rename = "LTime")]
+    ltime: u64,
+}
+
+pub(super) async fn fire(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
+    let name = String::from_utf8(path_bytes(uri.path(), "/v1/event/fire/"))
+        .map_err(|_| ApiError::bad("the name of the event: expected UTF-8"))?;
+    let payload = body_within(body, PAYLOAD_READ_MAX, "event payload").await?;
+    if name.is_empty() {
+        return Err(ApiError::bad("Missing name"));
+    }
+    let [node, service, tag] =
+        ["node", "service", "tag"].map(|name| query.text(name).unwrap_or_default());
+    let filter = EventFilter { node, service, tag };
+    if !filter.is_empty() {
+        filter.compile().map_err(ApiError::bad)?;
+        // Such a member would miss an event that is meant for it.
+        if app.node.query(|view, _| view.has_older_member()).await? {
+            let text = "an event with a filter: expected a cluster in which every member runs \
+                version 0.3 or later; `tidings status` counts the older ones";
+            return Err(ApiError::bad(text));
+        }
+    }
+    let (sent_name, sent_payload) = filter.wrap(&name, &payload);
+    let seq = app.node.emit(sent_name, sent_payload).await.map_err(|error| {
+        let mut error = ApiError::from(error);
+        if error.status == StatusCode::PAYLOAD_TOO_LARGE && !filter.is_empty() {
+            error.text += " (including the filters)";
+        }
+        error
+    })?;
+    json(&event_record(app.node.id(), seq, &name, &payload, &filter), query.pretty())
+}
+
+pub(super) async fn events(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
+    let name = query.text("name").filter(|name| !name.is_empty());
+    let filter = Filter::parse(&query, Element::Event)?;
+    let read = || {
+        let mut events = app.journal.events();
+        events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
+        events.retain(|it| filter.is_empty() || filter.admits(&listed(it)));
+        let index = events.last().map_or(1, |it| event_index(it.event.origin, it.event.seq));
+        ReadResult { index, signature: index, value: events }
+    };
+    // Agents can differ in their last event for good. Taken as a counter, the index slows down a
+    // client that alternates between them.
+    let is_new = read().value.last().is_some_and(|last| last.arrived.elapsed() < NEW_FOR);
+    let kind = if is_new { IndexKind::Hash } else { IndexKind::Counter };
+    let (wait, arrivals) = (Wait::parse(&query)?, app.journal.arrivals());
+    let reading = wait.read(arrivals, |count| *count, kind, || async { Ok(read()) }).await?;
+    let events: Vec<EventRecord<'_>> = reading.value.iter().map(|event| listed(event)).collect();
+    let headers = blocking::headers(reading.index);
+    Ok((headers, json(&events, query.pretty())?).into_response())
+}
+
+fn listed(Listed { event, filter, .. }: &Listed) -> EventRecord<'_> {
+    event_record(event.origin, event.seq, &event.name, &event.payload, filter)
+}
+
+fn event_record<'a>(
+    origin: NodeId,
+    seq: u64,
+    name: &'a str,
+    payload: &[u8],
+    filter: &'a EventFilter,
+) -> EventRecord<'a> {
+    EventRecord {
+        id: uuid(event_number(origin, seq)),
+        name,
+        payload: (!payload.is_empty()).then(|| BASE64_STANDARD.encode(payload)),
+        node_filter: &filter.node,
+        service_filter: &filter.service,
+        tag_filter: &filter.tag,
+        version: 1,
+        ltime: seq,
+    }
+}
+
+/// A number for an event that is the same on every agent.
+fn event_number(origin: NodeId, seq: u64) -> u128 {
+    origin.as_u128().wrapping_add(u128::from(seq))
+}
+
+/// The index that Consul's clients compute from the id of an event. They use it to find the new
+/// events in a list.
+fn event_index(origin: NodeId, seq: u64) -> u64 {
+    let number = event_number(origin, seq);
+    (number >> 64) as u64 ^ number as u64
+}

@@ -1,0 +1,183 @@
+//! `/v1/catalog/register` and `/v1/catalog/deregister`: nodes that run no agent, with their services
+//! and checks.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use tidings::Service;
+use tidings::services::{Check, ExternalNode, Health, Registration, Weights};
+use tidings_server::checks::{Fields, Source, check_namespace};
+
+use super::lookup::may_look_up;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json};
+
+/// Bytes of a request. A longer one is refused.
+const BODY_BYTES_MAX: usize = 256 * 1024;
+
+pub(super) async fn register(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (node, fields) = request(&app, &query, body).await?;
+    let registration = registration(node, &fields).map_err(ApiError::bad)?;
+    refuse_unknown(&fields, "a registration")?;
+    app.node.services().external().register(registration).await?;
+    json(&true, false)
+}
+
+/// Removes a service, or else a check, or else the whole node.
+pub(super) async fn deregister(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (node, fields) = request(&app, &query, body).await?;
+    let id = |name| fields.text(name).map_err(ApiError::bad);
+    let (service, check) = (id("ServiceID")?, id("CheckID")?);
+    ignore(&fields, &["Address"]);
+    // Without this, a misspelt `ServiceID` would remove the whole node.
+    refuse_unknown(&fields, "a deregistration")?;
+    let external = app.node.services().external();
+    match (service, check) {
+        (Some(id), _) => external.deregister_service(&node, &id).await?,
+        (None, Some(id)) => external.deregister_check(&node, &id).await?,
+        (None, None) => external.deregister_node(&node).await?,
+    }
+    json(&true, false)
+}
+
+/// The name of the node, and all fields.
+async fn request(app: &App, query: &Query, body: Body) -> Result<(String, Fields), ApiError> {
+    let body = body_within(body, BODY_BYTES_MAX, "request").await?;
+    let fields = Fields::parse(&body).map_err(ApiError::bad)?;
+    let Some(node) = fields.text("Node").map_err(ApiError::bad)? else {
+        return Err(ApiError::bad(fields.refuse("Node", "the name of the node")));
+    };
+    let datacenter = fields.text("Datacenter").map_err(ApiError::bad)?;
+    if let Some(other) = datacenter.filter(|name| name != app.datacenter()) {
+        let text = format!("No path to datacenter: {other:?} is not {:?}", app.datacenter());
+        return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+    }
+    check_namespace(&fields, Source::Http).map_err(ApiError::bad)?;
+    ignore(&fields, &["WriteRequest", "Token"]); // some clients repeat their token here
+    may_look_up(app, query).await?;
+    Ok((node, fields))
+}
+
+fn registration(name: String, fields: &Fields) -> Result<Registration, String> {
+    let mut node = ExternalNode::new(&name, address(fields)?);
+    node.id = fields.text("ID")?.unwrap_or_default();
+    let groups = node.id.split('-').map(str::len);
+    let is_hex = node.id.chars().all(|c| c == '-' || c.is_ascii_hexdigit());
+    if !(node.id.is_empty() || is_hex && groups.eq([8, 4, 4, 4, 12])) {
+        return Err(fields.refuse("ID", "a UUID"));
+    }
+    (node.tagged_addresses, node.meta) = (fields.map("TaggedAddresses")?, fields.map("NodeMeta")?);
+    let mut registration = Registration::new(node);
+    if fields.flag("SkipNodeUpdate")? {
+        registration = registration.keep_node();
+    }
+    if let Some(own) = fields.object("Service")? {
+        registration = registration.service(service(&own)?);
+    }
+    for own in [fields.objects("Check")?, fields.objects("Checks")?].concat() {
+        if own.text("Node")?.is_some_and(|node| node.to_lowercase() != name.to_lowercase()) {
+            return Err(own.refuse("Node", "the node of the registration"));
+        }
+        registration = registration.check(own.text("ServiceID")?.as_deref(), check(&own)?);
+    }
+    Ok(registration)
+}
+
+fn service(fields: &Fields) -> Result<Service, String> {
+    let Some(name) = fields.text("Service")? else {
+        return Err(fields.refuse("Service", "the name of the service"));
+    };
+    check_namespace(fields, Source::Http)?;
+    let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
+    let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(id);
+    (service.tags, service.meta) = (fields.texts("Tags")?, fields.map("Meta")?);
+    service.address = address(fields)?;
+    let tagged = fields.object("TaggedAddresses")?.map(|all| all.members()).transpose()?;
+    for (tag, own) in tagged.into_iter().flatten() {
+        service.tagged_addresses.insert(tag, (address(&own)?, own.number("Port")?.unwrap_or(0)));
+        own.warn_of_unused("a tagged address");
+    }
+    // Go's client sends two zeros if it has no weights.
+    if let Some(weights) = fields.object("Weights")?.filter(|_| fields.is_set("Weights")) {
+        let weight = |name| Ok::<u16, String>(weights.number(name)?.unwrap_or(1));
+        service.weights = Weights { passing: weight("Passing")?, warning: weight("Warning")? };
+        weights.warn_of_unused("Weights");
+    }
+    service.kind = fields.text("Kind")?.unwrap_or_default();
+    service.enable_tag_override = fields.flag("EnableTagOverride")?;
+    (service.proxy, service.connect) = (as_given(fields, "Proxy")?, as_given(fields, "Connect")?);
+    ignore(fields, &["CreateIndex", "ModifyIndex", "ContentHash", "Datacenter"]);
+    fields.warn_of_unused("a service");
+    Ok(service)
+}
+
+fn check(fields: &Fields) -> Result<Check, String> {
+    check_namespace(fields, Source::Http)?;
+    let name = fields.text("Name")?;
+    let Some(id) = fields.text("CheckID")?.or(name.clone()) else {
+        return Err(fields.refuse("CheckID", "an ID or a name for the check"));
+    };
+    let health = match fields.text("Status")?.as_deref() {
+        None | Some("unknown" | "maintenance") => Some(Health::Critical),
+        Some(status) => Health::parse(status),
+    };
+    let definition = fields.object("Definition")?;
+    let is_defined = |kind: &&str| definition.as_ref().is_some_and(|it| it.is_set(kind));
+    let kind = ["http", "tcp", "udp", "grpc", "ttl"].into_iter().find(is_defined);
+    let check = Check {
+        id,
+        name: name.unwrap_or_default(),
+        health: health.ok_or_else(|| fields.refuse("Status", "passing, warning or critical"))?,
+        notes: fields.text("Notes")?.unwrap_or_default(),
+        kind: fields.text("Type")?.or(kind.map(str::to_owned)).unwrap_or_default(),
+        output: fields.text("Output")?.unwrap_or_default(),
+        definition: as_given(fields, "Definition")?,
+    };
+    ignore(fields, &["ServiceName", "ServiceTags", "CreateIndex", "ModifyIndex"]);
+    fields.warn_of_unused("a check");
+    Ok(check)
+}
+
+/// The field `Address`, or nothing.
+fn address(fields: &Fields) -> Result<String, String> {
+    let address = fields.text("Address")?.unwrap_or_default();
+    let ip = address.trim_matches(['[', ']']).parse::<IpAddr>();
+    if ip.is_ok_and(|ip| ip.to_canonical().is_unspecified()) {
+        return Err(fields.refuse("Address", "an address that clients can reach"));
+    }
+    Ok(address)
+}
+
+/// An object as JSON, or nothing if it says nothing.
+fn as_given(fields: &Fields, name: &str) -> Result<String, String> {
+    let is_set = fields.object(name)?.is_some() && fields.is_set(name);
+    Ok(fields.value(name).filter(|_| is_set).map(|value| value.to_string()).unwrap_or_default())
+}
+
+/// Accepts fields that Consul ignores too, such as those of an answer that a client sends back.
+fn ignore(fields: &Fields, names: &[&str]) {
+    names.iter().for_each(|name| drop(fields.value(name)));
+}
+
+/// Fails if any object of the request has a field that is set and was not read.
+fn refuse_unknown(fields: &Fields, what: &str) -> Result<(), ApiError> {
+    fields.warn_of_unused(what);
+    match fields.warnings().first() {
+        Some(first) => {
+            Err(ApiError::bad(format!("nothing was changed, because otherwise {first}")))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,72 @@
+//! Consul's health endpoints: services with their checks.
+
+use tidings::services::{Health, Host};
+use tidings_server::api::catalog::Check;
+
+use super::filter::Element;
+use super::lookup::{Endpoint, Source};
+use super::selection::Selection;
+use super::shape;
+use crate::server::{ApiError, App};
+
+pub(super) const ENDPOINTS: &[Endpoint] = &[
+    Endpoint {
+        path: "/v1/health/service/",
+        name: "service name",
+        source: Source::Service,
+        element: Element::HealthEntry,
+        render: service,
+    },
+    Endpoint {
+        path: "/v1/health/checks/",
+        name: "service name",
+        source: Source::Service,
+        element: Element::Check,
+        render: checks,
+    },
+    Endpoint {
+        path: "/v1/health/node/",
+        name: "node name",
+        source: Source::Everything,
+        element: Element::Check,
+        render: node,
+    },
+    Endpoint {
+        path: "/v1/health/state/",
+        name: "check state",
+        source: Source::Everything,
+        element: Element::Check,
+        render: state,
+    },
+];
+
+/// The instances of a service.
+fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
+    let (passing, instances) = (wanted.passing()?, wanted.instances());
+    let fitting = instances.iter().filter(|it| !passing || it.health() == Health::Passing);
+    wanted.list(fitting.map(|instance| shape::health_entry(instance, wanted.app.datacenter())))
+}
+
+/// The checks of all instances of a service.
+fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
+    wanted.list(wanted.instances().iter().flat_map(|instance| shape::service_checks(instance)))
+}
+
+/// The checks of a node and its services.
+fn node(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
+    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted.app, host)))
+}
+
+/// All checks with this result, or `any`. Consul also knows the state `unknown`, which none has.
+fn state(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
+    let is = |state: &str| wanted.name.eq_ignore_ascii_case(state);
+    let nodes = wanted.nodes();
+    let all = nodes.iter().flat_map(|host| checks_on(wanted.app, host));
+    wanted.list(all.filter(|check| is("any") || is(&check.status)))
+}
+
+fn checks_on(app: &App, host: &Host) -> Vec<Check> {
+    let mut checks = shape::node_checks(host);
+    checks.extend(app.catalog.on_node(host.id).iter().flat_map(|it| shape::service_checks(it)));
+    shape::sorted(checks)
+}

@@ -1,0 +1,181 @@
+//! What the lookups of the catalog and of health share: waiting, indexes and kept answers.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use axum::routing::get;
+use tidings::Stopped;
+
+use super::filter::Element;
+use super::selection::{Distances, PARAMETERS, Selection};
+use crate::server::answers::{Answer, Rendered};
+use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::publication::JOIN_WAIT;
+use crate::server::query::{Query, path_bytes};
+use crate::server::{ApiError, App, gzip};
+
+pub(super) struct Endpoint {
+    /// If it ends with a slash, a name follows, which can contain further slashes.
+    pub(super) path: &'static str,
+    /// What that name is.
+    pub(super) name: &'static str,
+    pub(super) source: Source,
+    /// What a filter applies to.
+    pub(super) element: Element,
+    pub(super) render: fn(&Selection<'_>) -> Result<Vec<u8>, ApiError>,
+}
+
+/// The changes after which an answer may differ.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Source {
+    /// Those of the service with the name in the path.
+    Service,
+    /// Those of any instance, apart from its health. Each raises the index even if the answer stays
+    /// the same, because clients wait here to learn when to look up their services again.
+    Registrations,
+    Everything,
+}
+
+/// One request.
+struct Lookup {
+    app: Arc<App>,
+    endpoint: &'static Endpoint,
+    name: String,
+    query: Query,
+    /// The same for all requests that get the same answer.
+    key: String,
+    accepts_gzip: bool,
+}
+
+pub(super) fn routes(endpoints: &'static [Endpoint]) -> Router<Arc<App>> {
+    endpoints.iter().fold(Router::new(), |router, endpoint| {
+        let handler =
+            get(move |State(app), request: Request| Lookup::new(app, endpoint, &request).answer());
+        match endpoint.path.ends_with('/') {
+            true => router.route(&format!("{}{{*name}}", endpoint.path), handler.clone()),
+            false => router,
+        }
+        .route(endpoint.path, handler)
+    })
+}
+
+/// Checks the parameters that all lookups share, and that this agent knows the catalog. After an
+/// empty answer, a proxy would drop all its backends; after an error, it keeps them.
+pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError> {
+    query.check_common(app.datacenter())?;
+    if app.has_joined() {
+        return Ok(());
+    }
+    // The box keeps parked requests small.
+    let joined = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
+    joined.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+}
+
+impl Lookup {
+    fn new(app: Arc<App>, endpoint: &'static Endpoint, request: &Request) -> Lookup {
+        let name = path_bytes(request.uri().path(), endpoint.path);
+        let name = String::from_utf8_lossy(&name).into_owned();
+        let query = Query::parse(request.uri().query().unwrap_or_default());
+        let mut key = request.uri().path().to_owned();
+        for parameter in PARAMETERS {
+            for value in query.all(parameter) {
+                let _ = write!(key, "?{parameter}{}={value}", value.len()); // never fails
+            }
+        }
+        Lookup { app, endpoint, name, query, key, accepts_gzip: gzip::accepts(request.headers()) }
+    }
+
+    async fn answer(self) -> Result<Response, ApiError> {
+        if self.name.is_empty() && self.endpoint.path.ends_with('/') {
+            return Err(ApiError::bad(format!("Missing {}", self.endpoint.name)));
+        }
+        may_look_up(&self.app, &self.query).await?;
+        let wait = Wait::parse(&self.query)?;
+        if wait.may_block() {
+            Box::pin(self.wait(wait)).await?;
+        }
+        let Some(near) = self.query.text("near").filter(|node| !node.is_empty()) else {
+            let answer = self.current(true)?;
+            return Ok(self.response(self.index(&answer), answer.body.as_ref().expect("asked for")));
+        };
+        // Round trips change all the time, so this order is neither kept nor part of the index.
+        let index = self.index(&*self.current(false)?);
+        let service = (self.endpoint.source == Source::Service).then_some(&*self.name);
+        let distances = Box::pin(Distances::from(&self.app, near, service)).await?;
+        Ok(self.response(index, &Rendered::new(self.render(distances)?)))
+    }
+
+    /// Waits as the client has asked, without holding a body.
+    async fn wait(&self, wait: Wait) -> Result<(), ApiError> {
+        let read = || {
+            let read = |answer: Arc<Answer>| {
+                let index = self.index(&answer);
+                ReadResult { index, signature: index, value: () }
+            };
+            std::future::ready(self.current(false).map(read))
+        };
+        let (catalog, kind) = (&self.app.catalog, IndexKind::Counter);
+        let changes = match self.endpoint.source {
+            Source::Service => {
+                let listing = catalog.follow_in_any_case(&self.name);
+                return wait.read(listing, |listing| listing.index, kind, read).await.map(drop);
+            }
+            Source::Registrations => catalog.registered(),
+            Source::Everything => catalog.latest(),
+        };
+        wait.read(changes, |index| *index, kind, read).await.map(drop)
+    }
+
+    /// The answer now. It is rendered only if its source has changed.
+    fn current(&self, needs_body: bool) -> Result<Arc<Answer>, ApiError> {
+        let App { catalog, answers, .. } = &*self.app;
+        let version = match self.endpoint.source {
+            Source::Service => catalog.service_in_any_case(&self.name).index,
+            Source::Registrations => *catalog.registered().borrow(),
+            Source::Everything => *catalog.latest().borrow(),
+        };
+        let kept = answers.get(&self.key, version).filter(|it| it.body.is_some() || !needs_body);
+        match kept {
+            Some(answer) => Ok(answer),
+            None => Ok(answers.put(&self.key, version, self.render(Distances::default())?)),
+        }
+    }
+
+    fn index(&self, answer: &Answer) -> u64 {
+        if self.endpoint.source == Source::Registrations { answer.version } else { answer.index }
+    }
+
+    fn render(&self, distances: Distances) -> Result<Vec<u8>, ApiError> {
+        let Lookup { app, endpoint, name, query, .. } = self;
+        let body =
+            (endpoint.render)(&Selection::new(app, name, query, endpoint.element, distances)?);
+        // The catalog of a node that has stopped is empty, which must not reach a proxy.
+        if *app.catalog.latest().borrow() == 0 {
+            return Err(Stopped.into());
+        }
+        body
+    }
+
+    fn response(&self, index: u64, body: &Rendered) -> Response {
+        let mut headers = blocking::headers(index);
+        let mut put = |name, value| headers.insert(name, HeaderValue::from_static(value));
+        put(header::CONTENT_TYPE, "application/json");
+        put(header::VARY, "Accept-Encoding");
+        let compressed = self.accepts_gzip.then(|| body.compressed()).flatten();
+        if compressed.is_some() {
+            put(header::CONTENT_ENCODING, "gzip");
+        }
+        if self.query.has("cached") {
+            // Consul says this of an answer that is as fresh as it can be.
+            headers.insert("x-cache", HeaderValue::from_static("MISS"));
+        }
+        let mut response = Response::new(Body::from(compressed.unwrap_or(body.plain.clone())));
+        *response.headers_mut() = headers;
+        response
+    }
+}

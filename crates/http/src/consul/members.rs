@@ -1,0 +1,96 @@
+//! The members of the cluster, in the form that Serf's clients read.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::Serialize;
+use tidings::{Member, Status};
+use tidings_proto::membership::facts::PROTOCOL;
+
+use super::filter::{Element, Filter};
+use super::shape::uuid;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// Clients compare this with versions of Consul, so our own is only its build metadata. Nomad runs
+/// jobs with services from 1.8.0 on, and takes metadata that contains "ent" for Consul Enterprise.
+pub(super) const VERSION: &str = concat!("1.8.0+tidings.", env!("CARGO_PKG_VERSION"));
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct MemberRecord {
+    name: String,
+    addr: IpAddr,
+    port: u16,
+    tags: BTreeMap<String, String>,
+    status: u8,
+    protocol_min: u8,
+    protocol_max: u8,
+    protocol_cur: u8,
+    delegate_min: u8,
+    delegate_max: u8,
+    delegate_cur: u8,
+}
+
+/// `/v1/agent/members`. With `wan`, Consul lists its servers. Here every member answers as one.
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let filter = Filter::parse(&query, Element::Member)?;
+    // Consul takes every value as true, except an empty one.
+    let wan = query.bytes("wan").is_some_and(|value| !value.is_empty());
+    let (members, datacenter) = (app.node.members(), app.datacenter());
+    let record = |member: &Member| {
+        let record = MemberRecord::new(member, datacenter);
+        if wan {
+            MemberRecord { name: format!("{}.{datacenter}", member.name), ..record }
+        } else {
+            record
+        }
+    };
+    let records = members.iter().map(record).filter(|record| filter.admits(record));
+    json(&records.collect::<Vec<_>>(), query.pretty())
+}
+
+impl MemberRecord {
+    /// Adds the tags that Consul's tools read. The member's own tags of these names stay.
+    pub(super) fn new(member: &Member, datacenter: &str) -> MemberRecord {
+        // Members announce only their protocol, not their release.
+        // Nomad expects a colon, after which Consul has its revision.
+        let own = format!("{VERSION}:");
+        let build = if member.protocol == PROTOCOL { own.as_str() } else { "unknown" };
+        let mut tags = member.tags.clone();
+        for (name, value) in [
+            ("build", build),
+            ("dc", datacenter),
+            ("id", &uuid(member.id.as_u128())),
+            ("role", "node"),
+            ("segment", ""),
+            ("vsn", &member.protocol.to_string()),
+        ] {
+            tags.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+        MemberRecord {
+            name: member.name.clone(),
+            addr: member.addr.ip(),
+            port: member.addr.port(),
+            tags,
+            status: match member.status {
+                Status::Alive | Status::Suspect => 1,
+                Status::Leaving => 2,
+                Status::Left => 3,
+                Status::Failed => 4,
+            },
+            protocol_min: 1,
+            protocol_max: 1,
+            protocol_cur: 1,
+            delegate_min: 1,
+            delegate_max: 1,
+            delegate_cur: 1,
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Which nodes, instances and checks a lookup asks for, and in which order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use tidings::services::{Host, Instance};
+use tidings::{Member, NodeId, Status};
+
+use super::filter::{Element, Filter};
+use super::shape;
+use crate::server::query::Query;
+use crate::server::{ApiError, App};
+
+/// All parameters that an answer depends on, apart from `near`.
+pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter", "pretty"];
+/// Characters of a node's ID that find the node. Fewer could be meant as a name, such as `db`.
+const ID_PREFIX_MIN: usize = 8;
+
+pub(super) struct Selection<'a> {
+    pub(super) app: &'a App,
+    /// The end of the path.
+    pub(super) name: &'a str,
+    pub(super) filter: Filter,
+    query: &'a Query,
+    /// All of them, in lower case.
+    tags: Vec<String>,
+    /// Tags of the node with their values, all of them.
+    node_meta: Vec<(String, String)>,
+    distances: Distances,
+}
+
+/// The round trips from the node in the parameter `near`.
+#[derive(Default)]
+pub(super) struct Distances(BTreeMap<NodeId, Duration>);
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(
+        app: &'a App,
+        name: &'a str,
+        query: &'a Query,
+        element: Element,
+        distances: Distances,
+    ) -> Result<Selection<'a>, ApiError> {
+        let tags = query.all("tag").filter(|tag| !tag.is_empty()).map(|tag| tag.to_lowercase());
+        let pair = |text: String| {
+            let (name, value) = text.split_once(':').unwrap_or((&text, ""));
+            (name.to_owned(), value.to_owned())
+        };
+        let (tags, node_meta) = (tags.collect(), query.all("node-meta").map(pair).collect());
+        let filter = Filter::parse(query, element)?;
+        Ok(Selection { app, name, filter, query, tags, node_meta, distances })
+    }
+
+    /// Whether only healthy instances are wanted. `passing`, `passing=` and `passing=1` mean that.
+    pub(super) fn passing(&self) -> Result<bool, ApiError> {
+        match self.query.text("passing").as_deref() {
+            None | Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(false),
+            Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(true),
+            Some(_) => Err(ApiError::bad("Invalid value for ?passing")),
+        }
+    }
+
+    pub(super) fn has_conditions(&self) -> bool {
+        self.query.has("node-meta") || self.query.has("filter")
+    }
+
+    /// The wanted instances of the service with this name in any case.
+    pub(super) fn instances(&self) -> Vec<Arc<Instance>> {
+        let listing = self.app.catalog.service_in_any_case(self.name);
+        let wanted = listing.instances.iter().filter(|instance| self.admits(instance));
+        self.distances.sorted(wanted.cloned().collect(), |instance| instance.host.id)
+    }
+
+    pub(super) fn admits(&self, instance: &Instance) -> bool {
+        let own = &instance.service.tags;
+        self.tags.iter().all(|tag| own.iter().any(|own| own.to_lowercase() == *tag))
+            && self.admits_node(&instance.host)
+    }
+
+    /// The wanted members and external nodes.
+    pub(super) fn nodes(&self) -> Vec<Arc<Host>> {
+        let mut hosts = self.all_nodes();
+        hosts.retain(|host| self.admits_node(host));
+        hosts.sort_by_cached_key(|host| host.name.to_lowercase());
+        self.distances.sorted(hosts, |host| host.id)
+    }
+
+    /// The node with this name: exactly, or else in any case. A member comes before an external node.
+    fn node(&self) -> Option<Arc<Host>> {
+        let (members, lower) = (self.app.node.members(), self.name.to_lowercase());
+        let listed = || members.iter().filter(|member| is_listed(member));
+        let exact = listed().find(|member| member.name == self.name);
+        let member = exact.or_else(|| listed().find(|member| member.name.to_lowercase() == lower));
+        member.map(|it| self.host(it)).or_else(|| self.app.catalog.external_host(self.name))
+    }
+
+    /// The node with this name, or else the only one whose ID begins with it.
+    pub(super) fn node_or_id(&self) -> Option<Arc<Host>> {
+        let is_id = |c: char| c.is_ascii_hexdigit() || c == '-';
+        let may_be_id = self.name.len() >= ID_PREFIX_MIN && self.name.chars().all(is_id);
+        self.node().or_else(|| {
+            let (mut hosts, id) = (may_be_id.then(|| self.all_nodes())?, self.name.to_lowercase());
+            hosts.retain(|host| shape::node_id(host).to_lowercase().starts_with(&id));
+            hosts.pop().filter(|_| hosts.is_empty())
+        })
+    }
+
+    /// A list of the elements that the filter admits.
+    pub(super) fn list<T: Serialize>(
+        &self,
+        elements: impl Iterator<Item = T>,
+    ) -> Result<Vec<u8>, ApiError> {
+        self.json(&elements.filter(|element| self.filter.admits(element)).collect::<Vec<T>>())
+    }
+
+    pub(super) fn json(&self, value: &impl Serialize) -> Result<Vec<u8>, ApiError> {
+        let write =
+            if self.query.pretty() { serde_json::to_vec_pretty } else { serde_json::to_vec };
+        write(value).map_err(ApiError::internal)
+    }
+
+    fn admits_node(&self, host: &Host) -> bool {
+        self.node_meta.iter().all(|(name, value)| host.tags.get(name) == Some(value))
+    }
+
+    fn all_nodes(&self) -> Vec<Arc<Host>> {
+        let members = self.app.node.members();
+        let hosts = members.iter().filter(|member| is_listed(member)).map(|it| self.host(it));
+        hosts.chain(self.app.catalog.external_hosts()).collect()
+    }
+
+    /// A member, whether it offers services or not.
+    fn host(&self, member: &Member) -> Arc<Host> {
+        let Member { id, name, addr, mut tags, status, .. } = member.clone();
+        tags.retain(|name, _| !name.starts_with('.')); // those are not the user's
+        let (alive, checks) = (status != Status::Failed, self.app.catalog.node_checks(id));
+        Arc::new(Host { id, name, addr, tags, alive, checks, external: None })
+    }
+}
+
+impl Distances {
+    /// To the nodes of a service or, without one, to all members.
+    pub(super) async fn from(
+        app: &App,
+        near: String,
+        service: Option<&str>,
+    ) -> Result<Distances, ApiError> {
+        let members = app.node.members();
+        let named = |member: &&Member| member.name.eq_ignore_ascii_case(&near);
+        let from = match near.as_str() {
+            "_agent" => Some(app.node.id()),
+            _ => members.iter().filter(named).max_by_key(|it| it.name == near).map(|it| it.id),
+        };
+        let Some(from) = from else { return Ok(Distances::default()) };
+        let nodes: Vec<NodeId> = match service.map(|name| app.catalog.service_in_any_case(name)) {
+            Some(listing) => listing.instances.iter().map(|instance| instance.host.id).collect(),
+            None => members.iter().map(|member| member.id).collect(),
+        };
+        let ways = app.node.query(move |view, _| {
+            nodes.into_iter().filter_map(|to| Some((to, view.rtt(from, to)?.estimate))).collect()
+        });
+        Ok(Distances(ways.await?))
+    }
+
+    /// Sorts by the round trip to the node of each element. Unknown ones come last.
+    fn sorted<T>(&self, mut elements: Vec<T>, node_of: fn(&T) -> NodeId) -> Vec<T> {
+        elements.sort_by_key(|it| self.0.get(&node_of(it)).copied().unwrap_or(Duration::MAX));
+        elements
+    }
+}
+
+/// Whether the catalog shows a member: until it leaves.
+fn is_listed(member: &Member) -> bool {
+    !matches!(member.status, Status::Left | Status::Leaving)
+}

@@ -1,0 +1,238 @@
+//! Consul's agent endpoints: the services and checks of this agent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use tidings::services::Health;
+use tidings_server::api::catalog::Service;
+use tidings_server::checks::{CheckDefinition, Definition, Fields, Source, Unreported};
+use tokio::time::timeout;
+
+use super::filter::{Element, Filter};
+use super::shape;
+use crate::server::blocking::{IndexKind, ReadResult, Wait};
+use crate::server::publication::{CHANGE_WAIT, STALLED, published, unfinished};
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json};
+
+/// Bytes of a registration. A longer one is refused.
+const BODY_BYTES_MAX: usize = 256 * 1024;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct HashedService<'a> {
+    #[serde(flatten)]
+    service: Service,
+    content_hash: String,
+    datacenter: &'a str,
+}
+
+pub(super) async fn services(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (services, filter) = (app.registrar.services(), Filter::parse(&query, Element::Service)?);
+    let entry = |s: &tidings::Service| (s.id.clone(), shape::service(s, 1, 1));
+    let entries = services.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
+    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
+}
+
+/// `/v1/agent/service/ID`. Clients can wait for a change with the hash of the last answer.
+pub(super) async fn service(
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let read = || async {
+        let own = &app.registrar.service(&id).ok_or_else(|| unknown("service", &id))?;
+        let value = shape::service(own, 1, 1);
+        let hash = blake3::hash(&serde_json::to_vec(&value).map_err(ApiError::internal)?);
+        let hash = u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"));
+        Ok(ReadResult { index: hash, signature: hash, value })
+    };
+    let wait = Wait::parse_hash(&query)?;
+    let reading = wait.read(app.catalog.latest(), |index| *index, IndexKind::Hash, read).await?;
+    let (content_hash, datacenter) = (format!("{:016x}", reading.index), app.datacenter());
+    let headers = [("x-consul-contenthash", content_hash.clone())];
+    let service = HashedService { service: reading.value, content_hash, datacenter };
+    Ok((headers, json(&service, query.pretty())?).into_response())
+}
+
+pub(super) async fn checks(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (node, checks) = (app.node.name(), app.registrar.checks());
+    let filter = Filter::parse(&query, Element::Check)?;
+    let entry =
+        |c: &tidings_server::checks::CheckView| (c.check.id.clone(), shape::own_check(node, c));
+    let entries = checks.iter().map(entry).filter(|(_, entry)| filter.admits(entry));
+    json(&entries.collect::<BTreeMap<_, _>>(), query.pretty())
+}
+
+pub(super) async fn register(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    const REPLACE: &str = "replace-existing-checks";
+    let fields = fields(body).await?;
+    let definition = Definition::read(&fields, Source::Http).map_err(ApiError::bad)?;
+    let only = truth(&query, REPLACE).unwrap_or(query.has(REPLACE));
+    let id = definition.service.id.clone();
+    app.registrar.register(definition, only, fields.warnings())?;
+    changed(&app, true, Some(&id)).await
+}
+
+pub(super) async fn deregister(
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    changed(&app, app.registrar.deregister(&id), Some(&id)).await
+}
+
+pub(super) async fn register_check(
+    State(app): State<Arc<App>>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let fields = fields(body).await?;
+    let service = fields.text("ServiceID").map_err(ApiError::bad)?;
+    let name = fields.text("Name").map_err(ApiError::bad)?;
+    let Some(name) = name else {
+        return Err(ApiError::bad(fields.refuse("Name", "the name of the check")));
+    };
+    let check =
+        CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
+    let known = app.registrar.add_check(check, service.as_deref(), fields.warnings())?;
+    changed(&app, known, service.as_deref()).await
+}
+
+pub(super) async fn deregister_check(
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let service = app.registrar.service_of(&id);
+    if !app.registrar.remove_check(&id) {
+        return Err(unknown("check", &id));
+    }
+    changed(&app, true, service.as_deref()).await
+}
+
+pub(super) async fn pass(
+    app: State<Arc<App>>,
+    id: Path<String>,
+    q: Query,
+) -> Result<Response, ApiError> {
+    report(&app, &id, Health::Passing, q.text("note").unwrap_or_default()).await
+}
+
+pub(super) async fn warn(
+    app: State<Arc<App>>,
+    id: Path<String>,
+    q: Query,
+) -> Result<Response, ApiError> {
+    report(&app, &id, Health::Warning, q.text("note").unwrap_or_default()).await
+}
+
+pub(super) async fn fail(
+    app: State<Arc<App>>,
+    id: Path<String>,
+    q: Query,
+) -> Result<Response, ApiError> {
+    report(&app, &id, Health::Critical, q.text("note").unwrap_or_default()).await
+}
+
+/// Takes `{Status, Output}`.
+pub(super) async fn update(
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let fields = fields(body).await?;
+    let status = fields.text("Status").map_err(ApiError::bad)?;
+    let health = status.as_deref().and_then(Health::parse);
+    let expected = || ApiError::bad(fields.refuse("Status", "passing, warning or critical"));
+    let output = fields.text("Output").map_err(ApiError::bad)?.unwrap_or_default();
+    report(&app, &id, health.ok_or_else(expected)?, output).await
+}
+
+async fn report(app: &App, id: &str, health: Health, output: String) -> Result<Response, ApiError> {
+    app.registrar.report(id, health, output).map_err(|refusal| match refusal {
+        Unreported::Unknown => unknown("check", id),
+        // Clients of Consul recognise this status and the start of the text.
+        Unreported::NoTtl(kind) => ApiError::internal(format!(
+            "CheckID {id:?} does not have associated TTL: this agent runs it as a check of the \
+             type {kind}; use maintenance mode to take a service out of use"
+        )),
+    })?;
+    published(app, app.registrar.service_of(id).as_deref()).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+pub(super) async fn maintain_service(
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let reason = maintenance(&query)?;
+    changed(&app, app.registrar.maintain(Some(&id), reason)?, Some(&id)).await
+}
+
+pub(super) async fn maintain_node(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let reason = maintenance(&query)?;
+    changed(&app, app.registrar.maintain(None, reason)?, None).await
+}
+
+/// The reason, or `None` to end the maintenance.
+fn maintenance(query: &Query) -> Result<Option<String>, ApiError> {
+    let reason = query.text("reason").filter(|reason| !reason.is_empty());
+    match truth(query, "enable") {
+        Some(true) => Ok(Some(reason.unwrap_or_else(|| NO_REASON.to_owned()))),
+        Some(false) => Ok(None),
+        None => Err(ApiError::bad("enable: expected enable=true or enable=false")),
+    }
+}
+
+/// The value of a parameter that says yes or no, in the words of any client.
+fn truth(query: &Query, name: &str) -> Option<bool> {
+    match query.text(name)?.to_lowercase().as_str() {
+        "true" | "t" | "1" | "yes" | "on" => Some(true),
+        "false" | "f" | "0" | "no" | "off" => Some(false),
+        _ => None,
+    }
+}
+
+const NO_REASON: &str = "Maintenance mode is enabled, without a reason.";
+
+async fn fields(body: Body) -> Result<Fields, ApiError> {
+    let body = body_within(body, BODY_BYTES_MAX, "registration").await?;
+    Fields::parse(&body).map_err(ApiError::bad)
+}
+
+/// Answers after a change of a service or, without an id, of the node: with success if the change is
+/// both published and saved. It stands in any case.
+async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, ApiError> {
+    if !found {
+        return Err(unknown("service", service.unwrap_or_default()));
+    }
+    let (published, saved) =
+        tokio::join!(published(app, service), timeout(CHANGE_WAIT, app.registrar.saved()));
+    published?;
+    let saved = saved.unwrap_or_else(|_| Err(STALLED.to_owned()));
+    saved
+        .map_err(|why| unfinished("the change is in effect, but a restart would undo it", &why))?;
+    Ok(StatusCode::OK.into_response())
+}
+
+fn unknown(what: &str, id: &str) -> ApiError {
+    let text = format!("Unknown {what} ID {id:?}: this agent has none with this id");
+    ApiError::new(StatusCode::NOT_FOUND, text)
+}

@@ -1,0 +1,198 @@
+//! `/v1/session`: the sessions that hold locks.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::{get, put};
+use serde::Serialize;
+use serde_json::json;
+use tidings_consensus::model::{Behavior, Command, Session, SessionId};
+use tidings_consensus::service::{Consistency, SessionScope};
+use tidings_consensus::{Error, state};
+
+use super::bodies::Refusal;
+use super::bodies::session::{self, NODE_IS_ALIVE};
+use super::shape::uuid;
+use crate::server::blocking::Wait;
+use crate::server::budget::{Footprint, StrongRead};
+use crate::server::query::{Query, path_bytes};
+use crate::server::strong::{self, UsingConsensus, wrong_method};
+use crate::server::{ApiError, App, body_within, chunks, json};
+
+/// Enough for the largest session, however its JSON is written.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Record {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+    node: String,
+    lock_delay: u128,
+    behavior: &'static str,
+    #[serde(rename = "TTL")]
+    ttl: String,
+    node_checks: Vec<String>,
+    service_checks: Option<Vec<serde_json::Value>>,
+    create_index: u64,
+    modify_index: u64,
+}
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    let mut routes = Router::new()
+        .route("/v1/session/create", put(create).fallback(wrong_method))
+        .route("/v1/session/list", get(list).fallback(wrong_method));
+    for (name, methods) in
+        [("destroy", put(destroy)), ("renew", put(renew)), ("info", get(info)), ("node", get(node))]
+    {
+        let methods = methods.fallback(wrong_method);
+        routes = routes.route(&format!("/v1/session/{name}/"), methods.clone());
+        routes = routes.route(&format!("/v1/session/{name}/{{*name}}"), methods);
+    }
+    routes
+}
+
+async fn create(
+    UsingConsensus(app): UsingConsensus,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let body = body_within(body, BODY_BYTES_MAX, "session").await?;
+    query.check_common(app.datacenter())?;
+    let mut spec = session::parse(&body, app.node.name())?;
+    spec.node = member_name(&app, spec.node);
+    state::check(&Command::CreateSession { id: SessionId([0; 16]), spec: spec.clone() })?;
+    match app.node.consensus().create_session(spec).await {
+        Ok(session) => json(&json!({ "ID": session.id.to_string() }), query.pretty()),
+        // The leader may not know a new node or check yet, so the client should try again.
+        Err(Error::Invalid { reason }) => Err(ApiError::internal(reason)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn destroy(
+    UsingConsensus(app): UsingConsensus,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
+    app.node.consensus().destroy_session(id(&uri, "/v1/session/destroy/")?).await?;
+    json(&true, query.pretty())
+}
+
+async fn renew(
+    UsingConsensus(app): UsingConsensus,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
+    match app.node.consensus().renew_session(id(&uri, "/v1/session/renew/")?).await {
+        Ok(session) => json(&[record(&session)], query.pretty()),
+        Err(Error::UnknownSession { id }) => {
+            Err(ApiError::new(StatusCode::NOT_FOUND, format!("Session id '{id}' not found")))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn info(
+    UsingConsensus(app): UsingConsensus,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    read(&app, SessionScope::One(id(&uri, "/v1/session/info/")?), &query).await
+}
+
+async fn list(UsingConsensus(app): UsingConsensus, query: Query) -> Result<Response, ApiError> {
+    read(&app, SessionScope::All, &query).await
+}
+
+async fn node(
+    UsingConsensus(app): UsingConsensus,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let name = member_name(&app, named(&uri, "/v1/session/node/", "node name")?);
+    read(&app, SessionScope::Node(name), &query).await
+}
+
+async fn read(app: &App, scope: SessionScope, query: &Query) -> Result<Response, ApiError> {
+    query.check_common(app.datacenter())?;
+    let wait = Wait::parse(query)?.in_log();
+    let consistency = strong::consistency(query, Consistency::Linearizable);
+    let found = app.node.consensus().sessions(scope, consistency, wait).await?;
+    let footprint = Footprint::of_copies(found.sessions.iter().map(|session| size(session)));
+    let records = found.sessions.into_iter().map(|session| record(&session));
+    let body = chunks::json_list(records, query.pretty()).map_err(ApiError::internal)?;
+    let mut response = strong::listed(body, footprint);
+    response.headers_mut().extend(strong::headers(found.index, consistency, found.age.0));
+    response.extensions_mut().insert(StrongRead);
+    Ok(response)
+}
+
+fn record(session: &Session) -> Record {
+    let spec = &session.spec;
+    let alive = spec.follows_node.then(|| NODE_IS_ALIVE.to_owned());
+    let services = spec.service_checks.iter().map(|id| json!({ "ID": id, "Namespace": "" }));
+    Record {
+        id: session.id.to_string(),
+        name: spec.name.clone(),
+        node: spec.node.clone(),
+        lock_delay: spec.lock_delay.as_nanos(),
+        behavior: match spec.behavior {
+            Behavior::Release => "release",
+            Behavior::Delete => "delete",
+        },
+        ttl: spec.ttl_text.clone(),
+        node_checks: alive.into_iter().chain(spec.node_checks.iter().cloned()).collect(),
+        service_checks: (!spec.service_checks.is_empty()).then(|| services.collect()),
+        create_index: session.create_index,
+        modify_index: session.create_index,
+    }
+}
+
+fn size(session: &Session) -> usize {
+    let spec = &session.spec;
+    let texts = [&spec.name, &spec.node].into_iter().chain(&spec.node_checks);
+    size_of::<Session>() + texts.chain(&spec.service_checks).map(String::len).sum::<usize>()
+}
+
+/// A name as its member spells it, because clients may write it in any case, or give the ID.
+fn member_name(app: &App, name: String) -> String {
+    if name == app.node.name() {
+        return name;
+    }
+    let (members, lower) = (app.node.members(), name.to_lowercase());
+    let exact = members.iter().find(|member| member.name == name);
+    let member = exact.or_else(|| members.iter().find(|it| it.name.to_lowercase() == lower));
+    let member = member.or_else(|| members.iter().find(|it| uuid(it.id.as_u128()) == lower));
+    member.map_or(name, |member| member.name.to_string())
+}
+
+fn id(uri: &Uri, path: &str) -> Result<SessionId, ApiError> {
+    let text = named(uri, path, "session")?;
+    let expected = || ApiError::bad(format!("session {text:?}: expected the ID of a session"));
+    SessionId::parse(&text).ok_or_else(expected)
+}
+
+fn named(uri: &Uri, path: &str, what: &str) -> Result<String, ApiError> {
+    match path_bytes(uri.path(), path).as_slice() {
+        [] => Err(ApiError::bad(format!("Missing {what}: expected it after {path}"))),
+        name => Ok(String::from_utf8_lossy(name).into_owned()),
+    }
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> ApiError {
+        match refusal {
+            Refusal::Malformed(text) => ApiError::bad(text),
+            Refusal::TooLarge(text) => ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text),
+            Refusal::Unsupported(text) => ApiError::new(StatusCode::NOT_IMPLEMENTED, text),
+            Refusal::Ttl(text) => ApiError::internal(text),
+        }
+    }
+}

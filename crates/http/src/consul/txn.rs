@@ -1,0 +1,126 @@
+//! `/v1/txn`: operations on strong keys that take effect together or not at all.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::put;
+use serde::Serialize;
+use serde_json::json;
+use tidings_consensus::Error;
+use tidings_consensus::limits::TRANSACTION_BYTES_MAX;
+use tidings_consensus::model::{self, Failed, Failure, Operation, Transacted};
+use tidings_consensus::service::Place;
+use tidings_server::api::kv::Entry;
+
+use super::bodies::txn;
+use crate::kv::strong::{record, size};
+use crate::server::budget::{Footprint, StrongRead};
+use crate::server::query::Query;
+use crate::server::strong::{UsingConsensus, listed, wrong_method};
+use crate::server::{ApiError, App, body_within, chunks, guard, json};
+
+/// Enough for the largest transaction in Base64, with the names of its fields.
+const BODY_BYTES_MAX: usize = 2 * TRANSACTION_BYTES_MAX;
+
+#[derive(Serialize)]
+struct Outcome {
+    #[serde(rename = "KV")]
+    entry: Entry,
+}
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    Router::new().route(guard::TRANSACTIONS, put(transact).fallback(wrong_method))
+}
+
+async fn transact(
+    UsingConsensus(app): UsingConsensus,
+    query: Query,
+    head: Parts,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let operations = txn::parse(&body_within(body, BODY_BYTES_MAX, "transaction").await?)?;
+    let only_reads = !operations.iter().any(Operation::writes);
+    if !only_reads {
+        guard::check_write(&app, &head)?;
+    }
+    query.check_common(app.datacenter())?;
+    let consensus = app.node.consensus();
+    // The log would take the strong part of a wider tree, and the client would take it for all.
+    let mut scopes = operations.iter().map(scope);
+    if let Some((key, _)) = scopes.find(|&(key, tree)| consensus.place(key, tree) != Place::Strong)
+    {
+        return Err(Error::NotStrong { key: String::from_utf8_lossy(key).into_owned() }.into());
+    }
+    let outcome = match operations.is_empty() {
+        true => Transacted::Done { index: 0, results: Vec::new() },
+        false => consensus.transact(operations.clone()).await?,
+    };
+    let mut response = match outcome {
+        Transacted::Done { results, .. } => done(results, query.pretty())?,
+        Transacted::Failed(failed) => rolled_back(&operations, &failed, query.pretty())?,
+    };
+    if only_reads {
+        response.headers_mut().insert("x-consul-knownleader", HeaderValue::from_static("true"));
+        response.headers_mut().insert("x-consul-lastcontact", HeaderValue::from_static("0"));
+        response.extensions_mut().insert(StrongRead);
+    }
+    Ok(response)
+}
+
+fn done(results: Vec<Arc<model::Entry>>, pretty: bool) -> Result<Response, ApiError> {
+    let footprint = Footprint::of_copies(results.iter().map(|entry| size(entry)));
+    let outcomes = results.into_iter().map(|entry| Outcome { entry: record(&entry) });
+    let body = chunks::json_list_between(r#"{"Results":"#, outcomes, r#","Errors":null}"#, pretty);
+    Ok(listed(body.map_err(ApiError::internal)?, footprint))
+}
+
+fn rolled_back(all: &[Operation], failed: &[Failed], pretty: bool) -> Result<Response, ApiError> {
+    let errors = failed.iter().map(|Failed { operation: at, why }| {
+        json!({ "OpIndex": at, "What": all.get(*at as usize).map(|it| explain(it, why)) })
+    });
+    let answer = json!({ "Results": null, "Errors": errors.collect::<Vec<_>>() });
+    Ok((StatusCode::CONFLICT, json(&answer, pretty)?).into_response())
+}
+
+/// In Consul's words, because programs have nothing else by which to tell failures apart.
+fn explain(operation: &Operation, why: &Failure) -> String {
+    use Operation::*;
+    let key = format!("key {:?}", String::from_utf8_lossy(operation.key()));
+    match (operation, why) {
+        (Cas { .. }, _) => format!("failed to set {key}, index is stale"),
+        (DeleteCas { .. }, _) => format!("failed to delete {key}, index is stale"),
+        (Lock { session, .. }, Failure::UnknownSession) => format!("invalid session \"{session}\""),
+        (Lock { .. }, Failure::Delayed) => format!("failed to lock {key} due to lock delay"),
+        (Lock { .. }, _) => format!("failed to lock {key}, lock is already held"),
+        (Unlock { .. }, _) => {
+            format!("failed to unlock {key}, lock isn't held, or is held by another session")
+        }
+        (CheckIndex { index, .. }, Failure::Index { current: current @ 1.. }) => {
+            format!("failed index check for {key}, current modify index {current} != {index}")
+        }
+        (CheckIndex { .. }, _) => format!("failed to check index, {key} doesn't exist"),
+        (CheckSession { .. }, Failure::Missing) => {
+            format!("failed to check session, {key} doesn't exist")
+        }
+        (CheckSession { session, .. }, _) => {
+            format!("failed session check for {key}, it is not held by \"{session}\"")
+        }
+        (CheckNotExists { .. }, _) => format!("{key} exists"),
+        (Get { .. }, _) => format!("{key} doesn't exist"),
+        (
+            Set { .. } | GetOrEmpty { .. } | GetTree { .. } | Delete { .. } | DeleteTree { .. },
+            _,
+        ) => {
+            format!("failed on {key}: {why:?}")
+        }
+    }
+}
+
+/// The key of an operation, and whether it is a prefix.
+fn scope(operation: &Operation) -> (&[u8], bool) {
+    (operation.key(), matches!(operation, Operation::GetTree { .. } | Operation::DeleteTree { .. }))
+}

@@ -1,0 +1,70 @@
+//! Refuses the parts of Consul's API that this agent lacks, and names an alternative.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+
+use crate::server::query::{cleaned, moved};
+use crate::server::{ApiError, App};
+
+/// Paths that have a handler if a name follows.
+const NEED_A_NAME: [&str; 17] = [
+    "agent/check/deregister/",
+    "agent/check/fail/",
+    "agent/check/pass/",
+    "agent/check/update/",
+    "agent/check/warn/",
+    "agent/health/service/id/",
+    "agent/health/service/name/",
+    "agent/service/deregister/",
+    "agent/service/maintenance/",
+    "catalog/node/",
+    "catalog/node-services/",
+    "catalog/service/",
+    "coordinate/node/",
+    "health/checks/",
+    "health/node/",
+    "health/service/",
+    "health/state/",
+];
+
+/// Answers paths without a handler.
+pub(crate) async fn no_endpoint(State(app): State<Arc<App>>, uri: Uri) -> Response {
+    match uri.path().strip_prefix('/').and_then(cleaned).filter(|path| path.starts_with("v1/")) {
+        Some(clean) => moved(&uri, &format!("/{clean}")),
+        None => refusal(&app, uri.path()).into_response(),
+    }
+}
+
+/// Clients of Consul understand 404 as "does not exist" and continue, so endpoints that only Consul
+/// has answer 501 with the reason and an alternative.
+fn refusal(app: &App, path: &str) -> ApiError {
+    if NEED_A_NAME.iter().any(|known| path.strip_prefix("/v1/") == Some(known)) {
+        return ApiError::bad(format!("Missing name: expected {path}NAME"));
+    }
+    let mut parts = path.strip_prefix("/v1/").unwrap_or_default().split('/');
+    let instead = match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
+        ("session" | "txn", _) if !app.uses_consensus() => {
+            return ApiError::needs_consensus(app, path);
+        }
+        ("query", _) => "ask for /v1/health/service/NAME?passing&near=_agent",
+        ("agent", "metrics") => "/metrics has the metrics in the format of Prometheus",
+        ("agent", "host") => "ask for /v1/tidings/status",
+        ("coordinate", "update") => "every agent measures its own coordinate",
+        ("operator", "keyring") => "use `tidings keys`, or /v1/tidings/keys",
+        ("operator", _) => "use `tidings status`, `tidings members` and `tidings consensus`",
+        ("snapshot", _) => "use `tidings snapshot`, or /v1/tidings/snapshot",
+        ("acl", _) | ("agent", "token") => "tokens are in the file of --http-tokens",
+        ("connect" | "config" | "discovery-chain", _)
+        | ("agent" | "catalog" | "health", "connect") => "there is no service mesh",
+        ("agent" | "catalog" | "coordinate" | "event" | "health" | "status" | "internal", _)
+        | ("namespace" | "namespaces" | "partition" | "partitions" | "peering" | "peerings", _)
+        | ("exported-services", _) => {
+            "docs/reference/consul.md lists the supported parts of Consul's API"
+        }
+        _ => return ApiError::new(StatusCode::NOT_FOUND, format!("no such endpoint: {path}")),
+    };
+    ApiError::new(StatusCode::NOT_IMPLEMENTED, format!("{path} is not implemented: {instead}"))
+}

@@ -1,0 +1,158 @@
+//! Reads, writes and deletes keys on gossip, and checks the parameters that all keys share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use tidings::Error;
+use tidings::kv::{Keyspace, Token};
+use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
+use tidings_settings::duration;
+
+use super::render::render;
+use crate::server::blocking::{self, Wait};
+use crate::server::keys::Scope;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within};
+
+/// How long each part of a recursive delete waits for room in the backlog.
+const DELETE_PATIENCE: Duration = Duration::from_secs(600);
+
+/// Operations that need consensus, which gossip cannot provide.
+const NEEDS_CONSENSUS: [&str; 5] = ["cas", "acquire", "release", "lock", "transaction"];
+
+pub(super) fn scope<'a>(keyspace: &'a str, key: &'a [u8], query: &Query) -> Scope<'a> {
+    Scope { keyspace, key, is_prefix: query.has("recurse") || query.has("keys") }
+}
+
+pub(super) async fn read(
+    app: &App,
+    scope: Scope<'_>,
+    wait: Wait,
+    query: &Query,
+    native: bool,
+) -> Result<Response, ApiError> {
+    if wait.may_block() {
+        let index = app.keys.now().follow(scope);
+        wait.follow(index, |index| *index).await?;
+    }
+    check_synced(app, scope).await?;
+    let (listing, counted) = {
+        let mut keys = app.keys.now();
+        (keys.read(scope), !scope.is_prefix && keys.counts_reads(scope.keyspace))
+    };
+    if counted {
+        app.node.keyspace(scope.keyspace).count_read(scope.key).await?;
+    }
+    let headers = blocking::headers(listing.index);
+    render(listing, headers, scope, query, native.then(|| app.writers()))
+}
+
+/// Until this node is synced, it cannot know that a key does not exist.
+pub(super) async fn check_synced(app: &App, scope: Scope<'_>) -> Result<(), ApiError> {
+    if app.has_joined() {
+        return Ok(());
+    }
+    let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
+    match unsynced.filter(|_| !app.keys.now().has_any(scope)) {
+        Some(error) => Err(Error::Refused(error).into()),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn write(
+    app: &App,
+    keyspace: &str,
+    key: Vec<u8>,
+    query: &Query,
+    body: Body,
+) -> Result<Token, ApiError> {
+    check_write(app, &key, query)?;
+    let flags = number(query, "flags")?.unwrap_or(0);
+    let lifetime = query.text("ttl").map(|text| {
+        let expected = || ApiError::bad(format!("ttl {text:?}: expected a duration, such as 30s"));
+        duration::parse(&text).ok_or_else(expected)
+    });
+    let lifetime = lifetime.transpose()?;
+    let value = body_within(body, VALUE_BYTES_MAX, "value").await?;
+    let set = app.node.keyspace(keyspace).set(key, value).flags(flags);
+    Ok(match lifetime {
+        None => set.await?,
+        Some(lifetime) => set.ttl(lifetime).await?,
+    })
+}
+
+/// Of the keys under a prefix, this deletes those that are `chosen`.
+pub(super) async fn delete(
+    app: &App,
+    keyspace: &str,
+    key: &[u8],
+    query: &Query,
+    chosen: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<Token>, ApiError> {
+    if !query.has("recurse") {
+        check_write(app, key, query)?;
+        return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
+    }
+    check_write(app, b"-", query)?;
+    let listing = app.keys.now().read(Scope { keyspace, key, is_prefix: true });
+    let entries = listing.entries.iter().filter(|entry| chosen(&entry.key));
+    let keys = entries.map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();
+    drop(listing);
+    let space = app.node.keyspace(keyspace).patient(DELETE_PATIENCE);
+    // In a task of its own, the delete finishes even if the client does not wait.
+    tokio::spawn(delete_all(space, keys)).await.map_err(ApiError::internal)?
+}
+
+/// Deletes keys, each given with whether its value merges.
+async fn delete_all(space: Keyspace, keys: Vec<(Arc<[u8]>, bool)>) -> Result<Vec<Token>, ApiError> {
+    let (total, mut deleted, mut tokens) = (keys.len(), 0, Vec::new());
+    let (merging, plain): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(_, merges)| *merges);
+    // A group cannot contain values that merge.
+    for group in merging.chunks(1).chain(plain.chunks(WRITES_PER_COMMAND_MAX)) {
+        let writes = group.iter().map(|(key, _)| (key.to_vec(), None)).collect();
+        match space.write(writes).await.map_err(ApiError::from) {
+            Ok(token) => tokens.push(token),
+            Err(error) if deleted == 0 => return Err(error),
+            Err(error) => {
+                let text = format!("only {deleted} of {total} keys were deleted: {}", error.text);
+                tracing::warn!("{text}");
+                return Err(ApiError { text, ..error });
+            }
+        }
+        deleted += group.len();
+    }
+    Ok(tokens)
+}
+
+pub(super) fn check_read(app: &App, scope: Scope<'_>, query: &Query) -> Result<Wait, ApiError> {
+    query.check_common(app.datacenter())?;
+    let wait = Wait::parse(query)?;
+    if !scope.is_prefix && scope.key.is_empty() {
+        return Err(ApiError::bad("Missing key name"));
+    }
+    Ok(wait)
+}
+
+pub(super) fn check_write(app: &App, key: &[u8], query: &Query) -> Result<(), ApiError> {
+    query.check_common(app.datacenter())?;
+    match NEEDS_CONSENSUS.iter().find(|name| query.has(name)) {
+        Some(name) => Err(ApiError::needs_consensus(app, name)),
+        None => check_key(key),
+    }
+}
+
+pub(super) fn check_key(key: &[u8]) -> Result<(), ApiError> {
+    match key.len() {
+        0 => Err(ApiError::bad("Missing key name")),
+        1..=KEY_BYTES_MAX => Ok(()),
+        bytes => Err(ApiError::bad(format!("key of {bytes} bytes: expected 1 to {KEY_BYTES_MAX}"))),
+    }
+}
+
+pub(super) fn number(query: &Query, name: &str) -> Result<Option<u64>, ApiError> {
+    let Some(text) = query.text(name) else { return Ok(None) };
+    let expected = || format!("{name} {text:?}: expected a number of at most 64 bits");
+    text.parse().map(Some).map_err(|_| ApiError::bad(expected()))
+}

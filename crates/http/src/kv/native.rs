@@ -1,0 +1,136 @@
+//! `/v1/tidings/kv`: the keys of every keyspace, with sessions and receipts.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
+use tidings::kv::Token;
+use tidings_proto::limits::VALUE_BYTES_MAX;
+use tidings_server::api::conflict::Conflict;
+use tidings_server::api::kv::Written;
+
+use super::gossip::{self, check_read, check_write, scope};
+use crate::server::page::Page;
+use crate::server::query::{Query, path_bytes};
+use crate::server::receipt::ReceiptRequest;
+use crate::server::{ApiError, App, body_within, json, session, value};
+
+const PATH: &str = "/v1/tidings/kv/";
+
+pub(crate) async fn read(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    session: session::SessionHeader,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (keyspace, key) = named_key(&uri, &query)?;
+    let session = session.enter(&app, &keyspace, &query, false).await?;
+    let scope = scope(&keyspace, &key, &query);
+    let wait = check_read(&app, scope, &query)?;
+    let response = gossip::read(&app, scope, wait, &query, true).await?;
+    session.read(&app, (keyspace, key, query.has("recurse") || query.has("keys")), response).await
+}
+
+pub(crate) async fn write(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    session: session::SessionHeader,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (keyspace, key) = named_key(&uri, &query)?;
+    let wanted = ReceiptRequest::parse(&query)?;
+    let session = session.enter(&app, &keyspace, &query, true).await?;
+    let token = gossip::write(&app, &keyspace, key, &query, body).await?;
+    let response = written(&app, &token, wanted, query.pretty()).await?;
+    Ok(session.wrote(&[token], response))
+}
+
+pub(crate) async fn delete(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    session: session::SessionHeader,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (keyspace, key) = named_key(&uri, &query)?;
+    let session = session.enter(&app, &keyspace, &query, true).await?;
+    let tokens = gossip::delete(&app, &keyspace, &key, &query, |_| true).await?;
+    let response = json(&Written::of(&tokens, &mut app.writers()), query.pretty())?;
+    Ok(session.wrote(&tokens, response))
+}
+
+/// Changes a value that merges.
+pub(crate) async fn update(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    session: session::SessionHeader,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (keyspace, key) = named_key(&uri, &query)?;
+    check_write(&app, &key, &query)?;
+    if query.text("ttl").is_some() {
+        return Err(ApiError::bad("ttl: values that merge cannot expire".to_owned()));
+    }
+    let wanted = ReceiptRequest::parse(&query)?;
+    let session = session.enter(&app, &keyspace, &query, true).await?;
+    let asked = value::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
+    let space = app.node.keyspace(&keyspace);
+    let holds = space.entry(&key).await?.and_then(|e| e.merged).map(|merged| merged.kind());
+    let (kind, operation) = value::operation(&asked, holds)?;
+    let token = space.update(key, kind, operation).await?;
+    let response = written(&app, &token, wanted, query.pretty()).await?;
+    Ok(session.wrote(&[token], response))
+}
+
+/// The answer to a write, with a receipt if the client asked for one.
+pub(crate) async fn written(
+    app: &App,
+    token: &Token,
+    wanted: Option<ReceiptRequest>,
+    pretty: bool,
+) -> Result<Response, ApiError> {
+    match wanted {
+        None => json(&Written::of(std::slice::from_ref(token), &mut app.writers()), pretty),
+        Some(wanted) => wanted.receipt_of(token, app.writers(), pretty).await,
+    }
+}
+
+/// Writes that lost against concurrent ones on this node: oldest first, or with a limit newest first.
+pub(crate) async fn conflicts(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (page, mut conflicts) = (Page::parse(&query)?, app.node.conflicts().await?);
+    let is = |name, found: &[u8]| query.bytes(name).is_none_or(|it| it.is_empty() || it == found);
+    conflicts.retain(|lost| {
+        is("keyspace", lost.keyspace.as_bytes())
+            && is("key", &lost.key)
+            && page.matches(&String::from_utf8_lossy(&lost.key))
+    });
+    if page.is_limited() {
+        conflicts.reverse();
+    }
+    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers());
+    let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
+    Ok((headers, json(&records, query.pretty())?).into_response())
+}
+
+/// The names of all keyspaces.
+pub(crate) async fn keyspaces(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let names = app.node.query(|view, _| view.keyspaces()).await?;
+    json(&names.iter().map(|name| name.to_string()).collect::<Vec<String>>(), query.pretty())
+}
+
+fn named_key(uri: &Uri, query: &Query) -> Result<(String, Vec<u8>), ApiError> {
+    let path = uri.path().strip_prefix(PATH).unwrap_or("");
+    let (keyspace, key) = path.split_once('/').unwrap_or((path, ""));
+    let keyspace = String::from_utf8(path_bytes(keyspace, ""))
+        .map_err(|_| ApiError::bad(format!("keyspace {keyspace:?}: expected UTF-8")))?;
+    Ok((keyspace, query.key(path_bytes(key, ""))))
+}

@@ -1,0 +1,195 @@
+//! Requests that concern both gossip and the Raft log: those for a prefix that contains a strong
+//! one, and reads whose keys become strong while they wait.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use tidings::kv::EntryView;
+use tidings_consensus::model::{self, Listing};
+use tidings_consensus::service::{self, Consistency, Place};
+use tidings_server::api::kv::Entry;
+use tidings_server::api::writers::Writers;
+
+use super::render::{Found, entry_record, readable, render};
+use super::{gossip, strong};
+use crate::server::blocking::Wait;
+use crate::server::budget::{Footprint, StrongRead};
+use crate::server::keys::Scope;
+use crate::server::query::Query;
+use crate::server::strong::{consistency, headers};
+use crate::server::{ApiError, App, json};
+
+enum Either {
+    Gossip(Arc<EntryView>),
+    Strong(Arc<model::Entry>),
+}
+
+/// Reads the keys from where they live, and again if that changes in the meantime.
+pub(super) async fn read_anywhere(
+    app: &App,
+    scope: Scope<'_>,
+    mut wait: Wait,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let consensus = app.node.consensus();
+    loop {
+        let moved = consensus.next_places();
+        // The boxes keep parked reads of gossip small.
+        match consensus.place(scope.key, scope.is_prefix) {
+            Place::Strong => return Box::pin(strong::read(app, scope, wait.in_log(), query)).await,
+            Place::Gossip => tokio::select! {
+                biased;
+                () = turns_strong(app, scope) => {}
+                answer = gossip::read(app, scope, wait, query, false) => return answer,
+            },
+            Place::Both => tokio::select! {
+                biased;
+                () = moved => {}
+                answer = Box::pin(read_both(app, scope, wait.in_log(), query)) => return answer,
+            },
+        }
+        // The client's index means nothing in the new place.
+        wait = Wait::NONE;
+    }
+}
+
+/// Deletes the strong keys of a scope, and then any others.
+pub(super) async fn delete(
+    app: &App,
+    scope: Scope<'_>,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let spans = app.node.consensus().place(scope.key, scope.is_prefix) == Place::Both;
+    if spans {
+        gossip::check_write(app, b"-", query)?;
+    }
+    let deleted = strong::delete(app, scope, query).await?;
+    if spans {
+        let is_visible = |key: &[u8]| !strong::is_strong(app, key);
+        gossip::delete(app, scope.keyspace, scope.key, query, is_visible).await.map_err(
+            |error| {
+                let text =
+                    format!("the strong keys were deleted, but not all others: {}", error.text);
+                ApiError { text, ..error }
+            },
+        )?;
+    }
+    json(&deleted, query.pretty())
+}
+
+pub(super) async fn has_any(app: &App, scope: Scope<'_>, query: &Query) -> Result<bool, ApiError> {
+    let default = match app.node.consensus().place(scope.key, scope.is_prefix) {
+        Place::Strong => Consistency::Linearizable,
+        _ if app.keys.now().has_any(scope) => return Ok(true),
+        Place::Gossip => return Ok(false),
+        Place::Both => Consistency::Preferred,
+    };
+    Ok(!strong::list(app, scope, consistency(query, default), None).await?.entries.is_empty())
+}
+
+async fn turns_strong(app: &App, scope: Scope<'_>) {
+    loop {
+        let moved = app.node.consensus().next_places();
+        if strong::reaches(app, scope) {
+            return;
+        }
+        moved.await;
+    }
+}
+
+async fn read_both(
+    app: &App,
+    scope: Scope<'_>,
+    wait: Option<service::Wait>,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let consistency = consistency(query, Consistency::Preferred);
+    let logged = match wait {
+        Some(wait) => list_after_change(app, scope, consistency, wait).await?,
+        None => strong::list(app, scope, consistency, None).await?,
+    };
+    let status = StatusCode::INTERNAL_SERVER_ERROR;
+    gossip::check_synced(app, scope).await.map_err(|error| ApiError { status, ..error })?;
+    let gossiped = app.keys.now().read(scope);
+    let index = app.sums.report(scope.key, gossiped.index, logged.index);
+    let headers = headers(index, Consistency::Stale, logged.age.0);
+    let visible = gossiped.entries.iter().filter(|entry| !strong::is_strong(app, &entry.key));
+    let mut entries: Vec<_> = visible.cloned().map(Either::Gossip).collect();
+    entries.extend(logged.entries.into_iter().map(Either::Strong));
+    // This sort merges two sorted runs in linear time.
+    entries.sort_by(|one, other| one.key().cmp(other.key()));
+    let mut response = render(entries, headers, scope, query, None)?;
+    response.extensions_mut().insert(StrongRead);
+    Ok(response)
+}
+
+/// The strong keys, as soon as either kind may have changed since the client's sum of indexes.
+async fn list_after_change(
+    app: &App,
+    scope: Scope<'_>,
+    consistency: Consistency,
+    wait: service::Wait,
+) -> Result<Listing, ApiError> {
+    let list = |wait| strong::list(app, scope, consistency, wait);
+    let mut changes = app.keys.now().follow(scope);
+    let gossip = *changes.borrow_and_update();
+    let index = match app.sums.strong_part(scope.key, gossip, wait.index) {
+        Some(index) => index,
+        None => match list(None).await? {
+            listing if listing.index + gossip == wait.index => listing.index,
+            listing => return Ok(listing),
+        },
+    };
+    tokio::select! {
+        listing = list(Some(service::Wait { index, ..wait })) => return Ok(listing?),
+        _ = changes.changed() => {}
+    }
+    Ok(list(None).await?)
+}
+
+impl Either {
+    fn key(&self) -> &[u8] {
+        match self {
+            Either::Gossip(entry) => &entry.key,
+            Either::Strong(entry) => &entry.key,
+        }
+    }
+}
+
+impl Found for Vec<Either> {
+    fn count(&self) -> usize {
+        self.len()
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        self[at].key()
+    }
+
+    fn value(&self, at: usize) -> Option<Arc<[u8]>> {
+        match &self[at] {
+            Either::Gossip(entry) => readable(entry),
+            Either::Strong(entry) => Some(Arc::clone(&entry.value)),
+        }
+    }
+
+    fn record(&self, at: usize, writers: Option<&mut Writers>) -> Entry {
+        match &self[at] {
+            Either::Gossip(entry) => entry_record(entry, writers),
+            Either::Strong(entry) => strong::record(entry),
+        }
+    }
+
+    fn footprint(&self) -> Footprint {
+        let (mut kept, mut largest) = (size_of_val(&self[..]), 0);
+        for entry in self {
+            let (own, value) = match entry {
+                // Its key and value belong to the node.
+                Either::Gossip(entry) => (0, entry.value.as_ref().map_or(0, |value| value.len())),
+                Either::Strong(entry) => (strong::size(entry), entry.value.len()),
+            };
+            (kept, largest) = (kept + own, largest.max(value));
+        }
+        Footprint::new(kept, largest, None)
+    }
+}

@@ -1,0 +1,76 @@
+//! The HTTP interface of the agent: merges the routes of its folders, and serves them.
+//!
+//! A part uses only those in the rows below it.
+//!
+//! | Part | Job |
+//! |---|---|
+//! | `consul`, `native`, `ui` | The API of Consul; `/v1/tidings/` and metrics; the dashboard. |
+//! | `kv` | Keys, for both APIs. |
+//! | `server` | What routes share: state, errors, the guard, blocking reads and limits. |
+
+mod consul;
+mod kv;
+mod native;
+mod server;
+mod ui;
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use tokio::net::TcpListener;
+
+use self::server::pipeline::Pipeline;
+use self::server::serve::serve;
+
+#[cfg(feature = "consensus")]
+pub use consul::bodies; // for its fuzz target
+pub use native::ready;
+pub use server::guard::Guard;
+pub use server::reload::ReloadRequest;
+pub use server::serve::listen;
+pub use server::{AgentInfo, App};
+
+/// Serves HTTP until the process ends, on a separate thread, so clients cannot delay gossip.
+/// `files_max` is how many files its connections may take.
+pub fn start(listener: std::net::TcpListener, app: Arc<App>, files_max: usize) -> io::Result<()> {
+    // Before the first client, so that no client starts from an earlier point.
+    let changes = app.node.watch();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let listener = {
+        let _inside = runtime.enter();
+        TcpListener::from_std(listener)?
+    };
+    let answer = async move {
+        if app.keys.start().await.is_err() {
+            return; // the node has stopped, and the agent ends with it
+        }
+        let shared = Arc::clone(&app);
+        tokio::spawn(async move { shared.keys.follow().await });
+        let shared = Arc::clone(&app);
+        tokio::spawn(async move { shared.samples.take(&shared.node).await });
+        tokio::spawn(native::follow(Arc::clone(&app), changes));
+        if let Some(questions) = app.node.questions() {
+            tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
+        }
+        // A task like the connections, so the runtime treats them equally.
+        let _ = tokio::spawn(serve(
+            listener,
+            Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read),
+            files_max,
+        ))
+        .await;
+    };
+    let thread = std::thread::Builder::new().name("http".to_owned());
+    thread.spawn(move || runtime.block_on(answer))?;
+    Ok(())
+}
+
+/// All paths with their handlers.
+fn routes() -> Router<Arc<App>> {
+    Router::new()
+        .merge(ui::routes())
+        .merge(consul::routes())
+        .merge(native::routes())
+        .fallback(consul::no_endpoint)
+}

@@ -1,0 +1,270 @@
+//! `/v1/tidings/consensus`: the state of the Raft log, and the operations on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, put};
+use axum::{Extension, Router};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
+use tidings_consensus::{Consensus, Error};
+use tidings_server::api::consensus::{self as api, BACKUP_BYTES_MAX, SALVAGED_FROM};
+use tidings_server::api::status::Consensus as Summary;
+use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
+use tidings_server::text;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::server::body::body_until;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json};
+
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// How long a backup may take to arrive.
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(3600);
+/// How long the status with `?brief` waits for a voter, and how long it is reused.
+const BRIEF_WAIT: Duration = Duration::from_millis(850);
+const BRIEF_REUSE: Duration = Duration::from_secs(1);
+
+/// The last status with `?brief`, and when it came. Viewers wait here while one of them asks.
+type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    Router::new()
+        .route("/v1/tidings/consensus", get(status).layer(Extension(Brief::default())))
+        .route("/v1/tidings/consensus/locks", super::locks::route())
+        .route("/v1/tidings/consensus/init", put(init))
+        .route("/v1/tidings/consensus/prefix", get(prefixes).put(add_prefix).delete(cancel_prefix))
+        .route("/v1/tidings/consensus/voters", put(set_voters))
+        .route("/v1/tidings/consensus/backup", get(backup))
+        .route("/v1/tidings/consensus/recover", put(recover))
+        .route("/v1/tidings/consensus/allow-locks", put(allow_locks))
+}
+
+async fn status(
+    State(app): State<Arc<App>>,
+    Extension(brief): Extension<Brief>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    if !switch(&query, "brief")? {
+        return json(&shape(app.node.consensus().status().await?), query.pretty());
+    }
+    let mut last = brief.lock().await;
+    let (status, _) = match last.as_ref().filter(|(_, at)| at.elapsed() < BRIEF_REUSE) {
+        Some(recent) => recent,
+        None => last.insert((app.node.consensus().status_within(BRIEF_WAIT).await, Instant::now())),
+    };
+    json(&shape(status.clone()?), query.pretty())
+}
+
+async fn init(State(app): State<Arc<App>>, query: Query, body: Body) -> Result<Response, ApiError> {
+    let api::Init { voters, import } = request(body).await?;
+    let status = detached(&app, "init", |log| async move { log.init(voters, import).await });
+    json(&shape(status.await?), query.pretty())
+}
+
+/// What this agent keeps away from gossip. Unlike the status, this asks no voter.
+async fn prefixes(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let prefixes = app.node.consensus().prefixes();
+    json(&Vec::from_iter(prefixes.iter().map(|bytes| as_written(bytes))), query.pretty())
+}
+
+async fn add_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let ((prefix, bytes), import) = (prefix_of(&query)?, switch(&query, "import")?);
+    let add = |log: Consensus| async move { log.add_prefix(bytes, import).await };
+    let imported = detached(&app, "prefix add", add).await?;
+    json(&api::Added { prefix, imported }, query.pretty())
+}
+
+async fn cancel_prefix(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let (prefix, bytes) = prefix_of(&query)?;
+    // The log accepts any prefix, but a typing error must not look like success.
+    if app.node.consensus().status().await?.prefixes.iter().all(|known| known.bytes != bytes) {
+        let text = format!("the log has no prefix {prefix:?}: see `tidings consensus prefix list`");
+        return Err(ApiError::new(StatusCode::NOT_FOUND, text));
+    }
+    detached(&app, "prefix cancel", |log| async move { log.cancel_prefix(bytes).await }).await?;
+    json(&true, false)
+}
+
+async fn set_voters(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let api::Voters { voters } = request(body).await?;
+    let status = detached(&app, "voters set", |log| async move { log.set_voters(voters).await });
+    json(&shape(status.await?), query.pretty())
+}
+
+async fn backup(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    if !switch(&query, "salvage")? {
+        return Ok((kind, app.node.consensus().backup().await?).into_response());
+    }
+    let (voter, file) = app.node.consensus().salvage().await?;
+    let voter = [(SALVAGED_FROM, utf8_percent_encode(&voter, NON_ALPHANUMERIC).to_string())];
+    Ok((kind, voter, file).into_response())
+}
+
+async fn recover(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (voters, force) = (query.all("voter").collect(), switch(&query, "force")?);
+    let announced = body.size_hint().lower();
+    if announced > BACKUP_BYTES_MAX as u64 {
+        return Err(ApiError::too_large("backup", announced, BACKUP_BYTES_MAX));
+    }
+    // Only one such body is in memory at a time.
+    let _turn = app.restoring.lock().await;
+    let file = body_until(body, BACKUP_BYTES_MAX, "backup", Instant::now() + UPLOAD_TIME_MAX);
+    let file = Vec::from(file.await?);
+    let empty = switch(&query, "empty")?;
+    if empty && !file.is_empty() {
+        return Err(ApiError::bad("expected either a backup or `empty`".to_owned()));
+    }
+    let recover = |log: Consensus| async move {
+        match empty {
+            true => log.recover_empty(voters, force).await,
+            false => log.recover(voters, file, force).await,
+        }
+    };
+    let done = detached(&app, "recover", recover).await?;
+    let recovered = api::Recovered {
+        status: shape(done.status),
+        kept_until: done.kept_until,
+        sessions_ended: done.sessions_ended,
+        locks_withheld_ms: done.locks_withheld.as_millis() as u64,
+    };
+    json(&recovered, query.pretty())
+}
+
+async fn allow_locks(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    detached(&app, "allow-locks", |log| async move { log.allow_locks().await }).await?;
+    json(&true, false)
+}
+
+/// Runs an operation to its end even if the client disconnects, and logs what came of it.
+async fn detached<T, F>(
+    app: &App,
+    name: &'static str,
+    operation: impl FnOnce(Consensus) -> F,
+) -> Result<T, ApiError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Error>> + Send + 'static,
+{
+    let operation = operation(app.node.consensus().clone());
+    let task = tokio::spawn(async move {
+        let result = operation.await;
+        match &result {
+            Ok(_) => tracing::info!("consensus {name}: done"),
+            Err(error) => tracing::warn!("consensus {name}: {error}"),
+        }
+        result
+    });
+    Ok(task.await.map_err(ApiError::internal)??)
+}
+
+async fn request<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
+    let body = body_within(body, REQUEST_BYTES_MAX, "request").await?;
+    let expected = r#"expected JSON such as {"voters":["a","b","c"]}"#;
+    let bad = |error: &dyn std::fmt::Display| ApiError::bad(format!("{error}: {expected}"));
+    let body = text::read_from(&body[..], REQUEST_BYTES_MAX as u64).map_err(|it| bad(&it))?;
+    serde_json::from_str(&body).map_err(|it| bad(&it))
+}
+
+/// `force=false` must not force anything.
+pub(super) fn switch(query: &Query, name: &str) -> Result<bool, ApiError> {
+    match query.text(name).map(|value| text::word(&value)).as_deref() {
+        None | Some("false" | "0") => Ok(false),
+        Some("" | "true" | "1") => Ok(true),
+        Some(other) => Err(ApiError::bad(format!("{name}={other:?}: expected true or false"))),
+    }
+}
+
+/// The prefix as people write it, and as the log has it.
+fn prefix_of(query: &Query) -> Result<(String, Bytes), ApiError> {
+    let typed = query.bytes("prefix").unwrap_or_default();
+    let prefix = std::str::from_utf8(typed).ok().and_then(strong::prefix).ok_or_else(|| {
+        let typed = String::from_utf8_lossy(typed);
+        ApiError::bad(format!("prefix {typed:?}: expected {PREFIX_EXPECTED}"))
+    })?;
+    let bytes = prefix.trim_start_matches(ALL_KEYS).as_bytes().into();
+    Ok((prefix, bytes))
+}
+
+fn as_written(prefix: &[u8]) -> String {
+    if prefix.is_empty() {
+        ALL_KEYS.to_owned()
+    } else {
+        String::from_utf8_lossy(prefix).into_owned()
+    }
+}
+
+/// The strong prefixes that are in use, as far as this agent knows. It asks no voter.
+pub(super) fn open_prefixes(app: &App) -> Vec<String> {
+    let directory = app.node.consensus().directory();
+    let open = directory.iter().flat_map(|it| &it.prefixes).filter(|prefix| prefix.open);
+    open.map(|prefix| as_written(&prefix.bytes)).collect()
+}
+
+/// For the agent's own status. It asks no voter, so it is quick without a quorum too.
+pub(super) fn summary(app: &App) -> Option<Summary> {
+    let log = Some(app.node.consensus()).filter(|log| log.is_used())?;
+    let (directory, own) = (log.directory(), log.counters().voter);
+    let voters =
+        Vec::from_iter(directory.iter().flat_map(|it| &it.voters).map(|it| it.name.clone()));
+    let votes = voters.iter().any(|name| name == app.node.name());
+    let role = match &own {
+        Some(own) if own.leads => "leader",
+        Some(_) if votes => "follower",
+        _ if app.about.is_voter => "spare",
+        _ => "client",
+    };
+    let members = app.node.members();
+    let is_alive = |name: &String| members.healthy().any(|member| member.name == *name);
+    Some(Summary {
+        log: directory.map(|it| it.founding.log.to_string()),
+        role: role.to_owned(),
+        has_leader: own.filter(|_| votes).map(|own| own.has_leader),
+        absent: voters.iter().filter(|name| !is_alive(name)).cloned().collect(),
+        voters,
+    })
+}
+
+fn shape(status: Status) -> api::Status {
+    let prefix = |Prefix { bytes, open }| api::Prefix { prefix: as_written(&bytes), open };
+    api::Status {
+        log: status.log.to_string(),
+        predecessors: status.predecessors.iter().map(ToString::to_string).collect(),
+        leader: status.leader,
+        voters: status.voters.into_iter().map(voter_shape).collect(),
+        prefixes: status.prefixes.into_iter().map(prefix).collect(),
+        term: status.term,
+        index: status.index,
+        keys: status.keys,
+        sessions: status.sessions,
+        bytes: status.bytes,
+        withholds_locks: status.withholds_locks,
+        remedy: status.remedy,
+    }
+}
+
+fn voter_shape(VoterStatus { voter, role, last, applied, trouble }: VoterStatus) -> api::Voter {
+    let role = match role {
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Learner => "learner",
+        Role::Spare => "spare",
+    };
+    let (id, role) = (voter.id.to_string(), role.to_owned());
+    api::Voter { name: voter.name, id, role, last, applied, trouble }
+}

@@ -1,0 +1,193 @@
+//! Flags over HTTP: reads and changes them.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tidings::flags::{Flag, FlagChange, Share, ValueType};
+use tidings_server::api::flags::{self as api, AlarmRequest, SetRequest, StageRequest};
+use tidings_server::api::writers::Writers;
+
+use crate::kv::native::written;
+use crate::server::query::Query;
+use crate::server::receipt::ReceiptRequest;
+use crate::server::stages::Roster;
+use crate::server::{ApiError, App, body_within, json};
+
+/// The largest body that is read. The limit of the value itself is much lower.
+const BODY_MAX: usize = 64 * 1024;
+
+pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    json(&records(&app, &app.node.flags().list()), query.pretty())
+}
+
+pub(super) async fn read(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    match app.node.flags().get(&name) {
+        Some(flag) => json(&records(&app, &[flag])[0], query.pretty()),
+        None => Err(ApiError::new(StatusCode::NOT_FOUND, format!("flag {name:?}: not set"))),
+    }
+}
+
+pub(super) async fn set(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let asked: SetRequest = parse(body, "{\"value\":…,\"type\":…}").await?;
+    let held = app.node.flags().get(&name).map(|flag| flag.kind);
+    let kind = match asked.r#type {
+        Some(text) => ValueType::parse(&text).ok_or_else(|| {
+            let types = ValueType::ALL.map(ValueType::as_str).join(", ");
+            ApiError::bad(format!("type {text:?}: expected one of {types}"))
+        })?,
+        None => held.unwrap_or_else(|| natural(&asked.value)),
+    };
+    change(&app, name, FlagChange::Set { kind, value: text_of(&asked.value, kind)? }, &query).await
+}
+
+pub(super) async fn stage(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}").await?;
+    let basis_points = (asked.percent * 100.0).round();
+    if !(1.0..=10_000.0).contains(&basis_points) {
+        let percent = asked.percent;
+        return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
+    }
+    let held = app.node.flags().get(&name).map(|flag| flag.kind);
+    let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
+    let share = Share { basis_points: basis_points as u16, zone: asked.zone };
+    change(&app, name, FlagChange::Stage { value, share }, &query).await
+}
+
+pub(super) async fn alarm(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let asked: AlarmRequest = parse(body, "{\"reason\":…}").await?;
+    change(&app, name, FlagChange::Stop { reason: asked.reason }, &query).await
+}
+
+pub(super) async fn promote(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    change(&app, name, FlagChange::Promote, &query).await
+}
+
+pub(super) async fn roll_back(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    change(&app, name, FlagChange::RollBack, &query).await
+}
+
+pub(super) async fn delete(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    change(&app, name, FlagChange::Delete, &query).await
+}
+
+/// Answers like other writes: with the token, and with a receipt if the client asked for one.
+async fn change(
+    app: &App,
+    name: String,
+    change: FlagChange,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let wanted = ReceiptRequest::parse(query)?;
+    let token = app.node.flags().change(name, change).await?;
+    written(app, &token, wanted, query.pretty()).await
+}
+
+async fn parse<T: DeserializeOwned>(body: Body, expected: &str) -> Result<T, ApiError> {
+    let body = body_within(body, BODY_MAX, "flag").await?;
+    serde_json::from_slice(&body)
+        .map_err(|error| ApiError::bad(format!("body: {error}: expected {expected}")))
+}
+
+/// The type for a new flag without a declared type.
+fn natural(value: &Value) -> ValueType {
+    match value {
+        Value::Bool(_) => ValueType::Bool,
+        Value::Number(number) if number.is_i64() => ValueType::Integer,
+        Value::Number(_) => ValueType::Number,
+        Value::String(_) => ValueType::Text,
+        Value::Null | Value::Array(_) | Value::Object(_) => ValueType::Json,
+    }
+}
+
+/// Converts a JSON value to the flag's type. Accepts every type as a string too, so that command
+/// lines need not know the type.
+fn text_of(value: &Value, kind: ValueType) -> Result<String, ApiError> {
+    let text = match (kind, value) {
+        (_, Value::String(text)) => text.clone(),
+        (ValueType::Text, _) => return Err(ApiError::bad("value: expected a string")),
+        _ => value.to_string(),
+    };
+    if kind == ValueType::Json
+        && let Err(error) = serde_json::from_str::<Value>(&text)
+    {
+        return Err(ApiError::bad(format!("value: {error}: expected a JSON document")));
+    }
+    Ok(text)
+}
+
+fn records(app: &App, flags: &[Arc<Flag>]) -> Vec<api::Flag> {
+    let (members, mut writers) = (app.node.members(), app.writers());
+    let roster = Roster::new(&members, &app.about.cluster);
+    flags.iter().map(|flag| record(app, flag, &roster, &mut writers)).collect()
+}
+
+fn record(app: &App, flag: &Flag, roster: &Roster<'_>, writers: &mut Writers) -> api::Flag {
+    let shown = |text: &str| typed(text, flag.kind);
+    let stage = flag.stage.as_ref().map(|stage| {
+        let stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
+        api::Stage {
+            value: shown(&stage.value),
+            percent: f64::from(stage.share.basis_points) / 100.0,
+            zone: stage.share.zone.clone(),
+            here: stage.here,
+            members: Some(roster.selected(&flag.name, &stage.share, &app.stages)),
+            members_total: Some(roster.total()),
+            stopped: (!stops.is_empty()).then_some(stops),
+        }
+    });
+    api::Flag {
+        name: flag.name.clone(),
+        r#type: flag.kind.as_str().to_owned(),
+        value: shown(&flag.value),
+        base: shown(&flag.base),
+        stage,
+        concurrent: flag.concurrent,
+        revision: flag.revision,
+        dot: writers.dot(flag.dot),
+        at_ms: flag.timestamp.wall_ms(),
+    }
+}
+
+/// Converts a value to JSON of its type.
+fn typed(text: &str, kind: ValueType) -> Value {
+    match kind {
+        ValueType::Text => text.into(),
+        _ => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+    }
+}

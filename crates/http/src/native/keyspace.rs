@@ -1,0 +1,81 @@
+//! Keyspaces over HTTP: declares and lists them.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use tidings::Error;
+use tidings::errors::CommandError;
+use tidings::kv::Values;
+use tidings_server::api::keyspace::{Declaration, Keyspace};
+use tidings_settings::duration;
+
+use crate::server::query::Query;
+use crate::server::session::refused;
+use crate::server::{ApiError, App, body_within, json};
+
+/// The largest body that is read.
+const DECLARATION_BYTES_MAX: usize = 4096;
+
+pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let all = app.node.keyspaces().await?;
+    let records: Vec<_> = all.iter().map(|(name, policy)| Keyspace::of(name, *policy)).collect();
+    json(&records, query.pretty())
+}
+
+pub(super) async fn one(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let all = app.node.keyspaces().await?;
+    match all.iter().find(|(known, _)| *known == name) {
+        Some((name, policy)) => json(&Keyspace::of(name, *policy), query.pretty()),
+        None => Err(Error::Refused(CommandError::UnknownKeyspace { name }).into()),
+    }
+}
+
+pub(super) async fn declare(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let body = body_within(body, DECLARATION_BYTES_MAX, "declaration").await?;
+    let declaration: Declaration = serde_json::from_slice(&body).map_err(|error| {
+        let expected = r#"JSON such as {"kind":"lww","consistency":"causal","lifetime":"60s"}"#;
+        ApiError::bad(format!("declaration: {error}: expected {expected}"))
+    })?;
+    let all = app.node.keyspaces().await?;
+    let before = all.into_iter().find(|(known, _)| *known == name);
+    let mut policy = before.and_then(|(_, policy)| policy).unwrap_or_default();
+    let lifetime = declaration.lifetime.as_deref().map(lifetime_ms).transpose()?;
+    let words = [
+        ("kind", declaration.kind),
+        ("consistency", declaration.consistency),
+        ("lifetime_ms", lifetime),
+        ("mode", declaration.mode),
+        ("hot", declaration.hot),
+    ];
+    for (word, value) in words {
+        if let Some(value) = value {
+            policy.set(word, &value).map_err(|error| refused(&error))?;
+        }
+    }
+    if let (Values::Merging(kind), Some(_)) = (policy.values, policy.lifetime_ms) {
+        let kind = kind.as_str();
+        return Err(ApiError::bad(format!("lifetime: a {kind} cannot expire: expected 0s")));
+    }
+    app.node.declare(&name, policy).await?;
+    json(&Keyspace::of(&name, Some(policy)), query.pretty())
+}
+
+fn lifetime_ms(text: &str) -> Result<String, ApiError> {
+    let parsed = duration::parse(text).ok_or_else(|| {
+        ApiError::bad(format!(
+            "lifetime {text:?}: expected a duration such as 60s, or 0s for no limit"
+        ))
+    })?;
+    Ok(parsed.as_millis().to_string())
+}

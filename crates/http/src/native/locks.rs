@@ -1,0 +1,111 @@
+//! `/v1/tidings/consensus/locks`: the sessions, and the keys that they hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::{MethodRouter, get};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tidings_consensus::Error;
+use tidings_consensus::model::{Behavior, Lock, LockSearch, Locks, Session, SessionId};
+use tidings_server::api::consensus as api;
+use tokio::time::Instant;
+
+use crate::server::hurried::Hurried;
+use crate::server::kept::Kept;
+use crate::server::page::Page;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// An answer that took several steps is reused this long for each step after the first.
+const REUSE_PER_STEP: Duration = Duration::from_millis(800);
+const ANSWERS_MAX: usize = 32;
+
+/// By search and limit, each with the end of its use.
+type Recent = Kept<(String, usize), (Arc<api::Locks>, Instant), ANSWERS_MAX>;
+
+pub(super) fn route() -> MethodRouter<Arc<App>> {
+    get(locks).layer(Extension(Arc::new(Recent::new())))
+}
+
+async fn locks(
+    State(app): State<Arc<App>>,
+    Extension(recent): Extension<Arc<Recent>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let page = Page::parse(&query)?;
+    let asked = (page.search().to_owned(), page.rows()?);
+    if let Some((locks, _)) = recent.get(&asked).filter(|(_, until)| Instant::now() < *until) {
+        return json(&*locks, query.pretty());
+    }
+    let (locks, steps) = collect(&app, &asked.0, asked.1).await?;
+    let response = json(&locks, query.pretty());
+    if steps > 1 {
+        recent.put(asked, (Arc::new(locks), Instant::now() + REUSE_PER_STEP * (steps - 1)));
+    }
+    response
+}
+
+/// Also returns the number of steps.
+async fn collect(app: &App, search: &str, limit: usize) -> Result<(api::Locks, u32), Error> {
+    let (log, mut reads, mut steps) = (app.node.consensus(), Hurried::default(), 0);
+    let mut all = Locks { next: Some(SessionId([0; 16])), ..Locks::default() };
+    while let Some(from) = all.next {
+        let asked = LockSearch { from, limit: limit as u64, search: search.to_owned() };
+        let more = reads.read(|consistency| log.locks(asked.clone(), consistency)).await?;
+        all.sessions.extend(more.sessions);
+        all.sessions.sort_by(|(a, _), (b, _)| (&a.spec.name, a.id).cmp(&(&b.spec.name, b.id)));
+        all.sessions.truncate(limit);
+        all.sessions_total += more.sessions_total;
+        all.locks.extend(more.locks);
+        all.locks.sort_by(|a, b| a.key.cmp(&b.key));
+        all.locks.truncate(limit);
+        all.locks_total += more.locks_total;
+        (all.next, steps) = (more.next, steps + 1);
+    }
+    let locks = api::Locks {
+        sessions: all
+            .sessions
+            .iter()
+            .map(|(session, keys)| session_shape(session, *keys))
+            .collect(),
+        sessions_total: all.sessions_total,
+        locks: all.locks.into_iter().map(lock_shape).collect(),
+        locks_total: all.locks_total,
+        stale: reads.is_stale,
+    };
+    Ok((locks, steps))
+}
+
+fn session_shape(Session { id, spec, .. }: &Session, keys: u64) -> api::Session {
+    let health = spec.follows_node.then(|| "serfHealth".to_owned());
+    let others = spec.node_checks.iter().chain(&spec.service_checks).cloned();
+    let behavior = match spec.behavior {
+        Behavior::Release => "release",
+        Behavior::Delete => "delete",
+    };
+    api::Session {
+        id: id.to_string(),
+        name: spec.name.clone(),
+        node: spec.node.clone(),
+        ttl_ms: spec.ttl.map(|ttl| ttl.as_millis() as u64),
+        lock_delay_ms: spec.lock_delay.as_millis() as u64,
+        behavior: behavior.to_owned(),
+        checks: health.into_iter().chain(others).collect(),
+        keys,
+    }
+}
+
+fn lock_shape(Lock { key, holder, session_name, node }: Lock) -> api::Lock {
+    api::Lock {
+        key: String::from_utf8_lossy(&key).into_owned(),
+        key_b64: str::from_utf8(&key).is_err().then(|| BASE64_STANDARD.encode(&key)),
+        session: holder.session.to_string(),
+        session_name,
+        node,
+        token: holder.token,
+    }
+}

@@ -1,0 +1,146 @@
+//! The members, and the evidence for the status of each.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use tidings::{Member, NodeId, Status};
+use tidings_proto::View;
+use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
+use tidings_server::api::members as api;
+
+use crate::server::page::Page;
+use crate::server::query::Query;
+use crate::server::samples::Probed;
+use crate::server::{ApiError, App, json, millis};
+
+/// In the order of a list with a limit: trouble first.
+const STATUSES: [Status; 5] =
+    [Status::Failed, Status::Suspect, Status::Leaving, Status::Alive, Status::Left];
+/// The services of a member that `why` lists.
+const SERVICES_MAX: usize = 100;
+
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let (page, status, zone) = (Page::parse(&query)?, wanted_status(&query)?, query.text("zone"));
+    let is_found = |member: &&Member| {
+        status.is_none_or(|status| member.status == status)
+            && zone.as_ref().is_none_or(|zone| member.tag("zone").unwrap_or("") == zone)
+            && page.searcher().finds_member(&member.name, &member.addr, &member.tags)
+    };
+    let members = app.node.members();
+    let mut found: Vec<&Member> = members.iter().filter(is_found).collect();
+    if !page.is_limited() {
+        let listed = page.cut(found).0.into_iter().map(api::Member::from);
+        return json(&Vec::from_iter(listed), query.pretty());
+    }
+    found.sort_by_key(|member| STATUSES.iter().position(|status| *status == member.status));
+    let (listed, headers) = page.cut(found);
+    let ids: Vec<NodeId> = listed.iter().map(|member| member.id).collect();
+    let round_trips = app
+        .node
+        .query(move |view, _| Vec::from_iter(ids.into_iter().map(|id| view.contact(id)?.rtt)))
+        .await?;
+    let listed = listed.into_iter().zip(round_trips);
+    let listed =
+        listed.map(|(it, rtt)| api::ListedMember { member: it.into(), rtt_ms: rtt.map(millis) });
+    Ok((headers, json(&Vec::from_iter(listed), query.pretty())?).into_response())
+}
+
+fn wanted_status(query: &Query) -> Result<Option<Status>, ApiError> {
+    let Some(text) = query.text("status").filter(|text| !text.is_empty()) else { return Ok(None) };
+    let status = STATUSES.into_iter().find(|status| status.as_str().eq_ignore_ascii_case(&text));
+    status.map(Some).ok_or_else(|| {
+        ApiError::bad(format!("status {text:?}: expected alive, suspect, failed, leaving or left"))
+    })
+}
+
+pub(super) async fn why(
+    State(app): State<Arc<App>>,
+    Path(node): Path<String>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let wanted = node.clone();
+    let found = app.node.query(move |view, _| of_core(view, &wanted)).await?;
+    let Some((id, mut why, probed)) = found else {
+        return Err(ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
+    };
+    let details = &mut why.details;
+    details.round_trips = app.samples.round_trips(id, &probed);
+    let changes = app.journal.changes_of(&why.member.name).into_iter();
+    details.changes = changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();
+    if app.about.signs {
+        let flaw =
+            app.node.query(move |view, _| view.flaw_of(&*view.facts(id)?, view.now().wall_ms));
+        details.uncertified = flaw.await?.map(|flaw| flaw.to_string());
+    }
+    let mut instances = app.catalog.on_node(id);
+    instances.sort_by_key(|instance| Reverse(instance.health()));
+    details.services_total = instances.len();
+    details.services.extend(instances.iter().take(SERVICES_MAX).map(|instance| api::Offer {
+        name: instance.service.name.clone(),
+        id: instance.service.id.clone(),
+        status: instance.health().as_str().to_owned(),
+    }));
+    json(&why, query.pretty())
+}
+
+/// What the core knows about the member with this name or id.
+fn of_core(view: &View<'_>, wanted: &str) -> Option<(NodeId, api::Why, Probed)> {
+    let by_id = NodeId::parse(wanted).and_then(|id| view.member_by_id(id));
+    let member = view.member(wanted).or(by_id)?;
+    let id = member.id;
+    let (evidence, contact, level) = (view.evidence(id), view.contact(id), view.level(id));
+    let mut why = why_record(&member, evidence.as_ref(), contact.as_ref(), level.as_ref());
+    why.details.estimate_ms = view.rtt(view.me().id, id).map(|known| millis(known.estimate));
+    why.details.suspicions = view.past_suspicions(&member.name).into_iter().map(past).collect();
+    Some((id, why, Probed::read(view)))
+}
+
+fn past(suspicion: PastSuspicion) -> api::PastSuspicion {
+    let accusers = suspicion.accusers.into_iter().map(|(name, cause, at_ms)| api::PastAccuser {
+        name,
+        how: cause.as_str().to_owned(),
+        at_ms,
+    });
+    api::PastSuspicion {
+        at_ms: suspicion.at_ms,
+        incarnation: suspicion.incarnation,
+        accusers: accusers.collect(),
+        outcome: suspicion.outcome.to_owned(),
+        ended_ms: suspicion.ended_ms,
+        refuted_incarnation: suspicion.refuted_incarnation,
+    }
+}
+
+fn why_record(
+    member: &Member,
+    evidence: Option<&Evidence>,
+    contact: Option<&Contact>,
+    level: Option<&SuspicionLevel>,
+) -> api::Why {
+    let suspicion = level.map(|level| api::Suspicion {
+        detector: level.detector.to_string(),
+        // The level of Akka's formula can be infinite; a JSON number cannot.
+        level: level.level.min(1e9),
+        threshold: level.threshold,
+        silent_ms: millis(level.silence),
+    });
+    let evidence = evidence.map(|e| {
+        let heard = contact.and_then(|c| c.last_heard).filter(|at| *at <= e.first_accused);
+        let accusers = e.accusers.iter().cloned();
+        api::Evidence {
+            outcome: e.outcome.to_owned(),
+            incarnation: e.incarnation,
+            accusers: accusers.map(|(name, how)| api::Accuser { name, how: how.into() }).collect(),
+            silent_before_ms: heard.map(|at| millis(e.first_accused.since(at))),
+            decided_after_ms: e.decided.map(|at| millis(at.since(e.first_accused))),
+        }
+    });
+    let rtt_ms = contact.and_then(|c| c.rtt).map(millis);
+    api::Why { member: member.into(), rtt_ms, suspicion, evidence, details: Default::default() }
+}

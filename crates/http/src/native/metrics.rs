@@ -1,0 +1,439 @@
+//! `/metrics`: the counters of the core and the gauges of the agent, in the text format of
+//! Prometheus.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use tidings::keyring::KeyStatus;
+use tidings::services::{Catalog, Health};
+use tidings::stats::Stats;
+use tidings_proto::View;
+use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
+use tidings_proto::node::PaceStatus;
+use tidings_server::api::deprecated;
+use tidings_server::config::tokens::wrong;
+use tidings_server::journal::AlarmRecord;
+use tidings_server::{handlers, log, os};
+
+use crate::server::{ApiError, App};
+
+/// Unavailable services that get a series, by the order of their names. The others are only
+/// counted: every agent reports the same ones, so a large outage would overload Prometheus.
+const UNAVAILABLE_NAMED_MAX: usize = 100;
+
+pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    let (stats, gauges, delays) =
+        app.node.query(|view, stats| (stats.clone(), gauges(view), topics(view.delays()))).await?;
+    let mut page = Page(String::with_capacity(32 * 1024));
+    for ((name, value), (_, help)) in stats.each().zip(Stats::explained()) {
+        page.counter(&format!("tidings_{name}_total"), help, value as f64);
+    }
+    for (name, help, value) in gauges.into_iter().chain(super::signatures::gauges(&app).await?) {
+        page.gauge(name, help, value);
+    }
+    page.keys(&app.node.keys().await?);
+    page.services(&ServiceCounts::of(&app.catalog));
+    page.alarms(&app.journal.alarms(), os::unix_ms());
+    page.histograms(&delays);
+    page.agent(&app);
+    #[cfg(feature = "consensus")]
+    if app.node.consensus().is_used() {
+        let founded = app.node.consensus().directory().is_some();
+        let help = "1 once this agent knows a Raft log.";
+        page.gauge("tidings_consensus_founded", help, f64::from(founded));
+        page.consensus(app.node.consensus().counters());
+    }
+    #[cfg(feature = "store")]
+    for (kind, name, help, value) in super::store::metrics(&app) {
+        page.sample(kind, &name, help, value as f64);
+    }
+    let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    Ok((kind, page.0).into_response())
+}
+
+/// Name, description, value.
+type Gauge = (&'static str, &'static str, f64);
+
+fn gauges(view: &View<'_>) -> Vec<Gauge> {
+    let (alive, failed, left) = view.counts();
+    let (live, deleted) = view.entry_counts();
+    let members = "Members that this node lists, by status.";
+    let entries =
+        "Keys that this node holds: with a value, and deletes that are not garbage-collected yet.";
+    let yes = |is: bool| f64::from(u8::from(is));
+    let mut gauges = vec![
+        ("tidings_members{status=\"alive\"}", members, alive as f64),
+        ("tidings_members{status=\"failed\"}", members, failed as f64),
+        ("tidings_members{status=\"left\"}", members, left as f64),
+        ("tidings_entries{kind=\"live\"}", entries, live as f64),
+        ("tidings_entries{kind=\"deleted\"}", entries, deleted as f64),
+        (
+            "tidings_local_health",
+            "Local health score; 0 is good, higher means slow or losing packets.",
+            f64::from(view.local_health()),
+        ),
+        (
+            "tidings_updates_pending",
+            "Updates that this node still has to send.",
+            view.queued_updates() as f64,
+        ),
+        (
+            "tidings_spread_seconds",
+            "Time in which an update should reach every member, even by gossip.",
+            view.spread_time().as_secs_f64(),
+        ),
+        ("tidings_synced", "1 while this node is synced with its cluster.", yes(view.synced())),
+        (
+            "tidings_disk_failed",
+            "1 while the data directory refuses writes.",
+            yes(view.writes_refused()),
+        ),
+    ];
+    gauges.extend(view.pace_status().into_iter().flat_map(|paced| pace(&paced)));
+    gauges
+}
+
+/// Gauges of the adaptive gossip rate. Without an expected time, there are more changes than the
+/// budget allows to send.
+fn pace(PaceStatus { pace, outlook, .. }: &PaceStatus) -> [Gauge; 6] {
+    let expected = outlook.expected.map_or(f64::INFINITY, |it| it.as_secs_f64());
+    [
+        (
+            "tidings_pace_interval_seconds",
+            "Time between two rounds of gossip, as chosen for the target.",
+            pace.interval.as_secs_f64(),
+        ),
+        (
+            "tidings_pace_fanout",
+            "Peers that receive the updates of one round.",
+            f64::from(pace.fanout),
+        ),
+        ("tidings_pace_sends", "Rounds in which an update is sent.", f64::from(pace.sends)),
+        (
+            "tidings_pace_expected_p99_seconds",
+            "Time in which 99 % of updates should reach every member.",
+            expected,
+        ),
+        (
+            "tidings_pace_expected_bytes_per_second",
+            "Bytes that this node should send per second.",
+            outlook.bytes,
+        ),
+        (
+            "tidings_pace_met",
+            "1 while the target time and the byte budget are met.",
+            f64::from(u8::from(outlook.meets)),
+        ),
+    ]
+}
+
+/// Delays of the updates that arrived here, by topic.
+fn topics(delays: &Delays) -> Vec<(String, TopicDelays)> {
+    let own = [("members", &*delays.members), ("events", &*delays.events)];
+    let own = own.map(|(name, topic)| (name.to_owned(), topic.clone()));
+    let keyspaces = delays.keyspaces().map(|(name, topic)| {
+        let name = if name.is_empty() { "others" } else { name };
+        (format!("kv/{name}"), topic.clone())
+    });
+    own.into_iter().chain(keyspaces).collect()
+}
+
+/// The page under construction.
+struct Page(String);
+
+impl Page {
+    fn counter(&mut self, name: &str, help: &str, value: f64) {
+        self.sample("counter", name, help, value);
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: f64) {
+        self.sample("gauge", name, help, value);
+    }
+
+    /// Writes a sample, and before the first one of a family its header.
+    fn sample(&mut self, kind: &str, name: &str, help: &str, value: f64) {
+        let family = name.split('{').next().unwrap_or(name);
+        if !self.0.contains(&format!("# TYPE {family} ")) {
+            self.header(family, kind, help);
+        }
+        let _ = writeln!(self.0, "{name} {value}");
+        if let Some(former) = deprecated::former_metric(name) {
+            self.sample(kind, former, &format!("Deprecated: use {name}."), value);
+        }
+    }
+
+    fn header(&mut self, family: &str, kind: &str, help: &str) {
+        let _ = writeln!(self.0, "# HELP {family} {help}\n# TYPE {family} {kind}");
+    }
+
+    /// Two loops, because the samples of a family must stand together.
+    fn keys(&mut self, keys: &[KeyStatus]) {
+        for KeyStatus { key, in_use, .. } in keys {
+            let used = "1 for the key that this node encrypts with; plain: it does not encrypt.";
+            self.gauge(&format!("tidings_key_in_use{{key=\"{key}\"}}"), used, f64::from(*in_use));
+        }
+        for KeyStatus { key, missing, .. } in keys {
+            let lacking = "Live members that do not hold the key.";
+            let name = format!("tidings_key_missing{{key=\"{key}\"}}");
+            self.gauge(&name, lacking, missing.len() as f64);
+        }
+    }
+
+    fn services(&mut self, counts: &ServiceCounts) {
+        for health in [Health::Passing, Health::Warning, Health::Critical] {
+            let help = "Instances of services in the whole cluster, by health.";
+            let name = format!("tidings_service_instances{{health=\"{}\"}}", health.as_str());
+            self.gauge(&name, help, counts.instances[health as usize] as f64);
+        }
+        for (status, count) in [
+            ("available", counts.available),
+            ("degraded", counts.degraded),
+            ("unavailable", counts.unavailable.len()),
+        ] {
+            let help = "Services in the whole cluster, by status.";
+            self.gauge(&format!("tidings_services{{status=\"{status}\"}}"), help, count as f64);
+        }
+        for service in counts.unavailable.iter().take(UNAVAILABLE_NAMED_MAX) {
+            let name = format!("tidings_service_unavailable{{service=\"{}\"}}", escaped(service));
+            self.gauge(&name, "1 for a service of which all instances are critical.", 1.0);
+        }
+    }
+
+    /// An age, because a counter would not show an alarm from before the first scrape, and a
+    /// timestamp would have to be compared with the clock of another host.
+    fn alarms(&mut self, oldest_first: &[AlarmRecord], now_ms: u64) {
+        let latest: BTreeMap<_, _> = oldest_first.iter().map(|it| (it.alarm, it.at_ms)).collect();
+        for (alarm, at_ms) in latest {
+            let name = format!("tidings_alarm_age_seconds{{alarm=\"{alarm}\"}}");
+            let age = now_ms.saturating_sub(at_ms) as f64 / 1000.0;
+            self.gauge(&name, "Time since this agent last raised the alarm.", age);
+        }
+    }
+
+    #[cfg(feature = "consensus")]
+    fn consensus(&mut self, counters: tidings_consensus::service::Counters) {
+        for (name, help, value) in [
+            ("requests", "Requests to the Raft log that began on this agent.", counters.requests),
+            ("no_quorum", "Requests that failed without any effect.", counters.no_quorum),
+            ("outcome_unknown", "Failed writes that may take effect.", counters.outcome_unknown),
+        ] {
+            self.counter(&format!("tidings_consensus_{name}_total"), help, value as f64);
+        }
+        let Some(voter) = counters.voter else { return };
+        for (name, help, value) in [
+            ("leader", "1 while this voter leads.", u64::from(voter.leads)),
+            ("has_leader", "1 while this voter knows a leader.", u64::from(voter.has_leader)),
+            ("term", "The Raft term, which rises with each election.", voter.term),
+            ("last_position", "Position of the last entry in this voter's log.", voter.last),
+            ("applied_position", "Position of the last entry that it has applied.", voter.applied),
+            ("voters", "Voters of the log.", voter.voters),
+            ("voters_silent", "On the leader: voters that do not answer.", voter.silent),
+            ("keys", "Strong keys.", voter.keys),
+            ("sessions", "Sessions.", voter.sessions),
+            ("state_bytes", "Size of strong keys and sessions, at most 256 MiB.", voter.bytes),
+        ] {
+            self.gauge(&format!("tidings_consensus_{name}"), help, value as f64);
+        }
+    }
+
+    /// Metrics of the agent and its process.
+    fn agent(&mut self, app: &App) {
+        let (io, usage) = (app.node.io_faults(), os::usage());
+        let dropped = "Datagrams not sent because the send buffer was full.";
+        self.counter("tidings_sends_full_total", dropped, io.sends_full as f64);
+        let failed = "Datagrams that the system refused to send.";
+        self.counter("tidings_sends_failed_total", failed, io.sends_failed as f64);
+        let oversized = "Connections of peers closed because a message was too large.";
+        let count = io.streams_oversized as f64;
+        self.counter("tidings_streams_oversized_total", oversized, count);
+        let watchers = "Clients that watch for changes now.";
+        self.gauge("tidings_watchers", watchers, app.feed.readers() as f64);
+        let missed = "Changes that watchers missed because they read too slowly.";
+        let count = app.watch_missed.load(Ordering::Relaxed) as f64;
+        self.counter("tidings_watch_events_missed_total", missed, count);
+        let lines = "Log lines dropped because nobody read them.";
+        self.counter("tidings_log_lines_dropped_total", lines, log::lines_dropped() as f64);
+        for wrong in [&wrong::HTTP, &wrong::REDIS] {
+            let name = format!("tidings_tokens_refused_total{{port=\"{}\"}}", wrong.port);
+            self.counter(&name, "Requests and logins with an unknown token.", wrong.count() as f64);
+        }
+        for (name, help, count) in handlers::counters() {
+            self.counter(name, help, count as f64);
+        }
+        let memory = "Resident memory of the agent.";
+        self.gauge("process_resident_memory_bytes", memory, usage.resident_bytes as f64);
+        let cpu = "CPU time that the agent has used.";
+        self.counter("process_cpu_seconds_total", cpu, usage.cpu.as_secs_f64());
+        self.gauge("process_open_fds", "Open files and sockets.", usage.open_files as f64);
+        self.gauge("process_threads", "Threads of the agent.", usage.threads as f64);
+        let started = app.about.started_ms as f64 / 1000.0;
+        self.gauge("process_start_time_seconds", "Unix time of the agent's start.", started);
+        let version = format!("tidings_build_info{{version=\"{}\"}}", env!("CARGO_PKG_VERSION"));
+        self.gauge(&version, "1, with the version of the agent as a label.", 1.0);
+    }
+
+    /// Delays from a write to its arrival here, and the number of members that forwarded it.
+    fn histograms(&mut self, topics: &[(String, TopicDelays)]) {
+        let name = "tidings_convergence_seconds";
+        let help = "Time from a write to its arrival here; path gossip includes the tree.";
+        self.header(name, "histogram", help);
+        for (topic, known) in topics {
+            for (path, histogram) in [("gossip", &known.gossip), ("sync", &known.syncs)] {
+                let labels = format!("topic=\"{}\",path=\"{path}\"", escaped(topic));
+                let mut below = 0;
+                for (bucket, count) in histogram.buckets.iter().enumerate().take(BOUNDS) {
+                    below += count;
+                    let le = bound(bucket).as_secs_f64();
+                    let _ = writeln!(self.0, "{name}_bucket{{{labels},le=\"{le}\"}} {below}");
+                }
+                let (count, sum) = (histogram.count, histogram.sum.as_secs_f64());
+                let _ = writeln!(self.0, "{name}_bucket{{{labels},le=\"+Inf\"}} {count}");
+                let _ = writeln!(self.0, "{name}_sum{{{labels}}} {sum}");
+                let _ = writeln!(self.0, "{name}_count{{{labels}}} {count}");
+            }
+        }
+        let name = "tidings_convergence_hops";
+        self.header(name, "histogram", "Members that forwarded an update before it arrived here.");
+        for (topic, known) in topics {
+            let label = format!("topic=\"{}\"", escaped(topic));
+            let (mut below, mut sum) = (0, 0);
+            for (hops, count) in (1..).zip(known.hops) {
+                below += count;
+                sum += hops * count;
+                // The last bucket also contains longer paths.
+                if hops < HOPS_MAX as u64 {
+                    let _ = writeln!(self.0, "{name}_bucket{{{label},le=\"{hops}\"}} {below}");
+                }
+            }
+            let _ = writeln!(self.0, "{name}_bucket{{{label},le=\"+Inf\"}} {below}");
+            let _ = writeln!(self.0, "{name}_sum{{{label}}} {sum}");
+            let _ = writeln!(self.0, "{name}_count{{{label}}} {below}");
+        }
+    }
+}
+
+/// Escapes the value of a label.
+fn escaped(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+/// The health of all services.
+#[derive(Default)]
+struct ServiceCounts {
+    /// Indexed by [`Health`].
+    instances: [usize; 3],
+    available: usize,
+    /// Services that still work, but have a critical check on a live node. Instances on failed
+    /// members do not count, because `tidings_members` already shows that fault.
+    degraded: usize,
+    /// Services with only critical instances.
+    unavailable: Vec<String>,
+}
+
+impl ServiceCounts {
+    fn of(catalog: &Catalog) -> ServiceCounts {
+        let names = catalog.names().borrow().clone();
+        let mut counts = ServiceCounts::default();
+        for name in names.tags.keys() {
+            let listing = catalog.service(name);
+            counts.add(name, listing.instances.iter().map(|it| (it.health(), it.host.alive)));
+        }
+        counts
+    }
+
+    /// Takes the health of each instance, and whether its node is alive.
+    fn add(&mut self, name: &str, instances: impl IntoIterator<Item = (Health, bool)>) {
+        let (mut serves, mut critical, mut check_fails) = (false, false, false);
+        for (health, alive) in instances {
+            self.instances[health as usize] += 1;
+            serves |= health != Health::Critical;
+            critical |= health == Health::Critical;
+            check_fails |= health == Health::Critical && alive;
+        }
+        match serves {
+            true if check_fails => self.degraded += 1,
+            true => self.available += 1,
+            false if critical => self.unavailable.push(name.to_owned()),
+            false => {} // its last instance was removed after the names were read
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_histogram_is_cumulative_and_labels_are_escaped() {
+        let mut topic = TopicDelays::default();
+        topic.gossip.add(std::time::Duration::from_millis(3));
+        topic.hops[1] += 1;
+        let mut page = Page(String::new());
+        page.histograms(&[("kv/a\"b\\\n".to_owned(), topic)]);
+        let text = page.0;
+        let labels = r#"topic="kv/a\"b\\\n",path="gossip""#;
+        for (le, count) in [("0.002828", 0), ("0.004", 1), ("+Inf", 1)] {
+            let line =
+                format!("tidings_convergence_seconds_bucket{{{labels},le=\"{le}\"}} {count}");
+            assert!(text.lines().any(|l| l == line), "{line} in {text}");
+        }
+        assert!(text.contains(r#"tidings_convergence_hops_sum{topic="kv/a\"b\\\n"} 2"#), "{text}");
+    }
+
+    #[test]
+    fn a_renamed_metric_has_its_value_under_both_names() {
+        let mut page = Page(String::new());
+        page.gauge("tidings_updates_pending", "What it is.", 7.0);
+        let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
+        assert_eq!(samples, ["tidings_updates_pending 7", "tidings_rumours_waiting 7"]);
+    }
+
+    #[test]
+    fn a_service_is_unavailable_only_if_all_its_instances_are_critical() {
+        let mut counts = ServiceCounts::default();
+        counts.add("warned", [(Health::Warning, true)]);
+        counts.add("lost a host", [(Health::Passing, true), (Health::Critical, false)]);
+        counts.add("check fails", [(Health::Passing, true), (Health::Critical, true)]);
+        counts.add("a\"b", [(Health::Critical, true), (Health::Critical, false)]);
+        counts.add("removed", []);
+        let mut page = Page(String::new());
+        page.services(&counts);
+        let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
+        let expected = [
+            r#"tidings_service_instances{health="passing"} 2"#,
+            r#"tidings_service_instances{health="warning"} 1"#,
+            r#"tidings_service_instances{health="critical"} 4"#,
+            r#"tidings_services{status="available"} 2"#,
+            r#"tidings_services{status="degraded"} 1"#,
+            r#"tidings_services{status="unavailable"} 1"#,
+            r#"tidings_service_unavailable{service="a\"b"} 1"#,
+        ];
+        assert_eq!(samples, expected);
+    }
+
+    #[test]
+    fn a_large_outage_is_counted_but_only_partly_named() {
+        let mut counts = ServiceCounts::default();
+        for number in 0..1000 {
+            counts.add(&number.to_string(), [(Health::Critical, false)]);
+        }
+        let mut page = Page(String::new());
+        page.services(&counts);
+        assert_eq!(page.0.matches("tidings_service_unavailable{").count(), UNAVAILABLE_NAMED_MAX);
+        assert!(page.0.contains("tidings_services{status=\"unavailable\"} 1000\n"));
+    }
+
+    #[test]
+    fn a_family_has_one_header() {
+        let mut page = Page(String::new());
+        page.gauge("m{a=\"1\"}", "What it is.", 1.0);
+        page.gauge("m{a=\"2\"}", "What it is.", 2.5);
+        let header = "# HELP m What it is.\n# TYPE m gauge\n";
+        assert_eq!(page.0, format!("{header}m{{a=\"1\"}} 1\nm{{a=\"2\"}} 2.5\n"));
+    }
+}

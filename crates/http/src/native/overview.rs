@@ -1,0 +1,119 @@
+//! The cluster at a glance, and the last minutes of its traffic. Both are cheap enough to poll.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use tidings::services::{Catalog, Health};
+use tidings::{Members, Status};
+use tidings_proto::View;
+use tidings_proto::base::policy::is_reserved;
+use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
+use tidings_server::api::remedies::remedy;
+use tidings_server::api::status::Alarm;
+use tidings_server::os;
+
+use super::ready::why_not_ready;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json, millis};
+
+/// Zones that an answer lists. Those with trouble come first.
+const ZONES_MAX: usize = 100;
+
+pub(super) async fn overview(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let of_node = app.node.query(|view, _| of_node(view)).await?;
+    let members = app.node.members();
+    let (zones, zones_total) = zones(&members);
+    let mut states = States::default();
+    members.iter().for_each(|member| count(&mut states, member.status));
+    let overview = Overview {
+        cluster: app.about.cluster.clone(),
+        version: env!("CARGO_PKG_VERSION"),
+        now_ms: os::unix_ms(),
+        members: states,
+        zones,
+        zones_total,
+        services: services(&app.catalog),
+        #[cfg(feature = "consensus")]
+        consensus: super::consensus::summary(&app),
+        #[cfg(feature = "consensus")]
+        strong_prefixes: super::consensus::open_prefixes(&app),
+        #[cfg(feature = "store")]
+        ring: app.node.ring().current().is_some(),
+        alarms: alarms(&app).rev().collect(),
+        warnings: app.registrar.warnings(),
+        ..of_node
+    };
+    json(&overview, query.pretty())
+}
+
+pub(super) async fn history(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    json(&app.samples.history(), query.pretty())
+}
+
+/// The latest alarms, oldest first.
+pub(super) fn alarms(app: &App) -> impl DoubleEndedIterator<Item = Alarm> {
+    app.journal.alarms().into_iter().map(|it| Alarm {
+        at_ms: it.at_ms,
+        alarm: it.alarm.to_owned(),
+        text: it.text,
+        remedy: remedy(it.alarm).to_owned(),
+    })
+}
+
+/// The zones that are listed, and the number of all.
+pub(super) fn zones(members: &Members) -> (Vec<Zone>, usize) {
+    let mut by_name = BTreeMap::<&str, States>::new();
+    for member in members.iter() {
+        count(by_name.entry(member.tag("zone").unwrap_or("")).or_default(), member.status);
+    }
+    let total = by_name.len();
+    let mut zones = Vec::from_iter(by_name);
+    zones.sort_by_key(|(_, states)| Reverse((states.failed > 0, states.suspect > 0)));
+    let listed = zones.into_iter().take(ZONES_MAX);
+    (listed.map(|(zone, members)| Zone { zone: zone.to_owned(), members }).collect(), total)
+}
+
+fn count(states: &mut States, status: Status) {
+    match status {
+        Status::Suspect => states.suspect += 1,
+        Status::Failed => states.failed += 1,
+        Status::Left => states.left += 1,
+        _ => states.alive += 1,
+    }
+}
+
+/// The part that the core knows. It reads no entry and only one member.
+fn of_node(view: &View<'_>) -> Overview {
+    let (me, mut keyspaces) = (view.me(), view.keyspaces());
+    keyspaces.retain(|name| !is_reserved(name));
+    Overview {
+        name: me.name,
+        addr: me.addr.to_string(),
+        not_ready: why_not_ready(view),
+        owning: view.owning().as_str(),
+        spread_ms: millis(view.spread_time()),
+        keys: keyspaces.iter().map(|name| view.live_entries(name)).sum(),
+        keyspaces: keyspaces.iter().map(ToString::to_string).collect(),
+        ..Overview::default()
+    }
+}
+
+fn services(catalog: &Catalog) -> ServiceCounts {
+    let names = catalog.names().borrow().clone();
+    let is_unhealthy = |name: &&Arc<str>| {
+        catalog.service(name).instances.iter().any(|it| it.health() != Health::Passing)
+    };
+    ServiceCounts {
+        total: names.tags.len(),
+        unhealthy: names.tags.keys().filter(is_unhealthy).count(),
+    }
+}

@@ -1,0 +1,170 @@
+//! Asks members a query, and returns their answers in groups.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use futures_core::Stream;
+use regex_lite::{Regex, RegexBuilder};
+use serde::Serialize;
+use tidings::queries::{self, PAYLOAD_BYTES_MAX, QueryError, Responses, Summary};
+use tidings_server::api::query::{Answer, Group, Missing, Progress, Results};
+use tidings_server::text;
+use tokio::time::{Instant, Sleep};
+
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json, millis, receipt};
+
+const PROGRESS_PERIOD: Duration = Duration::from_millis(300);
+/// Members that a line of progress names.
+const NAMED_MAX: usize = 3;
+/// Limits the time that one expression takes for each member.
+const PATTERN_BYTES_MAX: usize = 64 * 1024;
+const TAGS_MAX: usize = 16;
+const FILTERS: [&str; 3] = ["node", "tag", "service"];
+const OTHER_PARAMETERS: [&str; 4] = ["timeout", "progress", "pretty", "token"];
+
+pub(super) async fn ask(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    parameters: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let payload = body_within(body, PAYLOAD_BYTES_MAX, "payload").await?;
+    let query = described(&name, &parameters)?.payload(payload);
+    let began = Instant::now();
+    let responses = app.node.queries().ask(query).map_err(|error| refused(error, &parameters))?;
+    if !parameters.has("progress") {
+        return json(&results(name, responses.collect().await, began), parameters.pretty());
+    }
+    let due = Box::pin(tokio::time::sleep(PROGRESS_PERIOD));
+    let lines = Lines { name: Some(name), began, responses, received: Vec::new(), due };
+    let headers =
+        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    Ok((headers, Body::from_stream(lines)).into_response())
+}
+
+fn described(name: &str, parameters: &Query) -> Result<queries::Query, ApiError> {
+    // A misspelt filter would run the query on all members.
+    let known = [&FILTERS[..], &OTHER_PARAMETERS].concat();
+    if let Some(unknown) = parameters.names().find(|name| !known.contains(&name.as_str())) {
+        let text = format!("parameter {unknown:?}: expected one of {}", known.join(", "));
+        return Err(ApiError::bad(text));
+    }
+    if parameters.all("tag").count() > TAGS_MAX {
+        return Err(ApiError::bad(format!("too many tags: expected at most {TAGS_MAX}")));
+    }
+    let mut query = queries::Query::new(name);
+    query = parameters.all("node").fold(query, queries::Query::node);
+    query = parameters.all("service").fold(query, queries::Query::service);
+    for filter in parameters.all("tag") {
+        let (tag, pattern) = tag_filter(&filter)?;
+        query = query.filter(move |it| it.tag(&tag).is_some_and(|value| pattern.is_match(value)));
+    }
+    let timeout = receipt::timeout(parameters)?;
+    // The library would refuse this too, but name its own, higher limit.
+    if timeout == Some(Duration::ZERO) {
+        let text = "timeout 0s: expected more than zero and up to 10m, such as 5s";
+        return Err(ApiError::bad(text.to_owned()));
+    }
+    Ok(timeout.into_iter().fold(query, queries::Query::timeout))
+}
+
+/// Reads `KEY=EXPRESSION`. The expression has to match the whole value.
+fn tag_filter(filter: &str) -> Result<(String, Regex), ApiError> {
+    let bad = |why: String| {
+        ApiError::bad(format!("tag {filter:?}: expected KEY=VALUE or KEY=EXPRESSION{why}"))
+    };
+    let (tag, pattern) = text::pair(filter).ok_or_else(|| bad(String::new()))?;
+    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
+    // By itself first, because `a)|(b` would break out of the group.
+    let whole = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
+    Ok((tag.to_owned(), whole.map_err(|error| bad(format!(" ({error})")))?))
+}
+
+fn refused(error: QueryError, parameters: &Query) -> ApiError {
+    match error {
+        QueryError::NoMatch => {
+            let shown = |name| parameters.all(name).map(move |value| format!("{name} {value:?}"));
+            let filters: Vec<String> = FILTERS.into_iter().flat_map(shown).collect();
+            ApiError::bad(format!("no member matches {}", filters.join(", ")))
+        }
+        QueryError::TooManyOpen => ApiError {
+            retry_after: Some(Duration::from_secs(1)),
+            ..ApiError::new(StatusCode::TOO_MANY_REQUESTS, error.to_string())
+        },
+        QueryError::Stopped => tidings::Stopped.into(),
+        _ => ApiError::bad(error.to_string()),
+    }
+}
+
+fn results(name: String, summary: Summary, began: Instant) -> Results {
+    let answered = summary.answers.iter().map(|group| group.members.len()).sum();
+    let group = |group: queries::Group| Group {
+        members: group.members,
+        answer: match String::from_utf8(group.answer) {
+            Ok(text) => Answer::Text(text),
+            Err(other) => Answer::Base64(BASE64_STANDARD.encode(other.as_bytes())),
+        },
+    };
+    let missing = |(member, reason): (String, queries::Reason)| Missing {
+        member,
+        reason: reason.as_str().to_owned(),
+        message: reason.to_string(),
+    };
+    Results {
+        name,
+        asked: answered + summary.missing.len(),
+        answered,
+        elapsed_ms: millis(began.elapsed()),
+        answers: summary.answers.into_iter().map(group).collect(),
+        missing: summary.missing.into_iter().map(missing).collect(),
+    }
+}
+
+/// Server-sent events: the progress at intervals, and then the results.
+struct Lines {
+    /// `None` after the results.
+    name: Option<String>,
+    began: Instant,
+    responses: Responses,
+    received: Vec<queries::Response>,
+    due: Pin<Box<Sleep>>,
+}
+
+impl Stream for Lines {
+    type Item = serde_json::Result<Bytes>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        while let Poll::Ready(next) = Pin::new(&mut self.responses).poll_next(cx) {
+            let Some(response) = next else {
+                let (summary, began) = (self.received.drain(..).collect(), self.began);
+                let last = self.name.take().map(|name| line(&results(name, summary, began)));
+                return Poll::Ready(last);
+            };
+            self.received.push(response);
+        }
+        ready!(self.due.as_mut().poll(cx));
+        self.due.as_mut().reset(Instant::now() + PROGRESS_PERIOD);
+        Poll::Ready(Some(line(&Progress {
+            asked: self.responses.asked(),
+            answered: self.received.iter().filter(|response| response.result.is_ok()).count(),
+            waiting: self.responses.waiting().len(),
+            waiting_for: self.responses.waiting().take(NAMED_MAX).map(str::to_owned).collect(),
+        })))
+    }
+}
+
+fn line(value: &impl Serialize) -> serde_json::Result<Bytes> {
+    let mut bytes = b"data: ".to_vec();
+    serde_json::to_writer(&mut bytes, value)?;
+    bytes.extend_from_slice(b"\n\n");
+    Ok(bytes.into())
+}

@@ -1,0 +1,71 @@
+//! Whether this agent is alive, and whether it can serve clients.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use tidings::errors::CommandError;
+use tidings_proto::View;
+
+use crate::server::{ApiError, App};
+
+const READY_CHECK: Duration = Duration::from_millis(50);
+
+pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    app.node.query(|_, _| ()).await?;
+    Ok("ok\n".into_response())
+}
+
+/// Ready: synced with a peer (or alone on purpose), and able to store writes.
+pub(super) async fn readyz(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
+    match app.node.query(|view, _| why_not_ready(view)).await? {
+        None => Ok("ready\n".into_response()),
+        Some(reason) => Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
+    }
+}
+
+/// Waits until this node can serve clients. An error is the reason why it cannot after this time.
+pub async fn ready(node: &tidings::Node, within: Duration) -> Result<(), String> {
+    let deadline = Instant::now() + within;
+    while let Some(reason) =
+        node.query(|view, _| why_not_ready(view)).await.map_err(|error| error.to_string())?
+    {
+        if Instant::now() >= deadline {
+            return Err(reason);
+        }
+        tokio::time::sleep(READY_CHECK).await;
+    }
+    Ok(())
+}
+
+pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
+    if view.left() {
+        return Some("this node has left the cluster".to_owned());
+    }
+    if view.is_leaving() {
+        return Some("this node is leaving the cluster".to_owned());
+    }
+    // Its peers refuse it, so what it knows is out of date.
+    let own = view.trust().filter(|trust| trust.requires).map(|trust| &trust.certificate.grant);
+    if own.is_some_and(|grant| grant.expires_ms <= view.now().wall_ms) {
+        return Some("the certificate of this node has expired: renew its file".to_owned());
+    }
+    if let Some((peer, flaw)) = view.refusal() {
+        return Some(format!("no peer accepts this node, and {peer} refuses it because {flaw}"));
+    }
+    match view.why_not_synced() {
+        Some(CommandError::NotSynced) => {
+            let seeds: Vec<String> = view.seeds().iter().map(ToString::to_string).collect();
+            Some(match seeds.is_empty() {
+                true => "not yet synchronised with a known member".to_owned(),
+                false => format!("not yet synchronised through any of: {}", seeds.join(", ")),
+            })
+        }
+        Some(error) => Some(error.to_string()),
+        None => {
+            view.writes_refused().then(|| "the data directory does not accept writes".to_owned())
+        }
+    }
+}

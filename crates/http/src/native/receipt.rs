@@ -1,0 +1,91 @@
+//! Receipts, agreement and traces over HTTP. If members are missing at the deadline, the answer is
+//! 504 with their names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use tidings::kv::{Hlc, Run};
+use tidings::receipt::{Receipt, Version};
+use tidings::{Member, Status};
+use tidings_server::api::receipt::{Trace, Waited};
+
+use super::ready::ready;
+use crate::server::query::{Query, path_bytes};
+use crate::server::receipt::{ReceiptRequest, outcome, respond, timeout};
+use crate::server::{ApiError, App};
+
+/// How long a request for agreement waits for a node that is joining, if it names no timeout.
+const JOINING_MAX: Duration = Duration::from_secs(10);
+const TRACE_PREFIX: &str = "/v1/tidings/trace/";
+
+/// Waits for a write by its token, or for a version of a key by its timestamp.
+pub(super) async fn receipt(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let need = ReceiptRequest::parse(&query)?.map_or(Receipt::All, |wanted| wanted.receipt);
+    let wanted =
+        ReceiptRequest { receipt: need, timeout: timeout(&query)?, durable: query.has("durable") };
+    let waiting = match (query.text("token"), query.bytes("key")) {
+        (Some(token), _) => {
+            let token: tidings_proto::Token =
+                token.parse().map_err(|error| ApiError::bad(format!("{error}")))?;
+            app.node.receipt(Run::from(token.0), need)
+        }
+        (None, Some(key)) => {
+            let stamp = query.text("stamp").map_or(Ok(0), |text| text.parse::<u64>());
+            let stamp = stamp.map_err(|_| ApiError::bad("stamp: expected a number"))?;
+            let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
+            app.node.keyspace(keyspace).wait_until(key, Version::Timestamp(Hlc(stamp)), need)
+        }
+        (None, None) => return Err(ApiError::bad("expected token=ORIGIN:SEQ, or key= and stamp=")),
+    };
+    respond(&outcome(wanted.of(waiting).await, &mut app.writers())?, query.pretty())
+}
+
+/// Waits until all live members know the same members and have the same state.
+pub(super) async fn agreement(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let wanted =
+        ReceiptRequest { receipt: Receipt::All, timeout: timeout(&query)?, durable: false };
+    // A node that is still joining agrees with nobody but itself.
+    let joining = wanted.timeout.unwrap_or(JOINING_MAX);
+    let unavailable = |reason| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+    ready(&app.node, joining).await.map_err(unavailable)?;
+    respond(&outcome(wanted.of(app.node.agreement()).await, &mut app.writers())?, query.pretty())
+}
+
+/// How the latest write of a key reached each member.
+pub(super) async fn trace(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let key = query.key(path_bytes(uri.path(), TRACE_PREFIX));
+    let keyspace = query.text("keyspace").unwrap_or_else(|| "kv".to_owned());
+    if key.is_empty() {
+        return Err(ApiError::bad("Missing key name"));
+    }
+    let name = keyspace.clone();
+    if app.about.signs && app.node.query(move |view, _| view.is_signed(&name)).await? {
+        let advice = "signed keys have no trace; `tidings certificates` shows each agent's version";
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("keyspace {keyspace:?}: {advice}"),
+        ));
+    }
+    let traced = app.node.trace(keyspace, key, timeout(&query)?).await;
+    let Waited { answer: receipt, error } = outcome(traced, &mut app.writers())?;
+    // A member that has come back with a new identity has not failed.
+    let members = app.node.members();
+    let is_latest =
+        |member: &&Member| members.get(&member.name).is_some_and(|it| it.id == member.id);
+    let failed = members.iter().filter(|member| member.status == Status::Failed).filter(is_latest);
+    let failed = failed.map(|member| member.name.clone()).collect();
+    respond(&Waited { answer: Trace { receipt, failed }, error }, query.pretty())
+}

@@ -1,0 +1,203 @@
+//! Asks other agents for the output and the last results of their checks, and answers them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidings::questions::Question;
+use tidings::services::Instance;
+use tidings::{Node, NodeId};
+use tidings_server::api::services::CheckResult;
+use tidings_server::checks::Registrar;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::server::App;
+
+/// How long another agent may take to answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+/// How long viewers wait for it. A later answer serves their next request.
+const VIEWER_WAIT: Duration = Duration::from_millis(500);
+/// How long an answer or a failure is reused, unless the instance changes.
+const REUSED_FOR: Duration = Duration::from_secs(5);
+/// How long an answer stands in for a newer one that is on its way.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+/// Instances whose reports are kept. The agents of further ones are not asked meanwhile.
+const KEPT_MAX: usize = 512;
+
+/// What an agent knows about the checks of one of its services and of its node, by their ids.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) outputs: BTreeMap<String, String>,
+    pub(super) history: BTreeMap<String, Vec<CheckResult>>,
+}
+
+/// A report, or why there is none.
+pub(super) type Outcome = Result<Arc<Report>, String>;
+
+/// What an agent asks another one.
+#[derive(Serialize, Deserialize)]
+struct OutputsOf {
+    /// The id of a service.
+    service: String,
+    /// Asks for a whole report. Agents of 0.2 ignore this.
+    #[serde(default)]
+    history: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Answer {
+    Outputs(BTreeMap<String, String>),
+    Report(Report),
+}
+
+/// The recent reports of other agents, so that many viewers cause no more questions than one.
+#[derive(Default)]
+pub(super) struct Reports(Mutex<HashMap<(NodeId, String), Asked>>);
+
+#[derive(Clone)]
+struct Asked {
+    at: Instant,
+    /// The index of the instance then.
+    modified: u64,
+    outcome: watch::Receiver<Option<Outcome>>,
+    earlier: Option<Arc<Report>>,
+}
+
+/// The id of a service, and the readers of its report.
+type Wanted = (String, watch::Sender<Option<Outcome>>);
+
+impl Reports {
+    /// A whole report for each instance, within [`VIEWER_WAIT`].
+    pub(super) async fn of(self: &Arc<Reports>, app: &App, all: &[&Instance]) -> Vec<Outcome> {
+        let mut by_host = BTreeMap::<NodeId, Vec<Wanted>>::new();
+        let is_own = |instance: &Instance| instance.host.id == app.node.id();
+        let asked: Vec<_> =
+            all.iter().map(|it| (!is_own(it)).then(|| self.find(it, &mut by_host))).collect();
+        for (host, wanted) in by_host {
+            tokio::spawn(Arc::clone(self).fetch(app.node.clone(), host, wanted));
+        }
+        let mut outcomes = Vec::new();
+        for (instance, asked) in all.iter().zip(asked) {
+            outcomes.push(match asked {
+                None => Ok(Arc::new(own(&app.registrar, &instance.service.id, true))),
+                Some(Some(asked)) => asked.wait(&instance.host.name).await,
+                Some(None) => {
+                    Err(format!("{KEPT_MAX} instances are being watched: try again later"))
+                }
+            });
+        }
+        outcomes
+    }
+
+    /// A recent question about an instance, or a new one, which is added to `by_host`.
+    fn find(&self, it: &Instance, by_host: &mut BTreeMap<NodeId, Vec<Wanted>>) -> Option<Asked> {
+        let (mut kept, key) = (self.locked(), (it.host.id, it.service.id.clone()));
+        if kept.len() >= KEPT_MAX && !kept.contains_key(&key) {
+            return None;
+        }
+        let last = kept.get(&key).filter(|last| last.modified == it.modified);
+        if let Some(last) = last.filter(|last| last.at.elapsed() < REUSED_FOR) {
+            return Some(last.clone());
+        }
+        let last = last.filter(|last| last.at.elapsed() < KEPT_FOR);
+        let earlier = last.and_then(|last| last.outcome.borrow().clone()?.ok());
+        let (sender, outcome) = watch::channel(None);
+        by_host.entry(it.host.id).or_default().push((it.service.id.clone(), sender));
+        let asked = Asked { at: Instant::now(), modified: it.modified, outcome, earlier };
+        kept.insert(key, asked.clone());
+        Some(asked)
+    }
+
+    /// Asks one question at a time, because an agent drops those that it has no room for.
+    async fn fetch(self: Arc<Reports>, node: Node, host: NodeId, wanted: Vec<Wanted>) {
+        let mut failure = None;
+        for (service, readers) in wanted {
+            let outcome = match failure {
+                Some(error) => Err(error),
+                None => ask(&node, host, service, true).await,
+            };
+            failure = outcome.as_ref().err().cloned();
+            readers.send_replace(Some(outcome));
+        }
+        sleep(KEPT_FOR).await;
+        self.locked().retain(|_, asked| asked.at.elapsed() < KEPT_FOR);
+    }
+
+    fn locked(&self) -> MutexGuard<'_, HashMap<(NodeId, String), Asked>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Asked {
+    async fn wait(mut self, name: &str) -> Outcome {
+        let answered = timeout_at(self.at + VIEWER_WAIT, self.outcome.wait_for(Option::is_some));
+        let outcome = answered.await.ok().and_then(|outcome| outcome.ok()?.clone());
+        let late = || Err(format!("{name} has not answered within {VIEWER_WAIT:?}"));
+        outcome.or(self.earlier.map(Ok)).unwrap_or_else(late)
+    }
+}
+
+/// Asks another agent now.
+pub(super) async fn ask(node: &Node, host: NodeId, service: String, history: bool) -> Outcome {
+    let answer = node.ask(host, encoded(&OutputsOf { service, history }), ANSWER_WAIT).await;
+    decoded(&answer.map_err(|error| error.to_string())?)
+}
+
+/// The report about a service of this agent.
+pub(super) fn own(registrar: &Registrar, service: &str, history: bool) -> Report {
+    let checks = [Some(service), None].into_iter().flat_map(|owner| registrar.checks_of(owner));
+    let outputs = checks.map(|view| (view.check.id, view.output)).collect();
+    let mut report = Report { outputs, ..Report::default() };
+    for (id, recent) in if history { registrar.recent(service) } else { Vec::new() } {
+        let results = recent.iter().map(|result| CheckResult {
+            at_ms: result.at_ms,
+            status: result.health.as_str().to_owned(),
+            output: result.output.to_string(),
+        });
+        report.history.insert(id, results.collect());
+    }
+    report
+}
+
+/// Answers the questions of other agents.
+pub(crate) async fn answer(registrar: Arc<Registrar>, mut questions: mpsc::Receiver<Question>) {
+    while let Some(question) = questions.recv().await {
+        // An agent of a later version may ask for something else, and gets no answer.
+        if let Ok(OutputsOf { service, history }) = serde_json::from_slice(&question.text) {
+            let report = own(&registrar, &service, history);
+            let answer =
+                if history { Answer::Report(report) } else { Answer::Outputs(report.outputs) };
+            question.answer(encoded(&answer));
+        }
+    }
+}
+
+fn encoded(message: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(message).expect("texts are JSON")
+}
+
+fn decoded(answer: &[u8]) -> Outcome {
+    Ok(Arc::new(match serde_json::from_slice(answer).map_err(|error| error.to_string())? {
+        Answer::Outputs(outputs) => Report { outputs, ..Report::default() },
+        Answer::Report(report) => report,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_and_answers_of_older_agents_are_understood() {
+        let question: OutputsOf = serde_json::from_str(r#"{"service":"web"}"#).unwrap();
+        assert!(!question.history);
+        let outputs = br#"{"history":"a","outputs":"b"}"#;
+        let report = decoded(outputs).unwrap();
+        assert_eq!((report.outputs["history"].as_str(), report.history.len()), ("a", 0));
+        assert_eq!(encoded(&Answer::Outputs(report.outputs.clone())), outputs);
+        assert!(decoded(b"[1]").is_err());
+    }
+}

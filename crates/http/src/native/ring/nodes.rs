@@ -1,0 +1,55 @@
+//! What gossip knows about the nodes behind the members, which explains why some are silent.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use tidings_store::io::Refusal;
+use tidings_store::ring::Member;
+
+use crate::server::{ApiError, App};
+
+pub(super) struct Nodes {
+    /// The stores of live nodes.
+    pub(super) offers: Vec<Member>,
+    /// The names of the live nodes that offer none.
+    pub(super) storeless: BTreeSet<String>,
+}
+
+/// Why a member has sent no report.
+pub(super) enum Silence {
+    Refused(Refusal),
+    Storeless,
+    /// A node of this name offers its store.
+    Renamed(Arc<str>),
+}
+
+impl Nodes {
+    pub(super) async fn of(app: &App) -> Result<Nodes, ApiError> {
+        let (offers, nodes) = (app.node.ring().offers().await?, app.node.members());
+        let mut storeless = BTreeSet::from_iter(nodes.healthy().map(|node| node.name.to_string()));
+        for offer in &offers {
+            storeless.remove(&*offer.name);
+        }
+        Ok(Nodes { offers, storeless })
+    }
+
+    pub(super) fn silence(&self, member: &Member, why: Refusal) -> Silence {
+        let is_absent = matches!(why, Refusal::Silent | Refusal::Stranger);
+        match self.offers.iter().find(|it| it.id == member.id && it.name != member.name) {
+            Some(offer) if is_absent => Silence::Renamed(offer.name.clone()),
+            None if is_absent && self.storeless.contains(&*member.name) => Silence::Storeless,
+            _ => Silence::Refused(why),
+        }
+    }
+}
+
+impl fmt::Display for Silence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Silence::Refused(why) => why.fmt(f),
+            Silence::Storeless => f.write_str("runs without a store"),
+            Silence::Renamed(name) => write!(f, "runs under the name {name}"),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Lists all services with the number of their instances by health.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use tidings::services::Health;
+use tidings_server::api::services::ServiceSummary;
+
+use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::page::Page;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// `/v1/tidings/services`: all services with the number of instances by health. A blocking query
+/// waits for any change of a service, a check or a node.
+pub(super) async fn summaries(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let page = Page::parse(&query)?;
+    let latest = app.catalog.latest();
+    let position = || {
+        let index = *latest.borrow();
+        async move { Ok(ReadResult { index, signature: index, value: () }) }
+    };
+    let wait = Wait::parse(&query)?;
+    let index = wait.read(latest.clone(), |&at| at, IndexKind::Counter, position).await?.index;
+    let names = app.catalog.names().borrow().clone();
+    let is_found = |(name, tags): &(&Arc<str>, &BTreeSet<String>)| {
+        page.searcher().finds_service(&[name], *tags)
+    };
+    let found = names.tags.iter().filter(is_found);
+    let mut found: Vec<_> = found.map(|(name, tags)| (name, tags, counts(&app, name))).collect();
+    if page.is_limited() {
+        found.sort_by_key(|(.., [_, warning, critical])| Reverse((*critical > 0, *warning > 0)));
+    }
+    let (listed, total) = page.cut(found);
+    let summaries = listed.into_iter().map(|(name, tags, [passing, warning, critical])| {
+        ServiceSummary { name: name.to_string(), tags: tags.clone(), passing, warning, critical }
+    });
+    let body = json(&Vec::from_iter(summaries), query.pretty())?;
+    Ok((blocking::headers(index), total, body).into_response())
+}
+
+/// The instances that pass, warn and are critical.
+fn counts(app: &App, service: &str) -> [usize; 3] {
+    let listing = app.catalog.service(service);
+    let count = |health| listing.instances.iter().filter(|it| it.health() == health).count();
+    [Health::Passing, Health::Warning, Health::Critical].map(count)
+}

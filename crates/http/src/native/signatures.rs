@@ -1,0 +1,103 @@
+//! Reports certificates and protected keyspaces, and publishes the versions of such keyspaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use tidings::services::Catalog;
+use tidings::signatures::{SignatureStatus, Signatures};
+use tidings_server::api::signatures as api;
+use tidings_server::backup::version::Version;
+
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json};
+
+/// Room for 16 MiB in base64, and for the JSON around 100,000 keys.
+const BODY_BYTES_MAX: usize = 32 << 20;
+
+pub(super) async fn signatures(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    json(&report(&app).await?, query.pretty())
+}
+
+/// The part for the status. `None` if signatures are off.
+pub(super) async fn summary(app: &App) -> Result<Option<api::Signatures>, ApiError> {
+    if !app.about.signs {
+        return Ok(None);
+    }
+    Ok(Some(api::Signatures { members: None, documents: None, ..report(app).await? }))
+}
+
+/// Name, description and value of each gauge. Without signatures there is none.
+pub(super) async fn gauges(app: &App) -> Result<Vec<(&'static str, &'static str, f64)>, ApiError> {
+    if !app.about.signs {
+        return Ok(Vec::new());
+    }
+    let status = app.node.signatures().await?;
+    let expires_ms = status.certificate.map_or(0, |it| api::Certificate::of(&it).expires_ms);
+    Ok(vec![
+        (
+            "tidings_signatures_required",
+            "1 with signatures = require, 0 with warn.",
+            f64::from(status.mode == Signatures::Require),
+        ),
+        (
+            "tidings_certificate_expiry_seconds",
+            "Unix time at which the certificate of this node expires.",
+            (expires_ms / 1000) as f64,
+        ),
+        (
+            "tidings_members_uncertified",
+            "Members without a valid certificate, which require refuses.",
+            status.refused.len() as f64,
+        ),
+    ])
+}
+
+pub(super) async fn publish(
+    State(app): State<Arc<App>>,
+    Path(keyspace): Path<String>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let _turn = app.publishing.lock().await;
+    let (body, name) = (body_within(body, BODY_BYTES_MAX, "version").await?, keyspace.clone());
+    let read = tokio::task::spawn_blocking(move || Version::of_export(&name, &body[..])).await;
+    let content = read.map_err(ApiError::internal)?.map_err(ApiError::bad)?;
+    let keys = content.keys().len();
+    if keys == 0 && !query.has("allow-empty") {
+        return Err(ApiError::bad("no keys: expected some, or ?allow-empty to remove all"));
+    }
+    let version = app.node.keyspace(&keyspace).publish(content.keys()).await?;
+    tracing::info!("published version {version} of {keyspace:?}, keys: {keys}");
+    json(&api::Version { keyspace, version, keys }, query.pretty())
+}
+
+async fn report(app: &App) -> Result<api::Signatures, ApiError> {
+    let status = app.node.signatures().await?;
+    let unlisted_services = match status.mode {
+        Signatures::Warn => unlisted(&status, &app.catalog),
+        _ => Vec::new(),
+    };
+    Ok(api::Signatures { unlisted_services, ..api::Signatures::of(&status) })
+}
+
+fn unlisted(status: &SignatureStatus, catalog: &Catalog) -> Vec<api::Unlisted> {
+    let certificates: BTreeMap<_, _> =
+        status.members.iter().map(|(_, it)| (&it.name, it)).collect();
+    let (names, mut found) = (catalog.names().borrow().clone(), BTreeSet::new());
+    for name in names.tags.keys() {
+        for instance in catalog.service(name).instances.iter() {
+            let (host, service) = (&instance.host, &instance.service.name);
+            let certificate = certificates.get(&host.name).filter(|_| host.external.is_none());
+            if certificate.is_some_and(|it| !it.may_offer(service)) {
+                found.insert(api::Unlisted { node: host.name.clone(), service: service.clone() });
+            }
+        }
+    }
+    found.into_iter().collect()
+}

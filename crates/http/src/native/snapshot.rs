@@ -1,0 +1,91 @@
+//! Snapshots over HTTP: `GET` takes one, and `PUT` restores one.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use tidings::Error;
+use tidings_proto::View;
+use tidings_server::backup::capture::Capture;
+use tidings_server::backup::file::{LINE_BYTES_MAX, Reader, Writer};
+use tidings_server::backup::record::{Record, Selection};
+use tidings_server::backup::restore::{self, Halt, Mode};
+#[cfg(feature = "consensus")]
+use tidings_server::backup::strong;
+
+use crate::server::budget::Footprint;
+use crate::server::listing::InUse;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, chunks, json};
+
+pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    #[cfg(feature = "consensus")]
+    let open = strong::open_prefixes(&app.node);
+    let selection = selection(&query);
+    let take = move |view: &View<'_>, in_use: &mut InUse| {
+        // An agent that has not found its cluster would give an empty backup that looks complete.
+        view.why_not_synced().map_or(Ok(()), Err).map_err(Error::Refused)?;
+        let mut signatures = 0_u64;
+        let capture = Capture::take(view, &selection, |keyspace| {
+            let (entries, signature) = in_use.list(view, keyspace, &selection.prefix);
+            signatures = signatures.wrapping_add(signature);
+            entries
+        });
+        capture.map(|it| (it, signatures)).map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))
+    };
+    let (capture, signatures) = app.listings.in_turn(&app.node, take).await??;
+    let footprint = Footprint::of(capture.entries(), Some(signatures));
+    #[cfg(feature = "consensus")]
+    let (footprint, capture) = if query.has("gossip-only") {
+        (footprint, capture)
+    } else {
+        let keys = strong::read(&app.node, &self::selection(&query), open).await;
+        let keys = keys.map_err(without_strong_keys)?;
+        let sizes = keys.records.iter().map(|record| record.key.len() + record.value.len());
+        (footprint.and_copies(sizes), capture.with_strong(keys))
+    };
+    let (mut records, mut writer) = (capture.records(), Writer::default());
+    let body = chunks::body(move |out| match records.next() {
+        Some(record) => writer.record(&record, out).map(|()| true),
+        None => writer.finish(out).map(|()| false),
+    });
+    let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
+    Ok((kind, Extension(footprint), body.map_err(ApiError::internal)?).into_response())
+}
+
+/// The command sends a large snapshot as many small ones.
+pub(super) async fn restore(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let _turn = app.restoring.lock().await;
+    let body = body_within(body, LINE_BYTES_MAX, "snapshot").await?;
+    let read = move || Reader::new(&body[..])?.collect::<Result<Vec<Record>, String>>();
+    let read = tokio::task::spawn_blocking(read).await.map_err(ApiError::internal)?;
+    let (mut records, selection) = (read.map_err(ApiError::bad)?, selection(&query));
+    records.retain(|record| selection.has(record));
+    let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
+    unsynced.map_or(Ok(()), Err).map_err(Error::Refused)?;
+    let mode = if query.has("import") { Mode::Import } else { Mode::Restore };
+    let outcome = restore::restore(&app.node, records, mode).await.map_err(|halt| match halt {
+        Halt::Node(error) => ApiError::from(error),
+        #[cfg(feature = "consensus")]
+        Halt::Log(error) => ApiError::from(error),
+    })?;
+    let status = if outcome.refused.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    Ok((status, json(&outcome, query.pretty())?).into_response())
+}
+
+#[cfg(feature = "consensus")]
+fn without_strong_keys(error: tidings_consensus::Error) -> ApiError {
+    let text = format!("cannot read the strong keys, which --gossip-only leaves out: {error}");
+    ApiError { text, ..error.into() }
+}
+
+fn selection(query: &Query) -> Selection {
+    Selection::new(query.text("keyspace"), query.bytes("prefix").map(<[u8]>::to_vec))
+}

@@ -1,0 +1,115 @@
+//! `/v1/tidings/store-backup`: saves and restores the store in parts, each a small backup file.
+//!
+//! The agent remembers nothing between two parts, so a client can repeat any of them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use tidings::store::Store;
+use tidings_server::api::snapshot::Outcome;
+use tidings_server::api::store::NEXT;
+use tidings_server::backup::store::{BLOCK_BYTES_MAX, Item, Reader, Writer};
+use tidings_server::os;
+use tidings_store::io::{self, Command, Entry, Level, Lifetime, Operation, Reply};
+use tidings_store::slot::Position;
+
+use super::refusal;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, body_within, json};
+
+/// A part ends with the first page after this many bytes, or after this time.
+const PART_BYTES: usize = 512 << 10;
+const PART_TIME: Duration = Duration::from_millis(250);
+const PAGE_KEYS: usize = 1024;
+/// A file with one block of the largest size fits.
+const UPLOAD_BYTES_MAX: usize = BLOCK_BYTES_MAX + 1024;
+/// Writes that are under way together. This leaves room for the requests of other clients.
+const WRITES_MAX: usize = 256;
+
+pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    query.allow_only(&["from"])?;
+    let typed = query.text("from").unwrap_or_else(|| "0".to_owned());
+    let from = typed.parse().ok().map(Position).filter(|from| *from < Position::END);
+    let wrong = || ApiError::bad(format!("from={typed:?}: expected the header {NEXT} of a part"));
+    let (mut from, store) = (from.ok_or_else(wrong)?, store(&app)?);
+    let mut part = Writer::new(Vec::new()).map_err(ApiError::internal)?;
+    let (began, mut bytes) = (Instant::now(), 0);
+    loop {
+        let scan = Command::Scan { from, limit: PAGE_KEYS, level: Level::default() };
+        let Reply::Page { entries, next } = store.send(scan).await.map_err(refusal)? else {
+            unreachable!("a scan has its own reply")
+        };
+        for (key, Entry { value, deadline_ms, .. }) in entries {
+            bytes += key.len() + value.bytes();
+            part.push(&Item { key, value, deadline_ms }).map_err(ApiError::internal)?;
+        }
+        from = next;
+        if from == Position::END || bytes >= PART_BYTES || began.elapsed() >= PART_TIME {
+            break;
+        }
+    }
+    let next = (from < Position::END).then(|| [(NEXT, from.0.to_string())]);
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, next, part.finish().map_err(ApiError::internal)?).into_response())
+}
+
+pub(super) async fn restore(
+    State(app): State<Arc<App>>,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    // Only one such body is in memory at a time.
+    let _turn = app.restoring.lock().await;
+    let file = body_within(body, UPLOAD_BYTES_MAX, "part of a backup").await?;
+    query.allow_only(&[])?;
+    let damaged = |error: std::io::Error| ApiError::bad(format!("body: {error}"));
+    Reader::new(&file[..]).and_then(Reader::count).map_err(damaged)?;
+    let (mut reader, store) = (Reader::new(&file[..]).map_err(damaged)?, store(&app)?);
+    let mut outcome = Outcome::default();
+    while let Some(items) = reader.block().map_err(damaged)? {
+        for some in items.chunks(WRITES_MAX) {
+            write(&store, some, &mut outcome).await?;
+        }
+    }
+    json(&outcome, query.pretty())
+}
+
+/// Starts nothing while there is no ring.
+fn store(app: &App) -> Result<Store, ApiError> {
+    app.node.ring().current().map(|_| app.node.store()).ok_or_else(|| refusal(io::Error::NoRing))
+}
+
+async fn write(store: &Store, items: &[Item], outcome: &mut Outcome) -> Result<(), ApiError> {
+    let (now_ms, mut writes) = (os::unix_ms(), Vec::new());
+    for Item { key, value, deadline_ms } in items {
+        // Writing it would delete what the key holds today.
+        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+            outcome.expired += 1;
+            continue;
+        }
+        let lifetime =
+            deadline_ms.map_or(Lifetime::Unlimited, |wall_ms| Lifetime::Until { wall_ms });
+        let operation = Operation::Set { value: value.clone(), lifetime };
+        let set = Command::Key { key: key.clone(), operation, level: Level::default() };
+        writes.push((key, store.send(set)));
+    }
+    for (key, write) in writes {
+        match write.await.map_err(refusal) {
+            Ok(_) => outcome.restored += 1,
+            Err(error) if is_about_the_key(error.status) => {
+                outcome.refused.push(format!("key \"{}\": {}", key.escape_ascii(), error.text));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Whether a repetition would fail too, while other keys can be written.
+fn is_about_the_key(status: StatusCode) -> bool {
+    status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS
+}

@@ -1,0 +1,165 @@
+//! `/v1/tidings/store`: reads and writes the keys of the partitioned store.
+
+mod backup;
+mod level;
+mod metrics;
+mod patch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::Map;
+use tidings::store::Error;
+use tidings_server::api::store::{KIND, TTL_MS};
+use tidings_server::text;
+use tidings_settings::duration;
+use tidings_store::Bytes;
+use tidings_store::io::{self, Command, Done, Entry, Lifetime, Operation, Reply};
+use tidings_store::limits::VALUE_BYTES_MAX;
+use tidings_store::record::Value;
+
+use super::consensus::switch;
+use crate::server::query::{Query, path_bytes};
+use crate::server::{ApiError, App, body_within, json};
+
+pub(super) use self::metrics::metrics;
+
+const PATH: &str = "/v1/tidings/store/";
+
+pub(super) fn routes() -> Router<Arc<App>> {
+    let of_key = || get(read).put(write).patch(update).delete(delete);
+    Router::new()
+        .route(PATH, of_key())
+        .route("/v1/tidings/store/{*key}", of_key())
+        .route("/v1/tidings/store-backup", get(backup::save).put(backup::restore))
+}
+
+/// The key after `prefix`, or else that in `?key=`, which may be empty.
+pub(super) fn key(uri: &Uri, prefix: &str, query: &Query) -> Result<Vec<u8>, ApiError> {
+    match (path_bytes(uri.path(), prefix), query.bytes("key")) {
+        (key, None) if !key.is_empty() => Ok(key),
+        (none, Some(key)) if none.is_empty() => Ok(key.to_vec()),
+        _ => Err(ApiError::bad("key: expected one, in the path or in ?key=")),
+    }
+}
+
+/// Only after 504 may something have changed.
+pub(super) fn refusal(error: io::Error) -> ApiError {
+    let error = Error::from(error);
+    let status = match error {
+        Error::Invalid(_) => StatusCode::BAD_REQUEST,
+        Error::WrongKind | Error::NotInteger | Error::Overflow => StatusCode::CONFLICT,
+        Error::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Error::Busy => StatusCode::TOO_MANY_REQUESTS,
+        Error::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    let retry_after = (error == Error::Busy).then_some(Duration::from_secs(1));
+    ApiError { retry_after, ..ApiError::new(status, error.to_string()) }
+}
+
+async fn read(State(app): State<Arc<App>>, uri: Uri, query: Query) -> Result<Response, ApiError> {
+    let in_base64 = switch(&query, "base64")?;
+    let (done, mut headers) = run(&app, &uri, &query, &["base64"], Operation::Get).await?;
+    let Some(Entry { value, left_ms, .. }) = done.entry else {
+        return Ok((StatusCode::NOT_FOUND, headers).into_response());
+    };
+    let (kind, response) = shown(&value, in_base64, query.pretty())?;
+    headers.insert(KIND, HeaderValue::from_static(kind));
+    // A browser must not take a value for a page.
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if let Some(ms) = left_ms {
+        headers.insert(TTL_MS, ms.into());
+    }
+    Ok((headers, response).into_response())
+}
+
+async fn write(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let value = Value::Bytes(body_within(body, VALUE_BYTES_MAX, "value").await?[..].into());
+    let lifetime = query.text("ttl").map_or(Ok(Lifetime::Unlimited), |it| lifetime("ttl", &it))?;
+    let set = Operation::Set { value, lifetime };
+    let (_, headers) = run(&app, &uri, &query, &["ttl"], set).await?;
+    Ok((headers, json(&true, false)?).into_response())
+}
+
+async fn update(
+    State(app): State<Arc<App>>,
+    uri: Uri,
+    query: Query,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let operation = patch::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
+    let (done, headers) = run(&app, &uri, &query, &[], operation).await?;
+    Ok((headers, json(&done.number, false)?).into_response())
+}
+
+async fn delete(State(app): State<Arc<App>>, uri: Uri, query: Query) -> Result<Response, ApiError> {
+    let (done, headers) = run(&app, &uri, &query, &[], Operation::Delete).await?;
+    Ok((headers, json(&(done.number > 0), false)?).into_response())
+}
+
+/// `own` are the parameters of this method. Others, such as `cas`, must not look as if they worked.
+async fn run(
+    app: &App,
+    uri: &Uri,
+    query: &Query,
+    own: &[&str],
+    operation: Operation,
+) -> Result<(Done, HeaderMap), ApiError> {
+    query.allow_only(&[&["r", "w", "quorum", "key"], own].concat())?;
+    let (key, level) = (key(uri, PATH, query)?.into(), level::parse(query)?);
+    let ring = app.node.ring().current().ok_or_else(|| refusal(io::Error::NoRing))?;
+    let reply = app.node.store().send(Command::Key { key, operation, level }).await;
+    let Reply::Done(done) = reply.map_err(refusal)? else {
+        unreachable!("an operation on a key has its own reply")
+    };
+    let headers = level::headers(level, &ring, done.copies);
+    Ok((done, headers))
+}
+
+/// Rounds up, and refuses 0, which would delete the key.
+fn lifetime(name: &str, typed: &str) -> Result<Lifetime, ApiError> {
+    let time = text::as_typed(typed, duration::parse).filter(|time| !time.is_zero());
+    let wrong = || ApiError::bad(format!("{name} {typed:?}: expected a duration such as 30s"));
+    let ms = time.ok_or_else(wrong)?.as_nanos().div_ceil(1_000_000);
+    Ok(Lifetime::For { ms: ms.try_into().unwrap_or(u64::MAX) })
+}
+
+/// The kind of a value, and the answer: bytes as they are, a set as a list, a hash as an object.
+fn shown(
+    value: &Value,
+    in_base64: bool,
+    pretty: bool,
+) -> Result<(&'static str, Response), ApiError> {
+    let text = |bytes: &Bytes| match in_base64 {
+        true => Ok(BASE64_STANDARD.encode(bytes)),
+        false => String::from_utf8(bytes.to_vec()).map_err(|_| {
+            let text = "the set or hash has bytes that are not UTF-8: ask for it with base64";
+            ApiError::new(StatusCode::NOT_ACCEPTABLE, text)
+        }),
+    };
+    Ok(match value {
+        Value::Bytes(bytes) if in_base64 => ("bytes", text(bytes)?.into_response()),
+        Value::Bytes(bytes) => ("bytes", bytes.to_vec().into_response()),
+        Value::Set(elements) => {
+            ("set", json(&elements.iter().map(text).collect::<Result<Vec<_>, _>>()?, pretty)?)
+        }
+        Value::Hash(fields) => {
+            let fields = fields.iter().map(|(name, value)| Ok((text(name)?, text(value)?.into())));
+            ("hash", json(&fields.collect::<Result<Map<_, _>, ApiError>>()?, pretty)?)
+        }
+    })
+}

@@ -1,0 +1,165 @@
+//! The stream of server-sent events. Each `data:` line is a JSON object that starts with its type.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures_core::Stream;
+use tidings::Watch;
+use tidings::watch::What;
+use tidings_server::api::watch::{Record, TYPES};
+use tokio::time::{Instant, Sleep};
+
+use crate::server::feed::{Cursor, Read};
+use crate::server::lines::line;
+use crate::server::query::Query;
+use crate::server::{ApiError, App};
+
+/// Watchers at once. One more gets 503.
+const WATCHERS_MAX: usize = 512;
+/// Interval of the comments that keep an idle stream open.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// After this many lines, other clients get a turn.
+const LINES_PER_TURN: usize = 16;
+
+/// Passes the changes from the node to the watchers and the journal until the node stops.
+pub(crate) async fn follow(app: Arc<App>, mut changes: Watch) {
+    let mut is_first = true;
+    while let Some(change) = changes.next().await {
+        // The first change is a snapshot, and the watch has no alarm from before it.
+        if std::mem::take(&mut is_first) {
+            let earlier = app.node.first_alarms().into_iter().filter(|it| it.seq <= change.seq);
+            earlier.for_each(|alarm| app.journal.note(&alarm));
+        }
+        app.journal.note(&change);
+        app.feed.add(&change, &mut app.writers());
+        tokio::task::consume_budget().await;
+    }
+    app.feed.end();
+}
+
+pub(super) async fn watch(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
+    let types = match query.text("types").filter(|text| !text.is_empty()) {
+        Some(text) => text.split(',').map(known_type).collect::<Result<Vec<_>, _>>()?,
+        None => TYPES.to_vec(),
+    };
+    let Some(reader) = app.feed.enter(WATCHERS_MAX) else {
+        let text = format!("{WATCHERS_MAX} watchers are connected, which is the limit");
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text));
+    };
+    let lines = Lines {
+        reader,
+        types,
+        at: At::start(&app, None),
+        snapshot: None,
+        given: 0,
+        idle: Box::pin(tokio::time::sleep(KEEP_ALIVE)),
+        app,
+    };
+    let headers =
+        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-cache")];
+    Ok((headers, Body::from_stream(lines)).into_response())
+}
+
+fn known_type(text: &str) -> Result<&'static str, ApiError> {
+    TYPES.into_iter().find(|known| *known == text).ok_or_else(|| {
+        ApiError::bad(format!("types {text:?}: expected some of {}", TYPES.join(",")))
+    })
+}
+
+/// The body of the answer to one watcher.
+struct Lines {
+    reader: u64,
+    types: Vec<&'static str>,
+    at: At,
+    /// Sent after the line that says how many events were lost.
+    snapshot: Option<Bytes>,
+    /// Lines sent since other clients had a turn.
+    given: usize,
+    idle: Pin<Box<Sleep>>,
+    app: Arc<App>,
+}
+
+enum At {
+    /// Waits for a snapshot of the members. `fell_behind` is the event that the watcher would have
+    /// read next.
+    Start {
+        snapshot: Watch,
+        restarts: u64,
+        fell_behind: Option<u64>,
+    },
+    Reading(Cursor),
+}
+
+impl At {
+    fn start(app: &App, fell_behind: Option<u64>) -> At {
+        let restarts = app.feed.restarts();
+        At::Start { snapshot: app.node.watch_members(), restarts, fell_behind }
+    }
+}
+
+impl Lines {
+    fn poll_line(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        loop {
+            if let Some(snapshot) = self.snapshot.take() {
+                return Poll::Ready(Some(snapshot));
+            }
+            match &mut self.at {
+                At::Reading(cursor) => {
+                    match self.app.feed.read(self.reader, cursor, &self.types, cx.waker()) {
+                        Read::Line(line) => return Poll::Ready(Some(line)),
+                        Read::Nothing => return Poll::Pending,
+                        Read::Behind => self.at = At::start(&self.app, Some(cursor.next)),
+                        Read::Ended => return Poll::Ready(None),
+                    }
+                }
+                At::Start { snapshot, restarts, fell_behind } => {
+                    let change = ready!(Pin::new(snapshot).poll_next(cx));
+                    let Some(change) = change else { return Poll::Ready(None) };
+                    let What::Snapshot(members) = &change.what else { continue };
+                    let cursor = Cursor { next: change.seq + 1, restarts: *restarts };
+                    let missed = fell_behind.map(|next| cursor.next.saturating_sub(next));
+                    self.snapshot = Some(self.app.feed.snapshot(members, &change));
+                    self.at = At::Reading(cursor);
+                    if let Some(missed) = missed {
+                        self.app.watch_missed.fetch_add(missed, Ordering::Relaxed);
+                        return Poll::Ready(Some(line(Record::Lagged { missed }, &change)));
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Stream for Lines {
+    type Item = Result<Bytes, std::convert::Infallible>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.given == LINES_PER_TURN {
+            self.given = 0;
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        if let Poll::Ready(line) = self.poll_line(cx) {
+            self.given += 1;
+            self.idle.as_mut().reset(Instant::now() + KEEP_ALIVE);
+            return Poll::Ready(line.map(Ok));
+        }
+        self.given = 0;
+        ready!(self.idle.as_mut().poll(cx));
+        self.idle.as_mut().reset(Instant::now() + KEEP_ALIVE);
+        Poll::Ready(Some(Ok(Bytes::from_static(b":\n\n"))))
+    }
+}
+
+impl Drop for Lines {
+    fn drop(&mut self) {
+        self.app.feed.leave(self.reader);
+    }
+}

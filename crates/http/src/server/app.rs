@@ -1,0 +1,177 @@
+//! The state that all handlers share.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Instant;
+
+use tidings::Node;
+use tidings::services::Catalog;
+use tidings_server::api::writers::Writers;
+use tidings_server::checks::Registrar;
+use tidings_server::config::Settings;
+use tidings_server::config::tokens::Tokens;
+use tidings_server::journal::Journal;
+use tidings_server::os;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::answers::Answers;
+use super::guard::Guard;
+use super::reload::ReloadRequest;
+use super::samples::Samples;
+use super::{feed, keys, listing};
+
+/// State that all handlers share.
+pub struct App {
+    pub node: Node,
+    pub about: AgentInfo,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) answers: Answers,
+    pub registrar: Arc<Registrar>,
+    pub(crate) guard: Mutex<Guard>,
+    /// Those of the guard, for the open connections of the Redis port.
+    pub tokens: watch::Sender<Option<Tokens>>,
+    pub(crate) journal: Journal,
+    pub(crate) samples: Samples,
+    /// Signalled when a leave over HTTP is done.
+    pub leaving: Notify,
+    pub(crate) reloads: mpsc::Sender<ReloadRequest>,
+    pub(crate) feed: feed::Feed,
+    pub(crate) watch_missed: AtomicU64,
+    /// Added to indexes that count from the start, so that they do not fall over a restart.
+    pub(crate) index_base: u64,
+    pub(crate) keys: keys::Keys,
+    pub(crate) stages: super::stages::Stages,
+    #[cfg(feature = "consensus")]
+    pub(crate) sums: super::sums::Sums,
+    pub(crate) listings: listing::Listings,
+    /// Two restores at once would both add what a counter lacks.
+    pub(crate) restoring: tokio::sync::Mutex<()>,
+    /// Only one version of a protected keyspace is read at a time, because it can be large.
+    pub(crate) publishing: tokio::sync::Mutex<()>,
+}
+
+/// Facts about the agent itself. Only a reload changes some of them.
+pub struct AgentInfo {
+    pub(crate) http: SocketAddr,
+    /// Where DNS queries are answered, if anywhere.
+    pub(crate) dns: Option<SocketAddr>,
+    pub(crate) cluster: String,
+    pub(crate) datacenter: String,
+    pub(crate) profile: Mutex<String>,
+    pub(crate) data_dir: Option<String>,
+    /// Whether signatures are on.
+    pub(crate) signs: bool,
+    #[cfg(feature = "consensus")]
+    pub(crate) is_voter: bool,
+    #[cfg(feature = "store")]
+    pub(crate) offers_store: bool,
+    pub(crate) started: Instant,
+    pub(crate) started_ms: u64,
+}
+
+impl App {
+    /// `newest_ms` is the latest timestamp of the entries at the start.
+    pub fn new(
+        node: Node,
+        about: AgentInfo,
+        registrar: Arc<Registrar>,
+        guard: Guard,
+        newest_ms: u64,
+        reloads: mpsc::Sender<ReloadRequest>,
+    ) -> App {
+        // Microseconds since 1970: no node applies that many changes in its lifetime.
+        let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
+        let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));
+        let journal = Journal::new(move |filter| filter.admits(&name, &own.services()));
+        App {
+            catalog: node.catalog(),
+            keys: keys::Keys::new(node.clone(), index_base),
+            stages: super::stages::Stages::new(),
+            answers: Answers::default(),
+            registrar,
+            node,
+            about,
+            tokens: watch::Sender::new(guard.tokens()),
+            guard: Mutex::new(guard),
+            journal,
+            samples: Samples::default(),
+            leaving: Notify::new(),
+            reloads,
+            feed: feed::Feed::default(),
+            watch_missed: AtomicU64::new(0),
+            index_base,
+            #[cfg(feature = "consensus")]
+            sums: super::sums::Sums::default(),
+            listings: listing::Listings::default(),
+            restoring: tokio::sync::Mutex::default(),
+            publishing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Finds the members that made writes.
+    pub(crate) fn writers(&self) -> Writers {
+        Writers::new(self.node.members())
+    }
+
+    /// Whether the node has the data of its cluster. This is cheap, but can be false for a moment
+    /// after the node has joined.
+    pub(crate) fn has_joined(&self) -> bool {
+        let joined = pin!(self.node.joined()).poll(&mut Context::from_waker(Waker::noop()));
+        matches!(joined, Poll::Ready(Ok(())))
+    }
+
+    /// Whether this agent knows a log, is a voter, or has strong prefixes.
+    pub(crate) fn uses_consensus(&self) -> bool {
+        #[cfg(feature = "consensus")]
+        return self.node.consensus().is_used();
+        #[cfg(not(feature = "consensus"))]
+        false
+    }
+
+    /// The name that clients of Consul expect.
+    pub(crate) fn datacenter(&self) -> &str {
+        &self.about.datacenter
+    }
+
+    /// Returns whether the tokens have changed.
+    pub fn replace_guard(&self, guard: Guard) -> bool {
+        let mut current = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
+        let differ = !guard.has_tokens_of(&current);
+        self.tokens.send_replace(guard.tokens());
+        *current = guard;
+        differ
+    }
+}
+
+impl AgentInfo {
+    pub fn new(settings: &Settings, http: SocketAddr, dns: Option<SocketAddr>) -> AgentInfo {
+        AgentInfo {
+            http,
+            dns,
+            cluster: settings.gossip.cluster.clone(),
+            datacenter: settings.datacenter.clone(),
+            profile: Mutex::new(settings.profile.clone()),
+            data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
+            signs: settings.signatures.is_on(),
+            #[cfg(feature = "consensus")]
+            is_voter: settings.voter,
+            #[cfg(feature = "store")]
+            offers_store: settings.store,
+            started: Instant::now(),
+            started_ms: os::unix_ms(),
+        }
+    }
+
+    pub fn set_profile(&self, name: &str) {
+        if let Ok(mut profile) = self.profile.lock() {
+            name.clone_into(&mut profile);
+        }
+    }
+
+    pub(crate) fn profile(&self) -> String {
+        self.profile.lock().map(|profile| profile.clone()).unwrap_or_default()
+    }
+}

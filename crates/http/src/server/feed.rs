@@ -1,0 +1,245 @@
+//! The changes that watchers read. Each change is rendered once, into a buffer that all watchers
+//! share. So a slow watcher needs no memory of its own, and the node has one reader, however many
+//! clients watch.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+use axum::body::Bytes;
+use tidings::Members;
+use tidings::watch::{Change, What};
+use tidings_server::api::writers::Writers;
+
+use super::lines::{kind, render, render_snapshot};
+
+/// Limit of the shared buffer. A watcher that falls further behind gets a new snapshot.
+const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Memory that a line needs in addition to its text.
+const LINE_BYTES: usize = 96;
+
+#[derive(Debug, Default)]
+pub(crate) struct Feed(Mutex<Buffer>);
+
+#[derive(Debug, Default)]
+struct Buffer {
+    lines: VecDeque<Line>,
+    bytes: usize,
+    /// Number of the event after the last one in `lines`.
+    next: u64,
+    /// How often the node made its readers start again with a snapshot.
+    restarts: u64,
+    /// Without watchers, nothing is rendered.
+    readers: usize,
+    last_reader: u64,
+    /// Watchers that have read everything and wait.
+    waiting: BTreeMap<u64, Waker>,
+    /// The latest snapshot with the number of its last event. Many watchers can start from the same
+    /// one.
+    snapshot: Option<(u64, Bytes)>,
+    ended: bool,
+}
+
+#[derive(Debug)]
+struct Line {
+    kind: &'static str,
+    text: Bytes,
+}
+
+/// The position of a watcher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cursor {
+    pub(crate) next: u64,
+    /// The value of [`Feed::restarts`] before the snapshot was taken.
+    pub(crate) restarts: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Read {
+    Line(Bytes),
+    /// The watcher has read everything. It will be woken.
+    Nothing,
+    /// The next line is not in the buffer any more, so the watcher needs a snapshot.
+    Behind,
+    Ended,
+}
+
+impl Feed {
+    /// Adds a change that the node reported.
+    pub(crate) fn add(&self, change: &Change, writers: &mut Writers) {
+        let mut kept = self.kept();
+        match &change.what {
+            What::Event(event) if kept.readers > 0 => {
+                let text = render(event, change, writers);
+                kept.bytes += text.len() + LINE_BYTES;
+                kept.lines.push_back(Line { kind: kind(event), text });
+                while kept.bytes > KEPT_BYTES_MAX {
+                    let Some(line) = kept.lines.pop_front() else { break };
+                    kept.bytes -= line.text.len() + LINE_BYTES;
+                }
+            }
+            What::Event(_) => {}
+            What::Lagged { .. } => kept.restarts += 1,
+            What::Snapshot(_) => kept.forget(),
+        }
+        kept.next = change.seq + 1;
+        kept.wake();
+    }
+
+    /// Ends the feed: no more changes follow.
+    pub(crate) fn end(&self) {
+        let mut kept = self.kept();
+        kept.ended = true;
+        kept.wake();
+    }
+
+    pub(crate) fn readers(&self) -> usize {
+        self.kept().readers
+    }
+
+    /// Registers a watcher, unless there are `max` already. Later changes are kept for it.
+    pub(crate) fn enter(&self, max: usize) -> Option<u64> {
+        let mut kept = self.kept();
+        if kept.readers >= max {
+            return None;
+        }
+        kept.readers += 1;
+        kept.last_reader += 1;
+        Some(kept.last_reader)
+    }
+
+    pub(crate) fn leave(&self, reader: u64) {
+        let mut kept = self.kept();
+        kept.waiting.remove(&reader);
+        kept.readers -= 1;
+        if kept.readers == 0 {
+            kept.forget();
+        }
+    }
+
+    pub(crate) fn restarts(&self) -> u64 {
+        self.kept().restarts
+    }
+
+    /// Returns the next line of these types, and the position after it.
+    pub(crate) fn read(
+        &self,
+        reader: u64,
+        cursor: &mut Cursor,
+        types: &[&str],
+        waker: &Waker,
+    ) -> Read {
+        let mut kept = self.kept();
+        if cursor.restarts != kept.restarts {
+            return Read::Behind;
+        }
+        let first = kept.next - kept.lines.len() as u64;
+        if cursor.next < first {
+            return Read::Behind;
+        }
+        while let Some(line) = kept.lines.get((cursor.next - first) as usize) {
+            cursor.next += 1;
+            if types.contains(&line.kind) {
+                return Read::Line(line.text.clone());
+            }
+        }
+        if kept.ended {
+            return Read::Ended;
+        }
+        kept.waiting.insert(reader, waker.clone());
+        Read::Nothing
+    }
+
+    /// Renders a snapshot for watchers.
+    pub(crate) fn snapshot(&self, members: &Members, change: &Change) -> Bytes {
+        let mut kept = self.kept();
+        match &kept.snapshot {
+            Some((seq, text)) if *seq == change.seq => text.clone(),
+            _ => {
+                let text = render_snapshot(members, change);
+                kept.snapshot = Some((change.seq, text.clone()));
+                text
+            }
+        }
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Buffer> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Buffer {
+    fn forget(&mut self) {
+        self.lines = VecDeque::new();
+        self.bytes = 0;
+        self.snapshot = None;
+    }
+
+    fn wake(&mut self) {
+        std::mem::take(&mut self.waiting).into_values().for_each(Waker::wake);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidings::Event;
+    use tidings::watch::Alarm;
+
+    use super::*;
+
+    fn alarm(seq: u64) -> Change {
+        let (keyspace, key) = ("kv".into(), b"k"[..].into());
+        let alarm = Alarm::MergeHook { keyspace, key, reason: "x".repeat(REASON_BYTES).into() };
+        Change { seq, at_ms: 1, what: What::Event(Event::Alarm(alarm)) }
+    }
+
+    const REASON_BYTES: usize = 100_000;
+
+    fn add(feed: &Feed, change: &Change) {
+        feed.add(change, &mut Writers::new(Members::default()));
+    }
+
+    fn read(feed: &Feed, reader: u64, cursor: &mut Cursor) -> Read {
+        feed.read(reader, cursor, &["alarm"], Waker::noop())
+    }
+
+    #[test]
+    fn watchers_that_do_not_read_share_one_bounded_store() {
+        let feed = Feed::default();
+        add(&feed, &alarm(1));
+        assert_eq!(feed.kept().bytes, 0, "nobody watches");
+        let readers: Vec<u64> = (0..100).map(|_| feed.enter(100).unwrap()).collect();
+        assert_eq!(feed.enter(100), None);
+        let mut places = [Cursor { next: 2, restarts: 0 }; 100];
+        (2..400).for_each(|seq| add(&feed, &alarm(seq)));
+        let kept = feed.kept().lines.len() as u64;
+        assert!(feed.kept().bytes <= KEPT_BYTES_MAX);
+        assert_eq!(kept, (KEPT_BYTES_MAX / REASON_BYTES) as u64);
+        for (reader, cursor) in readers.iter().zip(&mut places) {
+            assert_eq!(read(&feed, *reader, cursor), Read::Behind);
+        }
+        let mut cursor = Cursor { next: 400 - kept, restarts: 0 };
+        assert!(matches!(read(&feed, readers[0], &mut cursor), Read::Line(_)));
+        readers.into_iter().for_each(|reader| feed.leave(reader));
+        let kept = feed.kept();
+        assert_eq!((kept.bytes, kept.lines.len()), (0, 0));
+    }
+
+    #[test]
+    fn watchers_restart_and_stop_with_the_node() {
+        let feed = Feed::default();
+        let reader = feed.enter(1).unwrap();
+        let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
+        add(&feed, &alarm(1));
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing, "it was in the snapshot");
+        add(&feed, &Change { seq: 1, at_ms: 1, what: What::Lagged { missed: 0 } });
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Behind);
+        add(&feed, &Change { seq: 1, at_ms: 1, what: What::Snapshot(Members::default()) });
+        let mut cursor = Cursor { next: 2, restarts: feed.restarts() };
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Nothing);
+        add(&feed, &alarm(2));
+        feed.end();
+        assert!(matches!(read(&feed, reader, &mut cursor), Read::Line(_)));
+        assert_eq!(read(&feed, reader, &mut cursor), Read::Ended);
+    }
+}

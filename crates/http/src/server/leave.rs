@@ -1,0 +1,88 @@
+//! Makes the agent leave for good, and finds out what that costs the Raft log and the store.
+
+use std::sync::Arc;
+
+use tidings::errors::CommandError;
+use tidings::{Error, Node};
+use tidings_server::api::leave::Left;
+
+use super::{ApiError, App};
+
+/// Without `force`, the agent stays and answers 409 if a quorum would end with it. The work goes on
+/// if the client disconnects.
+pub(crate) async fn leave(app: Arc<App>, force: bool) -> Result<Left, ApiError> {
+    let leaving = tokio::spawn(async move {
+        let warnings = prepare(&app.node, force).await?;
+        warnings.iter().for_each(|warning| tracing::warn!("leave: {warning}"));
+        let result = app.node.leave().await;
+        if matches!(result, Ok(()) | Err(Error::Refused(CommandError::NotHandedOver { .. }))) {
+            app.leaving.notify_one();
+        }
+        result?;
+        Ok::<_, ApiError>(Left { warnings })
+    });
+    leaving.await.map_err(ApiError::internal)?
+}
+
+/// Gives the place of a voter to a spare, and returns the warnings.
+#[cfg(feature = "consensus")]
+async fn prepare(node: &Node, force: bool) -> Result<Vec<String>, ApiError> {
+    let (log, mut costs) = (node.consensus(), Vec::new());
+    #[cfg(feature = "store")]
+    costs.extend(cost_for_store(node).await);
+    if !force {
+        let unhelped = log.remainder().await?.filter(|it| !it.has_spare);
+        let certain = [costs.clone(), Vec::from_iter(unhelped.and_then(cost_for_log))].concat();
+        if !certain.is_empty() {
+            return Err(refusal(&certain));
+        }
+    }
+    let failure = log.retire().await.err().map(|error| format!("no spare has taken over: {error}"));
+    costs.extend(failure);
+    let Some(remainder) = log.remainder().await? else { return Ok(costs) };
+    let cost = cost_for_log(remainder);
+    let must_stay = cost.is_some() && !force;
+    costs.push(cost.unwrap_or_else(|| STILL_VOTER.to_owned()));
+    if must_stay {
+        log.cancel_retirement().await?;
+        return Err(refusal(&costs));
+    }
+    Ok(costs)
+}
+
+#[cfg(not(feature = "consensus"))]
+async fn prepare(_: &Node, _: bool) -> Result<Vec<String>, ApiError> {
+    Ok(Vec::new())
+}
+
+#[cfg(feature = "consensus")]
+fn refusal(costs: &[String]) -> ApiError {
+    ApiError::new(axum::http::StatusCode::CONFLICT, costs.join("\n"))
+}
+
+#[cfg(feature = "consensus")]
+fn cost_for_log(left: tidings_consensus::service::Remainder) -> Option<String> {
+    (!left.has_quorum()).then(|| {
+        format!(
+            "the Raft log has no quorum without this agent, as only {} of its {} voters would work: \
+             keep its data directory, and start the missing voters or a spare with --voter",
+            left.working, left.voters
+        )
+    })
+}
+
+#[cfg(feature = "store")]
+async fn cost_for_store(node: &Node) -> Option<String> {
+    match node.ring().quorums_at_stake().await {
+        Ok(0) => None,
+        Ok(count) => Some(format!(
+            "{count} of the store's partitions have no quorum without this agent: keep its data \
+             directory, and start the missing members or change them with `tidings ring commit`"
+        )),
+        Err(error) => Some(format!("the store may have no quorum without this agent: {error}")),
+    }
+}
+
+#[cfg(feature = "consensus")]
+const STILL_VOTER: &str = "this agent stays one of the voters until a spare takes its place: \
+    start one with --voter before the next voter stops";

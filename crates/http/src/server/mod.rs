@@ -1,0 +1,39 @@
+//! What all handlers share: state, errors, queries, limits and connections. It has no routes.
+
+pub(super) mod answers;
+pub(super) mod app;
+pub(super) mod blocking;
+pub(super) mod body;
+pub(super) mod budget;
+pub(super) mod chunks;
+pub(super) mod error;
+pub(super) mod feed;
+pub(super) mod guard;
+pub(super) mod gzip;
+#[cfg(feature = "consensus")]
+pub(super) mod hurried;
+pub(super) mod kept;
+pub(super) mod keys;
+pub(super) mod leave;
+pub(super) mod lines;
+pub(super) mod listing;
+pub(super) mod page;
+pub(super) mod pass;
+pub(super) mod pipeline;
+pub(super) mod publication;
+pub(super) mod query;
+pub(super) mod receipt;
+pub(super) mod reload;
+pub(super) mod samples;
+pub(super) mod serve;
+pub(super) mod session;
+pub(super) mod stages;
+#[cfg(feature = "consensus")]
+pub(super) mod strong;
+#[cfg(feature = "consensus")]
+pub(super) mod sums;
+pub(super) mod value;
+
+pub use app::{AgentInfo, App};
+pub(super) use body::{body_within, json, millis};
+pub(super) use error::ApiError;

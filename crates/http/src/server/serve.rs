@@ -1,0 +1,287 @@
+//! Accepts HTTP connections, within limits. A new connection replaces the one that is idle for
+//! longest, and incomplete requests time out.
+
+use std::convert::Infallible;
+use std::future::Future as _;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::response::IntoResponse;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use tidings_server::connections::{Activity, Connections};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Sleep;
+
+use super::ApiError;
+use super::budget::{self, Charge};
+use super::pipeline::Pipeline;
+
+/// Connections at once, if the limit of open files allows it. One more closes the connection that
+/// is idle for longest.
+const CONNECTIONS_MAX: usize = 16_384;
+/// Longest time from the first to the last byte of a request's head. Between requests, a connection
+/// may be idle.
+const HEAD_WAIT: Duration = Duration::from_secs(20);
+/// The request line and the headers. If they are longer, the answer is 431.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// A head that is longer needs one of [`LONG_HEADS_MAX`] permits, so that incomplete requests of
+/// unauthenticated clients cannot fill the memory.
+const SHORT_HEAD_BYTES: usize = 8 * 1024;
+const LONG_HEADS_MAX: usize = 256;
+/// How much of an unread answer the system buffers. By default that would be 4 MiB per connection,
+/// and the time to copy them.
+const SEND_BUFFER_BYTES: u32 = 128 * 1024;
+/// Connections that wait to be accepted.
+const BACKLOG: u32 = 1024;
+
+/// Opens the port.
+pub fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.set_send_buffer_size(SEND_BUFFER_BYTES)?; // connections inherit it
+    socket.bind(addr)?;
+    socket.listen(BACKLOG)
+}
+
+pub(crate) async fn serve(listener: TcpListener, pipeline: Pipeline, files_max: usize) {
+    let pipeline = Arc::new(pipeline);
+    let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files_max));
+    let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
+    loop {
+        let (stream, from) = connections.accept(&listener).await;
+        let _ = stream.set_nodelay(true);
+        let serve = |activity| {
+            let limited = HeadLimited::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
+            answer(limited, from, Arc::clone(&pipeline), activity)
+        };
+        connections.add(serve).await;
+    }
+}
+
+async fn answer(
+    stream: HeadLimited<TcpStream>,
+    from: SocketAddr,
+    pipeline: Arc<Pipeline>,
+    activity: Arc<Activity>,
+) {
+    let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
+    let (pipeline, activity, charges) = (&*pipeline, &*activity, &charges);
+    let service = service_fn(move |request: Request<Incoming>| {
+        activity.begun.fetch_add(1, Ordering::Relaxed);
+        activity.answering.store(true, Ordering::Relaxed);
+        async move {
+            let response = match check_head(&request) {
+                Ok(()) => pipeline.answer(request, from).await,
+                Err(refusal) => refusal.into_response(),
+            };
+            activity.answering.store(false, Ordering::Relaxed);
+            if let Some(charge) = response.extensions().get() {
+                charges.send_replace(Weak::clone(charge));
+            }
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let mut http = http1::Builder::new();
+    http.max_buf_size(HEAD_BYTES_MAX);
+    tokio::select! {
+        biased;
+        // A broken connection concerns only its client.
+        _ = http.serve_connection(TokioIo::new(stream), service) => {}
+        () = budget::stalled(latest_charge, activity) => {
+            tracing::info!("http: closed a connection whose client stopped reading a large answer");
+        }
+    }
+}
+
+/// The parser applies the limit only to a head that is still incomplete after a read.
+fn check_head(request: &Request<Incoming>) -> Result<(), ApiError> {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let headers = request.headers().iter();
+    let lines = headers.map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
+    let bytes = target + lines.sum::<usize>();
+    if bytes <= HEAD_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("URL and headers of {bytes} bytes: expected at most {HEAD_BYTES_MAX}");
+    Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, text))
+}
+
+/// A stream that fails if a request's head does not arrive in time, or if it is long and many
+/// others are long too.
+struct HeadLimited<S> {
+    stream: S,
+    activity: Arc<Activity>,
+    begun_seen: u64,
+    /// Starts when the rest of a head that has begun is not there yet, which is rare.
+    head_timer: Option<Pin<Box<Sleep>>>,
+    head_wait: Duration,
+    /// Bytes of the head that has arrived so far.
+    head_bytes: usize,
+    long_heads: Arc<Semaphore>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl<S> HeadLimited<S> {
+    fn new(stream: S, activity: Arc<Activity>, long_heads: Arc<Semaphore>) -> HeadLimited<S> {
+        HeadLimited {
+            stream,
+            activity,
+            begun_seen: 0,
+            head_timer: None,
+            head_wait: HEAD_WAIT,
+            head_bytes: 0,
+            long_heads,
+            permit: None,
+        }
+    }
+
+    /// Counts bytes of a head. Returns false if it is long and there are too many such heads.
+    fn admits(&mut self, bytes: usize) -> bool {
+        self.head_bytes += bytes;
+        if self.head_bytes > SHORT_HEAD_BYTES && self.permit.is_none() {
+            self.permit = Arc::clone(&self.long_heads).try_acquire_owned().ok();
+            return self.permit.is_some();
+        }
+        true
+    }
+
+    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if written.is_ready() {
+            self.activity.moved();
+        }
+        written
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HeadLimited<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let begun = this.activity.begun.load(Ordering::Relaxed);
+        if begun != this.begun_seen {
+            this.begun_seen = begun;
+            this.head_timer = None;
+            (this.head_bytes, this.permit) = (0, None);
+        }
+        let before = buf.filled().len();
+        let read = Pin::new(&mut this.stream).poll_read(cx, buf);
+        let answering = this.activity.answering.load(Ordering::Relaxed);
+        let arrived = buf.filled().len() - before;
+        let moved = arrived > 0;
+        if moved {
+            this.activity.moved();
+        }
+        if moved && !answering && !this.admits(arrived) {
+            return Poll::Ready(Err(io::Error::other("too many requests with long headers")));
+        }
+        if read.is_pending() && this.head_bytes > 0 {
+            let start = || Box::pin(tokio::time::sleep(this.head_wait));
+            if this.head_timer.get_or_insert_with(start).as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
+        read
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HeadLimited<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let written = Pin::new(&mut this.stream).poll_write(cx, bytes);
+        this.note(written)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let written = Pin::new(&mut this.stream).poll_write_vectored(cx, slices);
+        this.note(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    use super::*;
+
+    #[test]
+    fn incomplete_headers_time_out_but_idle_connections_do_not() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let (mut client, stream) = duplex(64);
+            let activity = Arc::new(Activity::new());
+            let head_wait = Duration::from_millis(50);
+            let long_heads = Arc::new(Semaphore::new(1));
+            let mut limited = HeadLimited::new(stream, Arc::clone(&activity), long_heads);
+            limited.head_wait = head_wait;
+            let long = head_wait * 4;
+            let mut buf = [0; 8];
+            assert!(tokio::time::timeout(long, limited.read(&mut buf)).await.is_err(), "idle");
+            client.write_all(b"GET").await.unwrap();
+            assert_eq!(limited.read(&mut buf).await.unwrap(), 3);
+            activity.begun.fetch_add(1, Ordering::Relaxed);
+            assert!(tokio::time::timeout(long, limited.read(&mut buf)).await.is_err(), "begun");
+            client.write_all(b"GET").await.unwrap();
+            assert_eq!(limited.read(&mut buf).await.unwrap(), 3);
+            let error = limited.read(&mut buf).await.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        });
+    }
+
+    #[tokio::test]
+    async fn concurrent_requests_with_long_headers_are_limited() {
+        let long_heads = Arc::new(Semaphore::new(1));
+        let limited = || {
+            let (client, stream) = duplex(2 * SHORT_HEAD_BYTES);
+            let activity = Arc::new(Activity::new());
+            (client, HeadLimited::new(stream, activity, Arc::clone(&long_heads)))
+        };
+        let ((mut first, mut one), (mut second, mut other)) = (limited(), limited());
+        let head = [b'x'; SHORT_HEAD_BYTES + 1];
+        let mut buf = [0; SHORT_HEAD_BYTES + 1];
+        first.write_all(&head).await.unwrap();
+        second.write_all(&head).await.unwrap();
+        one.read_exact(&mut buf).await.unwrap();
+        assert!(other.read_exact(&mut buf).await.is_err());
+        one.activity.begun.fetch_add(1, Ordering::Relaxed); // the first request is complete
+        first.write_all(b"x").await.unwrap();
+        one.read_exact(&mut buf[..1]).await.unwrap();
+        let (mut third, mut next) = limited();
+        third.write_all(&head).await.unwrap();
+        next.read_exact(&mut buf).await.unwrap();
+    }
+}

@@ -1,0 +1,120 @@
+//! Serves the partitioned store in the protocol of Redis, as `docs/reference/redis.md` describes.
+//!
+//! All of it runs on the thread of the store, so a request passes between no threads.
+//!
+//! | Part | Job |
+//! |---|---|
+//! | `connection` | Reads `requests` and writes `replies`, within the `budget` of memory. |
+//! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
+//! | `keys`, `several`, `scan`, `cluster` | The commands for keys and for the cluster. |
+//! | `session` | The state of a connection, and the commands for it. |
+
+mod arguments;
+mod budget;
+mod cluster;
+mod connection;
+mod errors;
+mod glob;
+mod inline;
+mod keys;
+mod pipeline;
+mod refusals;
+mod replies;
+pub mod requests; // public for its fuzz target
+mod scan;
+mod session;
+mod several;
+mod shape;
+mod table;
+mod window;
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tidings::Node;
+use tidings::errors::CommandError;
+use tidings::store::Store;
+use tidings_server::config::tokens::Tokens;
+use tidings_server::connections::Connections;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use self::budget::{Budget, ReadsAhead};
+use self::session::Session;
+
+/// Connections at once, if the limit of open files allows it. One more closes the connection that
+/// is idle for longest.
+const CONNECTIONS_MAX: usize = 10_000;
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// What all connections share.
+struct Server {
+    node: Node,
+    store: Store,
+    /// `None`: the port is on loopback, and needs no token.
+    tokens: watch::Receiver<Option<Tokens>>,
+    budget: Budget,
+    reads_ahead: ReadsAhead,
+    started: Instant,
+}
+
+/// Serves the port until the node stops. `files_max` is how many files its connections may take.
+pub async fn start(
+    listener: TcpListener,
+    node: Node,
+    tokens: watch::Receiver<Option<Tokens>>,
+    files_max: usize,
+) -> Result<(), Box<dyn Error>> {
+    let addr = listener.local_addr()?;
+    announce(&node, addr).await?;
+    let store = node.store();
+    let runtime = store.runtime();
+    let listener = {
+        let _inside = runtime.enter();
+        TcpListener::from_std(listener.into_std()?)?
+    };
+    let (budget, reads_ahead) = (Budget::default(), ReadsAhead::new());
+    let server = Server { node, store, tokens, budget, reads_ahead, started: Instant::now() };
+    runtime.spawn(accept(listener, Arc::new(server), CONNECTIONS_MAX.min(files_max)));
+    tracing::info!(redis = %addr, "answering the Redis protocol");
+    Ok(())
+}
+
+/// Puts the address into a tag. A node takes no commands while it stores a new identity, which can
+/// last as long as its disk fails. So the start does not wait for that.
+async fn announce(node: &Node, addr: SocketAddr) -> Result<(), tidings::Error> {
+    let is_renewing = |result: &Result<(), tidings::Error>| {
+        matches!(result, Err(tidings::Error::Refused(CommandError::NotSynced)))
+    };
+    let mut result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
+    if !is_renewing(&result) {
+        return result;
+    }
+    let node = node.clone();
+    tokio::spawn(async move {
+        while is_renewing(&result) {
+            tokio::time::sleep(RENEWAL_PAUSE).await;
+            result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
+        }
+        if let Err(error) = result {
+            tracing::warn!("redis: other agents cannot send clients to this port: {error}");
+        }
+    });
+    Ok(())
+}
+
+async fn accept(listener: TcpListener, server: Arc<Server>, limit: usize) {
+    let mut connections = Connections::new("redis", limit);
+    for id in 1.. {
+        let (stream, from) = connections.accept(&listener).await;
+        // These fail only for a connection that has ended already.
+        let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
+            continue;
+        };
+        let local = SocketAddr::new(local.ip().to_canonical(), local.port());
+        let session = Session::new(Arc::clone(&server), id, local, from);
+        connections.add(|activity| connection::serve(stream, session, activity)).await;
+    }
+}

@@ -1,0 +1,284 @@
+//! What a connection has chosen and proven, and the commands that concern only that.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tidings_server::config::tokens::{Access, Token, Tokens, wrong};
+use tidings_store::Bytes;
+use tidings_store::io::{Done, Error, Level};
+use tidings_store::limits::COPIES_MAX;
+use tokio::sync::watch;
+
+use super::Server;
+use super::arguments::{integer, keyword};
+use super::errors::{self, NO_TOKEN, Outcome, SYNTAX, shown};
+use super::replies::Replies;
+
+/// Clients choose their commands by the version of Redis.
+const REDIS_VERSION: &str = "7.2.4";
+/// A longer name of a client is refused.
+const NAME_BYTES_MAX: usize = 1024;
+
+pub(super) struct Session {
+    pub(super) server: Arc<Server>,
+    /// Where the client has reached this agent.
+    pub(super) local: SocketAddr,
+    pub(super) level: Level,
+    pub(super) has_ended: bool,
+    id: i64,
+    from: SocketAddr,
+    name: Option<Bytes>,
+    tokens: watch::Receiver<Option<Tokens>>,
+    token: Option<Token>,
+    access: Option<Access>,
+    /// The fewest owners that have acknowledged a write since the last `WAIT`.
+    fewest_owners: Option<usize>,
+    /// What the last `WAIT` has counted.
+    waited_owners: Option<usize>,
+}
+
+impl Session {
+    pub(super) fn new(
+        server: Arc<Server>,
+        id: i64,
+        local: SocketAddr,
+        from: SocketAddr,
+    ) -> Session {
+        let mut tokens = server.tokens.clone();
+        let access = access_of(None, &mut tokens);
+        Session {
+            server,
+            local,
+            level: Level::default(),
+            has_ended: false,
+            id,
+            from,
+            name: None,
+            tokens,
+            token: None,
+            access,
+            fewest_owners: None,
+            waited_owners: None,
+        }
+    }
+
+    /// What the client may do, by the tokens of the last reload.
+    pub(super) fn access(&mut self) -> Option<Access> {
+        if self.tokens.has_changed().unwrap_or(true) {
+            self.access = access_of(self.token, &mut self.tokens);
+        }
+        self.access
+    }
+
+    pub(super) fn require(&mut self, needed: Option<Access>) -> Outcome {
+        match self.access() {
+            granted if granted >= needed => Ok(()),
+            Some(_) => Err("NOPERM this token can only read: expected a write token".to_owned()),
+            None => Err(NO_TOKEN.to_owned()),
+        }
+    }
+
+    pub(super) fn note_write(&mut self, result: &Result<Done, Error>) {
+        let owners = match result {
+            Ok(done) => done.copies.owners,
+            Err(Error::Unknown(_)) => 0,
+            Err(_) => return,
+        };
+        self.fewest_owners = Some(self.fewest_owners.map_or(owners, |fewest| fewest.min(owners)));
+    }
+
+    pub(super) fn auth(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        let ([token] | [_, token]) = arguments else { return Err(SYNTAX.to_owned()) };
+        self.present(token)?;
+        replies.ok();
+        Ok(())
+    }
+
+    pub(super) fn hello(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        let is_resp3 = match arguments.first().map(|version| integer(version)) {
+            None => replies.is_resp3,
+            Some(Ok(version @ (2 | 3))) => version == 3,
+            Some(Ok(_)) => return Err("NOPROTO unsupported protocol version".to_owned()),
+            Some(Err(_)) => {
+                return Err("ERR Protocol version is not an integer or out of range".to_owned());
+            }
+        };
+        let (mut options, mut token, mut name) =
+            (arguments.get(1..).unwrap_or_default(), None, None);
+        while let [option, rest @ ..] = options {
+            match (keyword(option, &["auth", "setname"]), rest) {
+                (Some("auth"), [_, given, rest @ ..]) => (token, options) = (Some(given), rest),
+                (Some("setname"), [given, rest @ ..]) => {
+                    (name, options) = (Some(client_name(given)?), rest);
+                }
+                _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
+            }
+        }
+        token.map_or(Ok(()), |token| self.present(token))?;
+        self.require(Some(Access::Read))?;
+        self.name = name.unwrap_or(self.name.take());
+        replies.is_resp3 = is_resp3;
+        replies.map(7);
+        replies.text_field("server", "tidings");
+        replies.text_field("version", REDIS_VERSION);
+        replies.number_field("proto", if is_resp3 { 3 } else { 2 });
+        replies.number_field("id", self.id);
+        replies.text_field("mode", "standalone");
+        replies.text_field("role", "master");
+        replies.bulk("modules");
+        replies.array(0);
+        Ok(())
+    }
+
+    pub(super) fn quit(&mut self, _: &[Bytes], replies: &mut Replies) -> Outcome {
+        self.has_ended = true;
+        replies.ok();
+        Ok(())
+    }
+
+    pub(super) fn client(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        match (keyword(&arguments[0], &["id", "getname", "setname", "setinfo"]), &arguments[1..]) {
+            (Some("id"), []) => replies.integer(self.id),
+            (Some("getname"), []) => replies.optional(self.name.as_ref()),
+            (Some("setname"), [name]) => {
+                self.name = client_name(name)?;
+                replies.ok();
+            }
+            (Some("setinfo"), [name, _]) => match keyword(name, &["lib-name", "lib-ver"]) {
+                Some(_) => replies.ok(), // no command lists clients, so nothing keeps it
+                None => return Err(format!("ERR Unrecognized option '{}'", shown(name))),
+            },
+            (Some(name), _) => return Err(errors::arity(&format!("client|{name}"))),
+            (None, _) => {
+                let known = "ID, GETNAME, SETNAME and SETINFO";
+                return Err(errors::subcommand("CLIENT", &arguments[0], known));
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the fields by which clients decide whether a server is ready, and what it is.
+    pub(super) fn info(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        let server = format!(
+            "redis_version:{REDIS_VERSION}\r\nserver_name:tidings\r\ntidings_version:{}\r\n\
+             redis_mode:standalone\r\nprocess_id:{}\r\ntcp_port:{}\r\nuptime_in_seconds:{}",
+            env!("CARGO_PKG_VERSION"),
+            std::process::id(),
+            self.local.port(),
+            self.server.started.elapsed().as_secs(),
+        );
+        let sections = [
+            ("Server", server.as_str()),
+            ("Persistence", "loading:0"),
+            ("Replication", "role:master\r\nconnected_slaves:0"),
+            ("Cluster", "cluster_enabled:1"),
+        ];
+        let is_wanted = |name| {
+            let names = [name, "all", "default", "everything"];
+            arguments.is_empty() || arguments.iter().any(|it| keyword(it, &names).is_some())
+        };
+        let wanted = sections.into_iter().filter(|(name, _)| is_wanted(*name));
+        let texts: Vec<_> =
+            wanted.map(|(name, lines)| format!("# {name}\r\n{lines}\r\n")).collect();
+        replies.text(&texts.join("\r\n"));
+        Ok(())
+    }
+
+    /// A write has waited for its owners already, so this only reports how many they were.
+    pub(super) fn wait(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        let wanted = integer(&arguments[0])?;
+        let timeout = integer(&arguments[1]);
+        let timeout = timeout.map_err(|_| "ERR timeout is not an integer or out of range")?;
+        if timeout < 0 {
+            return Err("ERR timeout is negative".to_owned());
+        }
+        self.waited_owners = self.fewest_owners.take().or(self.waited_owners);
+        let owners = self.waited_owners.or_else(|| self.copies());
+        let replicas = owners.unwrap_or(0).saturating_sub(1) as i64;
+        // Without a timeout, a client may take any reply for a success.
+        if replicas < wanted && timeout == 0 {
+            return Err(format!(
+                "ERR WAIT cannot wait for more than the {replicas} replicas that have acknowledged: \
+                 send QUORUM W {} before the writes",
+                wanted.saturating_add(1)
+            ));
+        }
+        replies.integer(replicas);
+        Ok(())
+    }
+
+    /// `QUORUM [R n] [W n] [STRICT | SLOPPY]`
+    pub(super) fn quorum(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        if arguments.is_empty() {
+            let copies = self.copies().ok_or_else(|| errors::of_store(Error::NoRing))?;
+            replies.map(4);
+            replies.number_field("n", copies as i64);
+            replies.number_field("r", self.level.read.unwrap_or(copies / 2 + 1) as i64);
+            replies.number_field("w", self.level.write.unwrap_or(copies / 2 + 1) as i64);
+            replies.text_field("quorum", if self.level.is_sloppy { "sloppy" } else { "strict" });
+            return Ok(());
+        }
+        let most = self.copies().unwrap_or(COPIES_MAX);
+        let owners = |name: &str, given: Option<&Bytes>| {
+            let given = given.map_or(&[][..], |it| it);
+            let number = integer(given).ok().and_then(|it| usize::try_from(it).ok());
+            number.filter(|number| (1..=most).contains(number)).ok_or_else(|| {
+                format!("ERR {name} '{}': expected 1 to {most}, the number of copies", shown(given))
+            })
+        };
+        let (mut arguments, mut level) = (arguments.iter(), Level::default());
+        while let Some(given) = arguments.next() {
+            match keyword(given, &["r", "w", "strict", "sloppy"]) {
+                Some("r") => level.read = Some(owners("R", arguments.next())?),
+                Some("w") => level.write = Some(owners("W", arguments.next())?),
+                Some(kind) => level.is_sloppy = kind == "sloppy",
+                None => {
+                    return Err(format!("{SYNTAX}: expected QUORUM [R n] [W n] [STRICT|SLOPPY]"));
+                }
+            }
+        }
+        self.level = level;
+        replies.ok();
+        Ok(())
+    }
+
+    fn copies(&self) -> Option<usize> {
+        self.server.node.ring().current().map(|ring| ring.read_layout().copies())
+    }
+
+    /// A wrong token leaves the connection as it was.
+    fn present(&mut self, token: &[u8]) -> Outcome {
+        let token = Some(Token::of(token));
+        // A copy of the receiver, so that a refusal does not mark a reload as seen.
+        let access = access_of(token, &mut self.tokens.clone());
+        let Some(access) = access else {
+            wrong::REDIS.note(self.from);
+            return Err("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
+        };
+        (self.token, self.access) = (token, Some(access));
+        Ok(())
+    }
+}
+
+fn access_of(token: Option<Token>, tokens: &mut watch::Receiver<Option<Tokens>>) -> Option<Access> {
+    match &*tokens.borrow_and_update() {
+        None => Some(Access::Write),
+        Some(tokens) => tokens.access_of(token?).filter(|access| *access >= Access::Read),
+    }
+}
+
+/// An empty name removes the name.
+fn client_name(name: &Bytes) -> Outcome<Option<Bytes>> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(format!(
+            "ERR a name of {} bytes: expected at most {NAME_BYTES_MAX}",
+            name.len()
+        ));
+    }
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(
+            "ERR Client names cannot contain spaces, newlines or special characters.".into()
+        );
+    }
+    Ok((!name.is_empty()).then(|| name.clone()))
+}

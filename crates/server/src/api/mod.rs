@@ -1,0 +1,40 @@
+//! The shapes of the JSON that handlers write and commands read.
+//!
+//! Commands also read the answers of older agents, so a field that is added needs a default. With
+//! `--json` they print the answer as it came, which keeps the fields of newer agents.
+
+pub mod aggregate;
+pub mod browse;
+pub mod catalog;
+pub mod conflict;
+#[cfg(feature = "consensus")]
+pub mod consensus;
+pub mod deprecated;
+pub mod events;
+pub mod flags;
+pub mod keyspace;
+pub mod kv;
+pub mod leave;
+pub mod members;
+pub mod overview;
+pub mod query;
+pub mod receipt;
+pub mod reload;
+pub mod remedies;
+#[cfg(feature = "store")]
+pub mod ring;
+pub mod search;
+pub mod security;
+pub mod services;
+pub mod signatures;
+pub mod snapshot;
+pub mod status;
+#[cfg(feature = "store")]
+pub mod store;
+pub mod watch;
+pub mod writers;
+
+/// The default of a switch that older agents omit because it was always on.
+fn yes() -> bool {
+    true
+}

@@ -1,0 +1,53 @@
+//! The answers of `/v1/tidings/services`.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// A service in one line.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ServiceSummary {
+    pub name: String,
+    pub tags: BTreeSet<String>,
+    /// Instances by health.
+    pub passing: usize,
+    pub warning: usize,
+    pub critical: usize,
+}
+
+/// An instance of a service with its checks.
+#[derive(Serialize, Deserialize)]
+pub struct Instance {
+    pub node: String,
+    pub alive: bool,
+    pub id: String,
+    /// `HOST:PORT`
+    pub address: String,
+    #[serde(default)]
+    pub tags: Vec<String>,
+    pub status: String,
+    pub checks: Vec<Check>,
+    /// Why the output of its checks is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Check {
+    pub id: String,
+    pub name: String,
+    pub status: String,
+    pub output: String,
+    /// Its last results, oldest first, if they were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<Vec<CheckResult>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CheckResult {
+    /// By the clock of the agent that runs the check.
+    pub at_ms: u64,
+    pub status: String,
+    /// Empty if the result before had the same status.
+    pub output: String,
+}

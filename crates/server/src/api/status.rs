@@ -1,0 +1,277 @@
+//! The answer of `/v1/tidings/status`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::overview::Zone;
+use super::signatures::Signatures;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    pub name: String,
+    pub id: String,
+    pub addr: String,
+    pub status: String,
+    pub incarnation: u64,
+    pub tags: BTreeMap<String, String>,
+    pub cluster: String,
+    pub profile: String,
+    pub http: String,
+    pub data_dir: Option<String>,
+    /// The id of the key in use, or `plain`.
+    pub encryption: Option<String>,
+    /// Missing if signatures are off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signatures: Option<Signatures>,
+    pub version: String,
+    /// An agent of the first release reports none.
+    pub protocol: Option<Protocol>,
+    /// Missing if this agent knows no Raft log, and has neither `voter` nor `strong`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consensus: Option<Consensus>,
+    /// Missing if this agent knows no ring, and offers no store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<Store>,
+    pub pid: u32,
+    pub uptime_ms: u64,
+    pub resident_bytes: u64,
+    pub members: MemberCounts,
+    /// As in the overview.
+    pub zones: Vec<Zone>,
+    pub entries: EntryCounts,
+    pub tombstones: Tombstones,
+    pub keyspaces: Vec<String>,
+    pub fingerprints: Fingerprints,
+    /// The normal time for gossip to reach all members. The tree is faster.
+    pub spread_ms: f64,
+    /// An agent of 0.2 or older reports none, and gossips.
+    pub broadcast: Option<Broadcast>,
+    pub timers: Option<Timers>,
+    /// `null`: the rate of gossip is as configured.
+    pub pace: Option<Pace>,
+    pub rtt: RoundTrips,
+    pub owning: String,
+    pub local_health: u32,
+    pub updates_pending: usize,
+    /// The former name of `updates_pending`.
+    pub rumours_waiting: usize,
+    pub seeds: Vec<String>,
+    pub state_groups: StateGroups,
+    pub quiet: Quiet,
+    /// By topic.
+    pub delays: BTreeMap<String, Delays>,
+    pub synced: bool,
+    /// The reason; `null` if the agent is ready.
+    pub not_ready: Option<String>,
+    pub left: bool,
+    pub writes_refused: bool,
+    /// The counters of dropped things that are above zero.
+    pub drops: BTreeMap<String, u64>,
+    pub datagrams_per_s: Rates,
+    pub log_lines_dropped: u64,
+    pub alarms: Vec<Alarm>,
+    /// What service files and registrations say that the agent does not use as it is written.
+    pub warnings: Vec<String>,
+}
+
+/// The version of the protocol that all members understand, and how many run an older release.
+#[derive(Serialize, Deserialize)]
+pub struct Protocol {
+    pub cluster: u8,
+    pub own: u8,
+    pub older_members: usize,
+}
+
+/// What this agent knows about the Raft log without asking a voter.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Consensus {
+    /// The id of the log; `null` before it is founded.
+    pub log: Option<String>,
+    /// `leader`, `follower`, `spare`, or `client` for an agent that only forwards requests.
+    pub role: String,
+    /// Only a voter knows this.
+    pub has_leader: Option<bool>,
+    pub voters: Vec<String>,
+    /// The voters that gossip does not list as alive.
+    pub absent: Vec<String>,
+}
+
+impl Consensus {
+    /// An agent that is no voter goes by which voters are alive.
+    pub fn has_quorum(&self) -> bool {
+        self.has_leader.unwrap_or(2 * self.absent.len() < self.voters.len())
+    }
+}
+
+/// What this agent knows about the partitioned store without asking its members.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Store {
+    /// The epoch of the ring; `null` before the first layout.
+    pub epoch: Option<u64>,
+    /// Whether this agent has the setting `store`.
+    pub offers: bool,
+    /// Whether the ring names this agent.
+    pub member: bool,
+    pub members: usize,
+    /// The step of a change that is under way.
+    pub step: Option<String>,
+    /// The members that gossip does not list as alive.
+    pub absent: Vec<String>,
+    /// The size of this agent's store on disk, and what is left beside it.
+    pub disk_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+    /// Why this member does not serve in full, such as "is damaged".
+    pub trouble: Option<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberCounts {
+    pub alive: usize,
+    pub failed: usize,
+    pub left: usize,
+    pub suppressed: usize,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct EntryCounts {
+    pub live: usize,
+    pub deleted: usize,
+}
+
+/// Deletes that are not garbage-collected yet, and the failed members that delay this.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tombstones {
+    pub count: usize,
+    /// Those with a timestamp in the future.
+    pub ahead: usize,
+    pub wait_for: Vec<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Fingerprints {
+    pub members: String,
+    pub state: String,
+}
+
+/// How this node sends its keys, services, events and tags now.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Broadcast {
+    /// `tree`, `gossip` or `sync`, as in a trace.
+    pub path: String,
+    /// `setting`, `older_member`, `byte_budget` or `gossip_off`.
+    pub why: String,
+    /// The branches of the tree at each step, which no target for gossip changes.
+    pub branches: usize,
+}
+
+/// The timers that `tidings plan --agent` needs.
+#[derive(Serialize, Deserialize)]
+pub struct Timers {
+    pub tick_ms: f64,
+    pub batch_ms: f64,
+    pub fanout: usize,
+    pub eager_fanout: usize,
+    pub transmit_factor: f64,
+    pub probe_period_ms: f64,
+    pub probe_timeout_ms: f64,
+    #[serde(default = "super::yes")]
+    pub gossip: bool,
+    /// The former name of `gossip`.
+    #[serde(default = "super::yes")]
+    pub rumours: bool,
+    #[serde(default = "super::yes")]
+    pub anti_entropy: bool,
+    #[serde(default)]
+    pub detector: String,
+}
+
+/// The adaptive rate of what is gossiped: the target, the chosen values, and the expected result.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pace {
+    pub spread_target_ms: f64,
+    pub bytes_per_second: usize,
+    pub interval_ms: f64,
+    pub fanout: u32,
+    pub sends: u32,
+    pub changes_per_second: f64,
+    pub change_bytes: f64,
+    /// `null`: there are more changes than the budget allows to send.
+    pub expected_p99_ms: Option<f64>,
+    pub expected_bytes_per_second: f64,
+    pub met: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct RoundTrips {
+    /// How many members this agent has measured.
+    pub members: usize,
+    pub median_ms: Option<f64>,
+}
+
+/// How many live members have which state, according to their last reports.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StateGroups {
+    /// The largest first.
+    pub groups: Vec<StateGroup>,
+    /// How many groups are not listed.
+    pub more: usize,
+    pub unheard: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct StateGroup {
+    pub state: String,
+    pub members: usize,
+}
+
+/// The probability that all nodes have all changes, because none arrived for a while.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Quiet {
+    pub for_ms: f64,
+    pub rounds: u32,
+    pub rounds_needed: Option<u32>,
+    pub probability: f64,
+    pub likely_converged: bool,
+}
+
+/// How long the updates of one topic took to arrive here.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Delays {
+    pub count: u64,
+    pub by_sync: u64,
+    /// The former name of `by_sync`.
+    pub by_session: u64,
+    pub mean_hops: f64,
+    pub p50_ms: Option<f64>,
+    pub p90_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+    #[serde(rename = "p99.9_ms")]
+    pub p999_ms: Option<f64>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Rates {
+    pub sent: f64,
+    pub received: f64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Alarm {
+    pub at_ms: u64,
+    pub alarm: String,
+    pub text: String,
+    /// What to do about it.
+    #[serde(default)]
+    pub remedy: String,
+}

@@ -1,0 +1,77 @@
+//! The lines of `/v1/tidings/watch`, and what its clients can select.
+
+use serde::{Deserialize, Serialize};
+
+use super::conflict::Conflict;
+use super::kv::Key;
+use super::members::Member;
+use super::writers::Author;
+
+/// The types of events that a watcher can select.
+pub const TYPES: [&str; 8] =
+    ["member", "cut", "owning", "event", "key", "flag", "conflict", "alarm"];
+
+/// One line of the stream, with the type first.
+#[derive(Serialize, Deserialize)]
+pub struct Line {
+    #[serde(flatten)]
+    pub record: Record,
+    /// By the clock of the agent that reports it.
+    pub at_ms: u64,
+    pub seq: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Record {
+    Snapshot {
+        members: Vec<Member>,
+    },
+    Member {
+        change: String,
+        #[serde(flatten)]
+        member: Member,
+    },
+    Cut {
+        gone: Vec<String>,
+        alive: usize,
+    },
+    Owning {
+        owning: String,
+    },
+    Event {
+        name: String,
+        /// Base64.
+        payload: String,
+        from: String,
+        origin: String,
+        event_seq: u64,
+    },
+    Key {
+        keyspace: String,
+        #[serde(flatten)]
+        key: Key,
+        /// Base64; `null` if the key was deleted.
+        value: Option<String>,
+        #[serde(flatten)]
+        by: Author,
+        dot_seq: u64,
+    },
+    Flag {
+        name: String,
+        /// The flag's value on this node as text; `null` if the flag was deleted.
+        value: Option<String>,
+        value_type: Option<String>,
+    },
+    Conflict(Conflict),
+    Alarm {
+        alarm: String,
+        text: String,
+    },
+    Lagged {
+        missed: u64,
+    },
+    /// A type of a later release.
+    #[serde(other)]
+    Unknown,
+}

@@ -1,0 +1,15 @@
+//! Backups: the data of users as records, the files that hold them, and the way back into a node.
+
+pub mod capture;
+pub mod consul;
+pub mod file;
+pub mod logical;
+pub mod record;
+pub mod restore;
+#[cfg(feature = "store")]
+pub mod store;
+#[cfg(feature = "consensus")]
+pub mod strong;
+#[cfg(test)]
+mod tests;
+pub mod version;

@@ -1,0 +1,230 @@
+//! Writes records to a node. These are new writes, so they win over earlier deletes and changes.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use tidings::errors::CommandError;
+use tidings::flags::Share;
+use tidings::{Error, Keyspace, Node, Stopped};
+use tidings_proto::limits::LIFETIME_MS_MAX;
+use tidings_proto::state::flag;
+use tokio::task::JoinSet;
+
+use super::logical::Logical;
+use super::record::{FlagRecord, KeyspaceRecord, MergingRecord, PlainRecord, Record};
+use crate::api::snapshot::Outcome;
+use crate::os;
+
+/// Records that are written at once, so that they share commits of the disk.
+const CONCURRENT_MAX: usize = 128;
+/// How long each write waits for room in the backlog.
+const PATIENCE: Duration = Duration::from_secs(600);
+const RETRY_PERIOD: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Mode {
+    /// Each key becomes exactly what its record says.
+    Restore,
+    /// Plain values are written as by `kv put`: with the lifetime of their keyspace, and never over
+    /// a value that merges.
+    Import,
+}
+
+/// Continues after a record that is refused, and fails only if the node accepts no more writes.
+pub async fn restore(node: &Node, records: Vec<Record>, mode: Mode) -> Result<Outcome, Halt> {
+    let (mut outcome, mut records) = (Outcome::default(), records.into_iter().peekable());
+    while let Some(first) = records.peek() {
+        // A policy applies to the keys after it, and of two records of a key the later one wins.
+        let is_policy = |record: &Record| matches!(record, Record::Keyspace(_));
+        let (policies, mut keys, mut tasks) = (is_policy(first), BTreeSet::new(), JoinSet::new());
+        while tasks.len() < CONCURRENT_MAX
+            && let Some(record) = records
+                .next_if(|it| is_policy(it) == policies && keys.insert(it.place().1.to_vec()))
+        {
+            let node = node.clone();
+            tasks.spawn(async move { (write(&node, &record, mode).await, record) });
+        }
+        for (result, record) in tasks.join_all().await {
+            match result {
+                Ok(()) => outcome.restored += u64::from(!policies),
+                Err(Unwritten::Expired) => outcome.expired += 1,
+                Err(Unwritten::Refused(why)) => outcome.refused.push(format!("{record}: {why}")),
+                Err(Unwritten::Forbidden(why)) => outcome.refused.push(why),
+                Err(Unwritten::Failed(error)) => return Err(error),
+            }
+        }
+    }
+    Ok(outcome)
+}
+
+/// Why a restore cannot go on.
+#[derive(Debug)]
+pub enum Halt {
+    Node(Error),
+    #[cfg(feature = "consensus")]
+    Log(tidings_consensus::Error),
+}
+
+/// Why a record was not written.
+pub(super) enum Unwritten {
+    Expired,
+    /// The reason concerns only this record.
+    Refused(String),
+    /// The reason concerns all records of the keyspace, so it names none.
+    Forbidden(String),
+    Failed(Halt),
+}
+
+impl From<Error> for Unwritten {
+    fn from(error: Error) -> Unwritten {
+        use CommandError as E;
+        match error {
+            Error::Refused(
+                E::Kind { .. }
+                | E::Policy { .. }
+                | E::StrongKey { .. }
+                | E::Operation(_)
+                | E::ValueLength { .. }
+                | E::Lifetime { .. }
+                | E::TimestampAhead { .. }
+                | E::Flag { .. },
+            ) => Unwritten::Refused(error.to_string()),
+            Error::Refused(E::Protected { .. } | E::Role { .. }) => {
+                Unwritten::Forbidden(error.to_string())
+            }
+            _ => Unwritten::Failed(Halt::Node(error)),
+        }
+    }
+}
+
+impl From<Stopped> for Unwritten {
+    fn from(_: Stopped) -> Unwritten {
+        Unwritten::Failed(Halt::Node(Error::Stopped))
+    }
+}
+
+async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten> {
+    #[cfg(feature = "consensus")]
+    if super::strong::is_strong(node, record) {
+        return super::strong::write(node, record).await;
+    }
+    let (keyspace, key) = record.place();
+    let (space, name, key) = (node.keyspace(keyspace), keyspace.to_owned(), key.to_vec());
+    let (policy, entry, is_signed) = node
+        .query(move |view, _| {
+            (view.declared(&name), view.entry(&name, &key), view.is_signed(&name))
+        })
+        .await?;
+    if is_signed {
+        return write_signed(&space, record, entry.and_then(|entry| entry.value).as_deref()).await;
+    }
+    if let Some(policy) = policy.filter(|policy| mode == Mode::Restore && !record.fits(*policy)) {
+        return Err(Unwritten::Refused(format!(
+            "it does not fit the policy ({policy}): restore the whole keyspace, or change the policy"
+        )));
+    }
+    let entry = entry.filter(|entry| entry.value.is_some());
+    let (exists, merged) = (entry.is_some(), entry.and_then(|entry| entry.merged));
+    match record {
+        Record::Keyspace(record) if *record == KeyspaceRecord::new(keyspace, policy) => Ok(()),
+        Record::Keyspace(record) => {
+            let policy = record.policy().map_err(Unwritten::Refused)?.unwrap_or_default();
+            Ok(patiently(|| node.declare(keyspace, policy)).await?)
+        }
+        Record::Plain(record) => {
+            write_plain(&space, record, mode == Mode::Restore && merged.is_some()).await
+        }
+        Record::Merging(record) => {
+            let current = merged.filter(|merged| merged.kind() == record.value.kind());
+            write_merging(&space, record, exists, current.as_deref().map(Logical::of)).await
+        }
+        Record::Flag(record) => match merged.as_deref().and_then(flag::Flag::of) {
+            Some(current) if FlagRecord::new(&record.name, &current) == *record => Ok(()),
+            _ => write_flag(node, record).await,
+        },
+    }
+}
+
+/// Signed state has only plain values. One that is right already needs no role and no new version.
+async fn write_signed(
+    space: &Keyspace,
+    record: &Record,
+    current: Option<&[u8]>,
+) -> Result<(), Unwritten> {
+    match record {
+        Record::Keyspace(_) => Ok(()), // no policy applies there
+        Record::Plain(it) if current == Some(&it.value[..]) => Ok(()),
+        Record::Plain(it) => {
+            patiently(|| space.write(vec![(it.key.to_vec(), Some(it.value.to_vec()))])).await?;
+            Ok(())
+        }
+        _ => Err(Unwritten::Refused("a signed keyspace holds only plain values".to_owned())),
+    }
+}
+
+async fn write_plain(
+    space: &Keyspace,
+    record: &PlainRecord,
+    delete_first: bool,
+) -> Result<(), Unwritten> {
+    let left_ms = || record.expires_ms.map(|at| at.saturating_sub(os::unix_ms()));
+    if left_ms() == Some(0) {
+        return Err(Unwritten::Expired);
+    }
+    if delete_first {
+        patiently(|| space.delete(&*record.key)).await?;
+    }
+    let set = || {
+        let set = space.set(&*record.key, &*record.value).flags(record.flags);
+        match left_ms() {
+            Some(ms) => set.ttl(Duration::from_millis(ms.clamp(1, LIFETIME_MS_MAX))).into_future(),
+            None => set.into_future(),
+        }
+    };
+    patiently(set).await?;
+    Ok(())
+}
+
+/// `current` is the value of the key if it has the same kind.
+async fn write_merging(
+    space: &Keyspace,
+    record: &MergingRecord,
+    exists: bool,
+    current: Option<Logical>,
+) -> Result<(), Unwritten> {
+    let operations = record.value.operations(current.as_ref()).map_err(Unwritten::Refused)?;
+    if exists && current.is_none() {
+        patiently(|| space.delete(&*record.key)).await?;
+    }
+    for operation in operations {
+        patiently(|| space.update(&*record.key, record.value.kind(), operation.clone())).await?;
+    }
+    Ok(())
+}
+
+async fn write_flag(node: &Node, record: &FlagRecord) -> Result<(), Unwritten> {
+    let (flags, kind) = (node.flags(), record.kind().map_err(Unwritten::Refused)?);
+    patiently(|| flags.set(&record.name, kind, &record.value)).await?;
+    // To be stopped again, a stage would first have to give members the value that was withdrawn.
+    if let Some(stage) = record.stage.as_ref().filter(|stage| stage.stops.is_empty()) {
+        let share = Share { basis_points: stage.basis_points, zone: stage.zone.clone() };
+        patiently(|| flags.stage(&record.name, &stage.value, share.clone())).await?;
+    }
+    Ok(())
+}
+
+/// Repeats a write while the backlog of gossip or of the disk is full.
+async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+    write: impl Fn() -> F,
+) -> Result<T, Error> {
+    let began = Instant::now();
+    loop {
+        let pause = match write().await {
+            result if began.elapsed() > PATIENCE => return result,
+            Err(Error::Refused(CommandError::Overloaded { retry_after, .. })) => retry_after,
+            Err(Error::Refused(CommandError::Busy)) => RETRY_PERIOD,
+            result => return result,
+        };
+        tokio::time::sleep(pause).await;
+    }
+}

@@ -1,0 +1,197 @@
+//! The file that holds a backup of the partitioned store.
+//!
+//! After its first line come blocks, and an empty one ends the file. A block is its length in four
+//! bytes, its items, and a BLAKE3 hash of the hash before it and the items. So a block that is
+//! changed, missing or misplaced shows, and no more than one has to be in memory.
+
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use tidings_proto::wire::record::{self, Bytes, DecodeError, Decoded, Wire};
+use tidings_store::record::Value;
+
+/// A longer block is refused. The largest record of the store fits after a block that is almost full.
+pub const BLOCK_BYTES_MAX: usize = 8 << 20;
+
+/// One key. A counter is its number as text, as clients see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    pub key: Bytes,
+    pub value: Value,
+    pub deadline_ms: Option<u64>,
+}
+
+pub struct Writer<W> {
+    out: W,
+    block: Vec<u8>,
+    items: usize,
+    hash: [u8; 32],
+}
+
+pub struct Reader<R> {
+    source: R,
+    hash: [u8; 32],
+    /// Where the next block begins.
+    offset: u64,
+    /// The bytes that have been read, also of a block that is incomplete.
+    read: u64,
+}
+
+impl<W: Write> Writer<W> {
+    pub fn new(mut out: W) -> io::Result<Writer<W>> {
+        out.write_all(FIRST_LINE)?;
+        Ok(Writer { out, block: Vec::new(), items: 0, hash: [0; 32] })
+    }
+
+    pub fn push(&mut self, item: &Item) -> io::Result<()> {
+        item.put(&mut self.block);
+        self.items += 1;
+        let is_full = self.block.len() >= BLOCK_BYTES || self.items == BLOCK_ITEMS_MAX;
+        if is_full { self.end_block() } else { Ok(()) }
+    }
+
+    /// Without this, readers refuse the file as cut.
+    pub fn finish(mut self) -> io::Result<W> {
+        if self.items > 0 {
+            self.end_block()?;
+        }
+        self.end_block()?;
+        self.out.flush()?;
+        Ok(self.out)
+    }
+
+    fn end_block(&mut self) -> io::Result<()> {
+        if self.block.len() > BLOCK_BYTES_MAX {
+            return Err(invalid(format!("a key has more than {BLOCK_BYTES_MAX} bytes")));
+        }
+        self.hash = chained(&self.hash, &self.block);
+        self.out.write_all(&(self.block.len() as u32).to_le_bytes())?;
+        self.out.write_all(&self.block)?;
+        self.block.clear();
+        self.items = 0;
+        self.out.write_all(&self.hash)
+    }
+}
+
+impl<R: Read> Reader<R> {
+    pub fn new(mut source: R) -> io::Result<Reader<R>> {
+        let mut line = Vec::new();
+        source.by_ref().take(FIRST_LINE.len() as u64).read_to_end(&mut line)?;
+        if line == FIRST_LINE {
+            let offset = FIRST_LINE.len() as u64;
+            return Ok(Reader { source, hash: [0; 32], offset, read: offset });
+        }
+        let text = match line.strip_prefix(NAME) {
+            Some(b"1\r") => "its line ends were converted: copy the backup as a binary file",
+            Some([b'1'..=b'9', _]) => "its format is not 1: expected a later release of Tidings",
+            _ => "expected a file of `tidings store backup`",
+        };
+        Err(invalid(text.to_owned()))
+    }
+
+    /// The items of the next block; `None` at the end of the file.
+    pub fn block(&mut self) -> io::Result<Option<Vec<Item>>> {
+        let offset = self.offset;
+        let damaged = || invalid(format!("the backup is damaged in the block at byte {offset}"));
+        let length = u32::from_le_bytes(self.array()?) as usize;
+        if length > BLOCK_BYTES_MAX {
+            return Err(damaged());
+        }
+        let block = self.bytes(length)?;
+        self.hash = chained(&self.hash, &block);
+        if self.array()? != self.hash {
+            return Err(damaged());
+        }
+        self.offset = self.read;
+        if length > 0 {
+            return items(&block).map(Some).map_err(|_| damaged());
+        }
+        match io::copy(&mut self.source.by_ref().take(1), &mut io::sink())? {
+            0 => Ok(None),
+            _ => Err(invalid(format!("the backup ends at byte {}, but more follows", self.offset))),
+        }
+    }
+
+    /// The bytes of the file that have been checked.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Checks the rest of the file, and counts its keys.
+    pub fn count(mut self) -> io::Result<usize> {
+        std::iter::from_fn(|| self.block().transpose()).map(|items| Ok(items?.len())).sum()
+    }
+
+    fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut array = [0; N];
+        array.copy_from_slice(&self.bytes(N)?);
+        Ok(array)
+    }
+
+    fn bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.read += self.source.by_ref().take(count as u64).read_to_end(&mut bytes)? as u64;
+        if bytes.len() < count {
+            // A damaged length looks the same as a cut.
+            let text = "the backup is cut off or damaged: more must follow its";
+            return Err(invalid(format!("{text} {} bytes", self.read)));
+        }
+        Ok(bytes)
+    }
+}
+
+impl Wire for Item {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.key.put(out);
+        self.deadline_ms.put(out);
+        match &self.value {
+            Value::Bytes(bytes) => put_value(1, bytes, out),
+            Value::Set(elements) => put_value(2, elements, out),
+            Value::Hash(fields) => put_value(3, fields, out),
+        }
+    }
+
+    fn read(from: &mut record::Reader<'_>) -> Decoded<Item> {
+        let (key, deadline_ms) = Wire::read(from)?;
+        let value = match from.u8("a kind")? {
+            1 => Value::Bytes(Wire::read(from)?),
+            2 => Value::Set(Wire::read(from)?),
+            3 => Value::Hash(Wire::read(from)?),
+            _ => return Err(DecodeError::Invalid("a kind")),
+        };
+        Ok(Item { key, value, deadline_ms })
+    }
+}
+
+fn put_value(kind: u8, value: &impl Wire, out: &mut Vec<u8>) {
+    out.push(kind);
+    value.put(out);
+}
+
+fn items(block: &[u8]) -> Decoded<Vec<Item>> {
+    let (mut from, mut items) = (record::Reader::new(block), Vec::new());
+    while !from.is_empty() {
+        if items.len() == BLOCK_ITEMS_MAX {
+            return Err(DecodeError::TooLong("a block"));
+        }
+        items.push(Item::read(&mut from)?);
+    }
+    Ok(items)
+}
+
+fn chained(before: &[u8; 32], block: &[u8]) -> [u8; 32] {
+    blake3::Hasher::new().update(before).update(block).finalize().into()
+}
+
+fn invalid(text: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, text)
+}
+
+const NAME: &[u8] = b"tidings store backup ";
+const FIRST_LINE: &[u8] = b"tidings store backup 1\n";
+/// A block ends with the item that reaches this size.
+const BLOCK_BYTES: usize = 1 << 20;
+/// A restore writes one block with each request, so this sets how often it shows progress.
+const BLOCK_ITEMS_MAX: usize = 4096;

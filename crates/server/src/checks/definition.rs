@@ -1,0 +1,401 @@
+//! Services and checks as users define them, over HTTP or in files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidings::services::{Check, Health, Weights};
+use tidings::{Error, Service};
+
+use super::document::{Fields, short};
+use super::{address, mesh, probe, unsupported};
+use crate::outbound::{Trust, Verification};
+
+/// A service with the checks that its agent runs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Definition {
+    /// Without checks: those are in `checks`.
+    pub service: Service,
+    pub(crate) checks: Vec<CheckDefinition>,
+}
+
+/// One check: what to do, how often, and when its result counts.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CheckDefinition {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) notes: String,
+    pub(crate) probe: Probe,
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    /// The health until the first result.
+    pub(crate) initial: Option<Health>,
+    /// Results in a row that are needed before the health changes.
+    pub(crate) passing_after: u16,
+    pub(crate) warning_after: u16,
+    pub(crate) critical_after: u16,
+    /// Deregisters the service when it has been critical for this long.
+    pub(crate) deregister_after: Option<Duration>,
+}
+
+/// Where a definition comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    Http,
+    /// The data directory, which has what was registered over HTTP.
+    Saved,
+    /// A service file. Only these can run scripts, and only if the agent's settings allow it.
+    File {
+        scripts: bool,
+        /// Whether a forbidden script is an error. Otherwise its check is critical.
+        strict: bool,
+    },
+}
+
+/// What a check does.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Probe {
+    /// The service reports by itself. It is critical if it does not for this long.
+    Ttl(Duration),
+    Http(HttpProbe),
+    /// Connects to this address.
+    Tcp(String, Option<Tls>),
+    /// Runs a program with its arguments.
+    Script(Vec<String>),
+    /// Asks a server with the gRPC health protocol, as `HOST:PORT` or `HOST:PORT/SERVICE`.
+    Grpc(String, Option<Tls>),
+    /// Has the health of another service, on this node or the named one. Without a service, the
+    /// health of the node.
+    Alias {
+        node: Option<String>,
+        service: Option<String>,
+    },
+    /// A check from a file that this agent cannot run. It is always critical.
+    Impossible {
+        kind: &'static str,
+        why: &'static str,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct HttpProbe {
+    pub(crate) url: String,
+    pub(crate) method: String,
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) body: String,
+    /// Whether the check follows redirects.
+    pub(crate) redirects: bool,
+    /// Applies to `https://`, also after a redirect.
+    pub(crate) tls: Tls,
+}
+
+/// How a check verifies the certificate of its server.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Tls {
+    pub(crate) skip_verify: bool,
+    /// The name to ask for and to verify, instead of the host in the address.
+    pub(crate) server_name: Option<String>,
+}
+
+impl Tls {
+    pub(super) fn verification(&self) -> Verification<'_> {
+        let trust = if self.skip_verify { Trust::AnyServer } else { Trust::System };
+        Verification { trust, server_name: self.server_name.as_deref() }
+    }
+}
+
+impl Probe {
+    pub(super) fn is_periodic(&self) -> bool {
+        !matches!(self, Probe::Ttl(_) | Probe::Alias { .. } | Probe::Impossible { .. })
+    }
+
+    /// Whether the check begins with TLS.
+    pub(super) fn needs_tls(&self) -> bool {
+        match self {
+            Probe::Http(probe) => probe.url.to_lowercase().starts_with("https:"),
+            _ => self.tls().is_some(),
+        }
+    }
+
+    pub(super) fn tls(&self) -> Option<&Tls> {
+        match self {
+            Probe::Http(probe) => Some(&probe.tls),
+            Probe::Tcp(_, tls) | Probe::Grpc(_, tls) => tls.as_ref(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Probe::Ttl(_) => "ttl",
+            Probe::Http(_) => "http",
+            Probe::Tcp(..) => "tcp",
+            Probe::Script(_) => "script",
+            Probe::Grpc(..) => "grpc",
+            Probe::Alias { .. } => "alias",
+            Probe::Impossible { kind, .. } => kind,
+        }
+    }
+}
+
+impl Definition {
+    pub fn read(fields: &Fields, source: Source) -> Result<Definition, String> {
+        let Some(name) = fields.word("Name")? else {
+            return Err(fields.refuse("Name", "the name of the service"));
+        };
+        unsupported::check_namespace(fields, source)?;
+        unsupported::check_port(fields, source)?;
+        let id = match fields.id("ID")? {
+            Some(id) => id,
+            None => fields.id("Name")?.unwrap_or_default(),
+        };
+        let mut service = Service::new(name, fields.number("Port")?.unwrap_or(0)).id(&id);
+        service.tags = fields.words("Tags")?;
+        service.address = address::of_service(fields)?;
+        service.meta = fields.map("Meta")?;
+        service.tagged_addresses = tagged_addresses(fields)?;
+        if let Some(weights) = fields.object("Weights")? {
+            let weight = |name| Ok::<u16, String>(weights.number(name)?.unwrap_or(1));
+            service.weights = Weights { passing: weight("Passing")?, warning: weight("Warning")? };
+            weights.warn_of_unused("Weights");
+        }
+        let (mut checks, mut ids) = (Vec::new(), BTreeSet::new());
+        let all = [fields.objects("Check")?, fields.objects("Checks")?].concat();
+        for (i, check) in all.iter().enumerate() {
+            let number = if all.len() > 1 { format!(":{}", i + 1) } else { String::new() };
+            let usual = format!("service:{id}{number}");
+            let title = format!("Service '{}' check", service.name);
+            if check.value("ServiceID").is_some_and(|owner| *owner != "" && *owner != *id) {
+                check.warn("ServiceID", "the ID of the service that contains the check");
+            }
+            let read = CheckDefinition::read(check, source, &usual, &title)?;
+            if !ids.insert(read.id.clone()) {
+                fields.note(format!("check {:?} is defined twice: the last one counts", read.id));
+            }
+            checks.push(read);
+        }
+        let records = || checks.iter().map(|check| check.record(Health::Critical));
+        mesh::read(fields, &mut service, |service| admit(service, records()).is_ok());
+        fields.warn_of_unused("a service");
+        if source == Source::Http {
+            warn_where_consul_refuses(fields, &service);
+        }
+        Ok(Definition { service, checks })
+    }
+}
+
+impl CheckDefinition {
+    /// `id` and `name` apply if the document has none.
+    pub fn read(
+        fields: &Fields,
+        source: Source,
+        id: &str,
+        name: &str,
+    ) -> Result<CheckDefinition, String> {
+        unsupported::check_namespace(fields, source)?;
+        let probe = probe::read(fields, source)?;
+        let id = match fields.id("CheckID")? {
+            Some(id) => id,
+            None => fields.id("ID")?.unwrap_or_else(|| id.to_owned()),
+        };
+        let initial = initial_health(fields, source)?;
+        let interval = fields.duration("Interval")?;
+        if interval.is_none() && probe.is_periodic() {
+            return Err(fields.refuse("Interval", "the time between two checks, such as \"10s\""));
+        }
+        if interval.is_some() && matches!(probe, Probe::Ttl(_)) && source != Source::Saved {
+            fields.warn("Interval", "none in a check with a TTL; it is ignored");
+        }
+        let count = |name| Ok::<u16, String>(fields.number(name)?.unwrap_or(0));
+        let critical_after = count("FailuresBeforeCritical")?;
+        let name = fields.word("Name")?.unwrap_or_else(|| name.to_owned());
+        let notes = fields.text("Notes")?.unwrap_or_default();
+        let bytes = id.len() + name.len() + notes.len();
+        if bytes > TEXT_BYTES_MAX {
+            let found = format!("ID, Name and Notes of a check have {bytes} bytes");
+            return Err(format!("{found}: expected at most {TEXT_BYTES_MAX}"));
+        }
+        let check = CheckDefinition {
+            id,
+            name,
+            notes,
+            probe,
+            interval: interval.unwrap_or_default().max(INTERVAL_MIN),
+            timeout: fields.duration("Timeout")?.unwrap_or(TIMEOUT_DEFAULT),
+            initial,
+            passing_after: count("SuccessBeforePassing")?,
+            warning_after: fields.number("FailuresBeforeWarning")?.unwrap_or(critical_after),
+            critical_after,
+            deregister_after: fields.duration("DeregisterCriticalServiceAfter")?,
+        };
+        // The other fields of a check that cannot run make no difference.
+        if !matches!(check.probe, Probe::Impossible { .. }) {
+            fields.warn_of_unused(&format!("a check of the type {}", check.probe.kind()));
+        }
+        Ok(check)
+    }
+
+    /// The check as other nodes see it.
+    pub(crate) fn record(&self, health: Health) -> Check {
+        let mut check = Check::new(&self.id);
+        check.name.clone_from(&self.name);
+        check.notes.clone_from(&self.notes);
+        check.kind = self.probe.kind().to_owned();
+        check.health = health;
+        check
+    }
+}
+
+/// Refuses a service that is too large with these checks. Of equal ids, the last one counts.
+pub(super) fn admit(service: &Service, checks: impl Iterator<Item = Check>) -> Result<(), Error> {
+    let checks: BTreeMap<String, Check> = checks.map(|check| (check.id.clone(), check)).collect();
+    Service { checks: checks.into_values().collect(), ..service.clone() }.check_limits()
+}
+
+/// Consul refuses an unknown status only over HTTP, and GitLab's files have the status `failing`.
+fn initial_health(fields: &Fields, source: Source) -> Result<Option<Health>, String> {
+    const EXPECTED: &str = "passing, warning or critical";
+    let Some(text) = fields.text("Status")? else { return Ok(None) };
+    match (Health::parse(&text.trim().to_lowercase()), source) {
+        (Some(health), _) => Ok(Some(health)),
+        (None, Source::File { .. }) => {
+            fields.warn("Status", &format!("{EXPECTED}; the check starts as critical"));
+            Ok(Some(Health::Critical))
+        }
+        (None, Source::Http | Source::Saved) => Err(fields.refuse("Status", EXPECTED)),
+    }
+}
+
+/// These work here, but not if the client ever meets Consul.
+fn warn_where_consul_refuses(fields: &Fields, service: &Service) {
+    let warn = |what: &str| fields.note(format!("{what}, which Consul would refuse"));
+    if fields.value("Port").is_some_and(|port| port.is_string()) {
+        warn("Port is a string");
+    }
+    if service.weights.passing == 0 {
+        warn("Weights.Passing is 0");
+    }
+    if service.meta.len() > 64 {
+        warn("Meta has more than 64 keys");
+    }
+    let given = fields.value("Meta").unwrap_or_default();
+    for (key, value) in &service.meta {
+        let is_letter = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let fault = if !(1..=128).contains(&key.len()) || !key.chars().all(is_letter) {
+            "a key that is not 1 to 128 letters, digits, - and _"
+        } else if key.starts_with("consul-") {
+            "a reserved key"
+        } else if value.len() > 512 || !given[key].is_string() {
+            "a value that is no string of at most 512 bytes"
+        } else {
+            continue;
+        };
+        warn(&format!("Meta.{} has {fault}", short(key)));
+    }
+}
+
+fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, String> {
+    let Some(addresses) = fields.object("TaggedAddresses")? else { return Ok(BTreeMap::new()) };
+    let address = |(tag, fields): (String, Fields)| {
+        let port = fields.number("Port")?.unwrap_or(0);
+        let address = address::tagged(&fields)?;
+        fields.warn_of_unused("a tagged address");
+        Ok((tag, (address, port)))
+    };
+    addresses.members()?.into_iter().map(address).collect()
+}
+
+/// The texts of one check. Longer ones are refused, because other nodes could not read them.
+const TEXT_BYTES_MAX: usize = 16 * 1024 - 16;
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+/// A shorter interval is raised to this.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::checks::store::StoredService;
+
+    fn read(text: &str) -> Result<Definition, String> {
+        Definition::read(&Fields::parse(text.as_bytes()).unwrap(), Source::Http)
+    }
+
+    #[test]
+    fn documents_of_both_spellings_give_the_same_definition() {
+        let short =
+            r#"{"name": "web", "port": 80, "check": {"ttl": "10s"}, "enabletagoverride": false}"#;
+        let long =
+            r#"{"Name": "web", "ID": "web", "Port": 80, "Checks": [{"TTL": "10s"}], "Check": {}}"#;
+        let definition = read(short).unwrap();
+        assert_eq!(definition, read(long).unwrap());
+        let check = &definition.checks[0];
+        assert_eq!(
+            (check.id.as_str(), check.name.as_str()),
+            ("service:web", "Service 'web' check")
+        );
+    }
+
+    #[test]
+    fn definitions_round_trip_through_documents() {
+        let http = r#"{"HTTP": "http://x/", "Header": {"A": ["1", "2"]}, "Interval": "5s",
+            "DisableRedirects": true}"#;
+        let checks = [
+            http,
+            r#"{"HTTP": "https://x/", "Interval": "5s", "TLSServerName": "y"}"#,
+            r#"{"GRPC": "x:1", "Interval": "5s", "GRPCUseTLS": true, "TLSSkipVerify": true}"#,
+            r#"{"TCP": "x:1", "Interval": "5s", "TCPUseTLS": true}"#,
+            r#"{"TTL": "10s", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}"#,
+            r#"{"GRPC": "x:1/web", "Interval": "5s", "FailuresBeforeCritical": 3}"#,
+            r#"{"AliasService": "db", "Notes": "n"}"#,
+        ];
+        let text = format!(
+            r#"{{"Name": "web", "Tags": ["a"], "Meta": {{"k": "v"}}, "Weights": {{"Passing": 5}},
+                "Kind": "connect-proxy", "Proxy": {{"local_service_port": 1}},
+                "Connect": {{"Native": true}}, "EnableTagOverride": true,
+                "TaggedAddresses": {{"wan": {{"Address": "1.1.1.1", "Port": 1}}}}, "Checks": [{}]}}"#,
+            checks.join(",")
+        );
+        let definition = read(&text).unwrap();
+        assert_eq!(definition.service.proxy, r#"{"LocalServicePort":1}"#);
+        let stored = StoredService::new(&definition.service, definition.checks.iter());
+        let fields = Fields::parse(&serde_json::to_vec(&stored).unwrap()).unwrap();
+        assert_eq!(Definition::read(&fields, Source::Saved).unwrap(), definition);
+        assert_eq!(fields.warnings(), [""; 0]);
+    }
+
+    #[test]
+    fn what_only_consul_refuses_is_kept_with_a_warning() {
+        for (given, expected) in [
+            (json!({ "Port": "80" }), "Port is a string"),
+            (json!({ "Weights": { "Passing": 0 } }), "Weights.Passing is 0"),
+            (json!({ "Meta": { "a.b": "c" } }), "Meta.a.b has a key"),
+            (json!({ "Meta": { "consul-a": "c" } }), "Meta.consul-a has a reserved key"),
+            (json!({ "Meta": { "a": 1 } }), "Meta.a has a value"),
+            (json!({ "Check": { "TTL": "1s", "Interval": "1s" } }), "Check.Interval"),
+            (json!({ "Proxy": 1 }), "Proxy = 1: expected an object"),
+            (json!({ "Proxy": { "Config": "c".repeat(20_000) } }), "Kind, Proxy, Connect"),
+        ] {
+            let mut document = given;
+            document["Name"] = "web".into();
+            let fields = Fields::of("", document).unwrap();
+            Definition::read(&fields, Source::Http).unwrap().service.check_limits().unwrap();
+            let warnings = fields.warnings();
+            assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_field() {
+        let error = |text: &str| read(text).unwrap_err();
+        assert_eq!(error("{}"), "Name is missing: expected the name of the service");
+        assert!(error(r#"{"Name": "x", "Port": 70000}"#).starts_with("Port = 70000: expected"));
+        let check = |text: &str| error(&format!(r#"{{"Name": "x", "Checks": [{text}]}}"#));
+        assert!(check(r#"{"TCP": "x:1"}"#).starts_with("Checks[0].Interval is missing: expected"));
+        let long = json!({ "TTL": "1s", "Notes": "n".repeat(20_000) });
+        assert!(check(&long.to_string()).contains("Notes of a check have"));
+        assert!(check(r#"{"UDP": "x:1"}"#).contains("one of TTL, HTTP, TCP"));
+        assert!(check(r#"{"Args": ["id"]}"#).contains("service file"));
+        assert!(check(r#"{"TTL": "1s", "Status": "ok"}"#).contains("passing, warning or critical"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Turns a file in JSON, TOML or HCL into a document.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+
+use super::document::short;
+#[cfg(feature = "hcl")]
+use super::hcl::parse as parse_hcl;
+
+/// The content of a file.
+#[derive(Clone, Debug)]
+pub(super) struct Content {
+    pub(super) document: Value,
+    /// Fields that an object has more than once. The document has the last of each.
+    pub(super) repeated: Vec<String>,
+    /// Whether it has comments and nothing else. That is how people switch a service off.
+    pub(super) only_comments: bool,
+}
+
+/// Reads a file in the format that its extension names, by default JSON. A block of HCL is an
+/// object, and a repeated one is a list of objects. Errors do not name the file.
+pub fn read_document(path: &Path) -> Result<Value, String> {
+    read(path).map(|content| content.document)
+}
+
+pub(super) fn read(path: &Path) -> Result<Content, String> {
+    let text = crate::text::read(path).map_err(|error| error.to_string())?;
+    // Only JSON can begin with a brace, and Consul accepts it in files that are called HCL.
+    let format = if text.trim_start().starts_with('{') { String::new() } else { extension(path) };
+    let (document, repeated): (Value, Vec<String>) = match format.as_str() {
+        "toml" => {
+            (toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?, Vec::new())
+        }
+        "hcl" => parse_hcl(&text)?,
+        _ => return parse_json(&text).map_err(|error| error.to_string()),
+    };
+    let is_empty = document.as_object().is_some_and(serde_json::Map::is_empty);
+    let only_comments = is_empty && !text.trim().is_empty();
+    let repeated = repeated.iter().map(|path| short(path)).collect();
+    Ok(Content { document, repeated, only_comments })
+}
+
+/// The extension in lower case.
+pub(super) fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().trim().to_lowercase()
+}
+
+#[cfg(not(feature = "hcl"))]
+fn parse_hcl(_: &str) -> Result<(Value, Vec<String>), String> {
+    Err("this agent was built without HCL: expected the feature `hcl`".to_owned())
+}
+
+fn parse_json(text: &str) -> serde_json::Result<Content> {
+    let Repeated(repeated) = serde_json::from_str(text)?;
+    Ok(Content { document: serde_json::from_str(text)?, repeated, only_comments: false })
+}
+
+fn one_line(text: &str) -> String {
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// The paths of the fields that occur twice in an object, which `Value` would hide.
+#[derive(Default)]
+struct Repeated(Vec<String>);
+
+impl<'de> Deserialize<'de> for Repeated {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Repeated, D::Error> {
+        deserializer.deserialize_any(Repeated::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Repeated {
+    type Value = Repeated;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Repeated, A::Error> {
+        let mut names = BTreeSet::new();
+        while let Some((name, Repeated(inner))) = object.next_entry::<String, _>()? {
+            self.0.extend(inner.iter().map(|path| format!("{}.{path}", short(&name))));
+            self.0.extend(names.replace(name).map(|name| short(&name)));
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Repeated, A::Error> {
+        while let Some(Repeated(inner)) = items.next_element()? {
+            self.0.extend(inner);
+        }
+        Ok(self)
+    }
+
+    fn visit_unit<E>(self) -> Result<Repeated, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Repeated, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Repeated, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Repeated, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Repeated, E> {
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Repeated, E> {
+        Ok(self)
+    }
+}

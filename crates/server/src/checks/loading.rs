@@ -1,0 +1,154 @@
+//! Takes over the registrations of the data directory at the start, and those of service files at the
+//! start and at each reload.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings::Node;
+use tidings::services::{Check, Health};
+
+use super::results::REPORTS_SAVED_EVERY;
+use super::state::{NODE, State, service_id};
+use super::{CheckDefinition, Defined, Definition, Probe, Registrar, Saved, files};
+
+/// The checks that this agent published before it restarted, by owner.
+#[derive(Default)]
+struct Offered(BTreeMap<String, Vec<Check>>);
+
+impl Offered {
+    fn by(node: &Node) -> Offered {
+        let services = node.services().list().into_iter();
+        let services = services.map(|service| (service.id.clone(), service.checks.clone()));
+        Offered(services.chain([(NODE.to_owned(), node.services().node_checks())]).collect())
+    }
+
+    fn health(&self, owner: &str, check: &str) -> Option<Health> {
+        Some(self.0.get(owner)?.iter().find(|known| known.id == check)?.health)
+    }
+}
+
+impl Registrar {
+    pub(super) fn restore(self: &Arc<Registrar>, saved: Saved, files: Defined) {
+        let offered = Offered::by(&self.node);
+        let (mut state, silence) = (self.state(), saved.age().saturating_sub(REPORTS_SAVED_EVERY));
+        let add_checks = |state: &mut State, owner: &str| {
+            for check in &saved.records[owner].checks {
+                if state.has_owner(owner) && !state.checks().contains_key(&check.id) {
+                    self.run(state, check.clone(), owner, false, offered.health(owner, &check.id));
+                }
+            }
+        };
+        let mut of_files = Vec::new();
+        for (owner, record) in &saved.records {
+            record.service.iter().for_each(|service| state.put_service(service.clone(), false));
+            match state.has_owner(owner) {
+                true => add_checks(&mut state, owner),
+                false => of_files.push(owner),
+            }
+        }
+        self.put_files(&mut state, files, &offered);
+        of_files.into_iter().for_each(|owner| add_checks(&mut state, owner));
+        for (owner, record) in saved.records {
+            if state.has_owner(&owner) {
+                state.set_maintenance(&owner, record.maintenance);
+            }
+        }
+        self.expire(&mut state, silence, &offered);
+        let mut owners = state.take_changed();
+        if let Some(saver) = &self.saver {
+            saver.begin_with(owners.iter().map(|owner| (owner.clone(), state.record(owner))));
+        }
+        // A service can be offered still whose file was removed while the agent was down.
+        owners.extend(offered.0.into_keys());
+        owners.iter().for_each(|owner| self.publish(&state, owner));
+    }
+
+    /// Fails the checks whose TTL ran out while the agent was down, and got no report for `silence`.
+    fn expire(self: &Arc<Registrar>, state: &mut State, silence: Duration, offered: &Offered) {
+        let expired = state.checks().iter().filter(|(id, running)| {
+            let is_new = running.from_file && offered.health(&running.owner, id).is_none();
+            !is_new && matches!(running.definition.probe, Probe::Ttl(ttl) if ttl <= silence)
+        });
+        for id in expired.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            let Some(running) = state.check_mut(&id) else { continue };
+            let (health, output) = (Health::Critical, "the TTL expired while the agent was down");
+            (running.health, running.output) = (health, output.to_owned());
+            self.node.services().set_output(service_id(&running.owner), &id, health, output);
+            self.plan_removal(state, &id);
+        }
+    }
+
+    /// Reads the service files for a reload. It changes nothing.
+    pub fn reread_files(&self, path: &Path, scripts: bool) -> Result<Defined, String> {
+        let before = self.state().readable.clone();
+        files::reread(path, scripts, &before)
+    }
+
+    /// Replaces the services and checks that come from files. Returns whether anything has changed.
+    pub fn replace_files(self: &Arc<Registrar>, files: Defined) -> bool {
+        let mut state = self.state();
+        self.put_files(&mut state, files, &Offered::default());
+        self.commit(&mut state)
+    }
+
+    fn put_files(self: &Arc<Registrar>, state: &mut State, files: Defined, offered: &Offered) {
+        state.file_warnings = files.warnings.iter().map(ToString::to_string).collect();
+        state.file_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        state.readable = files.readable;
+        let gone = state.services().iter();
+        let gone = gone.filter(|(id, known)| known.from_file && !files.services.contains_key(*id));
+        for id in gone.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            state.remove_service(&id);
+        }
+        for definition in files.services.into_values() {
+            if !is_registered(state, &definition) {
+                self.put_service(state, definition, offered);
+            }
+        }
+        self.put_node_checks(state, files.checks, offered);
+    }
+
+    fn put_service(self: &Arc<Registrar>, state: &mut State, new: Definition, offered: &Offered) {
+        let id = new.service.id.clone();
+        // A changed file leaves the checks that were added over HTTP.
+        let keeps_added = state.services().get(&id).is_some_and(|known| known.from_file);
+        state.put_service(new.service, true);
+        state.retain_checks(&id, |old| {
+            keeps_added && !old.from_file || new.checks.iter().any(|it| it.id == old.definition.id)
+        });
+        for check in new.checks {
+            let recorded = offered.health(&id, &check.id);
+            self.run(state, Arc::new(check), &id, true, recorded);
+        }
+    }
+
+    fn put_node_checks(
+        self: &Arc<Registrar>,
+        state: &mut State,
+        checks: Vec<CheckDefinition>,
+        offered: &Offered,
+    ) {
+        let ids: BTreeSet<&String> = checks.iter().map(|check| &check.id).collect();
+        state.retain_checks(NODE, |old| !old.from_file || ids.contains(&old.definition.id));
+        for check in checks {
+            if !is_running(state, NODE, &check) {
+                let recorded = offered.health(NODE, &check.id);
+                self.run(state, Arc::new(check), NODE, true, recorded);
+            }
+        }
+    }
+}
+
+/// Whether the service of a file is in use as it is defined.
+fn is_registered(state: &State, Definition { service, checks }: &Definition) -> bool {
+    state.services().get(&service.id).is_some_and(|known| known.service == *service)
+        && state.checks_of(&service.id).filter(|it| it.from_file).count() == checks.len()
+        && checks.iter().all(|check| is_running(state, &service.id, check))
+}
+
+fn is_running(state: &State, owner: &str, check: &CheckDefinition) -> bool {
+    let running = state.checks().get(&check.id);
+    running.is_some_and(|it| it.from_file && it.owner == owner && *it.definition == *check)
+}

@@ -1,0 +1,56 @@
+//! The services that users have registered with this agent. Runs their checks and reports changes of
+//! their health to the cluster; the output of checks stays here.
+
+// Definitions, over HTTP and in files.
+mod address;
+mod definition;
+mod document;
+mod files;
+mod formats;
+#[cfg(feature = "hcl")]
+pub mod hcl; // public for its fuzz target
+mod mesh;
+mod probe;
+mod unsupported;
+
+// What is registered.
+mod certified;
+mod loading;
+mod namesakes;
+mod registrar;
+mod state;
+mod store;
+mod views;
+
+// Running checks.
+mod clock;
+pub mod grpc; // public for its fuzz target
+mod http;
+mod recent;
+mod results;
+mod runner;
+mod script;
+
+pub use certified::unlisted;
+pub(crate) use definition::Probe;
+pub use definition::{CheckDefinition, Definition, Source};
+pub use document::Fields;
+pub use files::{Defined, examine as examine_files, list as service_files, read as read_files};
+pub use formats::read_document;
+pub use registrar::Registrar;
+pub use results::Unreported;
+pub use store::Saved;
+pub use unsupported::check_namespace;
+pub use views::CheckView;
+
+/// Bytes of a check's output that are kept. The rest is cut off.
+pub(crate) const OUTPUT_BYTES_MAX: usize = 4096;
+
+/// Cuts a text to what is kept of it.
+fn cut(mut text: String) -> String {
+    if text.len() > OUTPUT_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(OUTPUT_BYTES_MAX));
+        text.shrink_to_fit();
+    }
+    text
+}

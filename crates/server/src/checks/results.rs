@@ -1,0 +1,151 @@
+//! Starts checks, and turns their results into the health that other nodes see.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings::services::Health;
+use tokio::sync::Notify;
+
+use super::state::{Running, State, Task, service_id};
+use super::{CheckDefinition, Probe, Registrar, cut, runner};
+use crate::os;
+
+/// While services report, the agent saves the time this often. So after a restart, it knows for how
+/// long no service has reported.
+pub(super) const REPORTS_SAVED_EVERY: Duration = Duration::from_secs(1);
+
+/// Why a report of a service does not count.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unreported {
+    Unknown,
+    /// The agent runs this check itself. It is of this type.
+    NoTtl(&'static str),
+}
+
+impl Registrar {
+    /// Starts a check, or replaces the one with the same id. `recorded` is its health before the
+    /// agent restarted.
+    pub(super) fn run(
+        self: &Arc<Registrar>,
+        state: &mut State,
+        definition: Arc<CheckDefinition>,
+        owner: &str,
+        from_file: bool,
+        recorded: Option<Health>,
+    ) {
+        let id = definition.id.clone();
+        let (health, output) = match (&definition.probe, state.checks().get(&id)) {
+            (Probe::Impossible { why, .. }, _) => (Health::Critical, (*why).to_owned()),
+            (_, Some(old)) => (old.health, old.output.clone()),
+            _ => (recorded.or(definition.initial).unwrap_or_default(), String::new()),
+        };
+        self.node.services().set_output(service_id(owner), &id, health, &output);
+        let old = state.checks().get(&id).filter(|old| old.owner == owner);
+        let recent = old.map(|old| old.recent.clone()).unwrap_or_default();
+        let reported = Arc::new(Notify::new());
+        let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
+        let task = runner::run(registrar, clock, definition.clone(), reported.clone());
+        state.put_check(Running {
+            definition,
+            owner: owner.to_owned(),
+            from_file,
+            health,
+            output,
+            recent,
+            successes: 0,
+            failures: 0,
+            reported,
+            _runner: Task(self.runners.spawn(task).abort_handle()),
+            removal: None,
+        });
+        self.plan_removal(state, &id);
+    }
+
+    /// The service has reported its health itself.
+    pub fn report(
+        self: &Arc<Registrar>,
+        id: &str,
+        health: Health,
+        output: String,
+    ) -> Result<(), Unreported> {
+        let mut state = self.state();
+        let running = state.checks().get(id).ok_or(Unreported::Unknown)?;
+        if !matches!(running.definition.probe, Probe::Ttl(_)) {
+            return Err(Unreported::NoTtl(running.definition.probe.kind()));
+        }
+        running.reported.notify_one();
+        self.count(&mut state, id, health, output);
+        if let Some(saver) = self.saver.as_ref().filter(|it| it.is_older_than(REPORTS_SAVED_EVERY))
+        {
+            saver.save([]);
+        }
+        Ok(())
+    }
+
+    /// Notes a result that the agent has found.
+    pub(super) fn note(self: &Arc<Registrar>, id: &str, result: Health, output: String) {
+        self.count(&mut self.state(), id, result, output);
+    }
+
+    /// Counts one result of a check, and publishes it if the health changes.
+    fn count(self: &Arc<Registrar>, state: &mut State, id: &str, result: Health, output: String) {
+        let Some(running) = state.check_mut(id) else { return };
+        let (before, owner) = (running.health, running.owner.clone());
+        running.recent.add(os::unix_ms(), result, &output);
+        (running.health, running.output) = (running.count(result), cut(output));
+        let health = running.health;
+        if health != Health::Critical {
+            running.removal = None;
+        }
+        self.node.services().set_output(service_id(&owner), id, health, &running.output);
+        self.plan_removal(state, id);
+        if health != before {
+            self.publish(state, &owner);
+        }
+    }
+
+    /// Deregisters the service of a critical check after its time, unless it recovers.
+    pub(super) fn plan_removal(self: &Arc<Registrar>, state: &mut State, id: &str) {
+        let Some(running) = state.check_mut(id) else { return };
+        let (Some(after), Some(service)) =
+            (running.definition.deregister_after, service_id(&running.owner))
+        else {
+            return;
+        };
+        if running.health != Health::Critical || running.removal.is_some() {
+            return;
+        }
+        let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
+        let service = service.to_owned();
+        let removal = self.runners.spawn(async move {
+            clock.sleep(after).await;
+            if registrar.upgrade().is_some_and(|own| own.deregister(&service)) {
+                tracing::warn!("service {service:?} was critical for {after:?}: deregistered");
+            }
+        });
+        running.removal = Some(Task(removal.abort_handle()));
+    }
+}
+
+impl Running {
+    /// The health after one more result, once enough of them agree.
+    fn count(&mut self, result: Health) -> Health {
+        let definition = &self.definition;
+        // An expired TTL or a changed alias gives one result, and no more would follow.
+        if !definition.probe.is_periodic() {
+            return result;
+        }
+        if result != Health::Critical {
+            (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
+            return if self.successes >= definition.passing_after { result } else { self.health };
+        }
+        (self.successes, self.failures) = (0, self.failures.saturating_add(1));
+        if self.failures >= definition.critical_after {
+            Health::Critical
+        } else if self.failures >= definition.warning_after {
+            self.health.max(Health::Warning) // a failure never improves the health
+        } else {
+            self.health
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The settings that an agent takes on the command line.
+
+use std::path::PathBuf;
+
+/// Settings of an agent. `config` checks their values, the same way for every source.
+#[derive(clap::Args, Debug, Default, Clone)]
+pub struct Agent {
+    /// TOML file with settings; flags and TIDINGS_* variables override it.
+    #[arg(long, env = "TIDINGS_CONFIG", value_name = "FILE", hide_env_values = true)]
+    pub config: Option<PathBuf>,
+    /// Name of the node, unique in the cluster [default: the host name].
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+    /// Address for gossip, UDP and TCP [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub bind: Option<String>,
+    /// Address at which other nodes reach this one [default: that of --bind, or towards --join].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub advertise: Option<String>,
+    /// Address for HTTP [default: 127.0.0.1:8500].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub http: Option<String>,
+    /// File of tokens for HTTP and Redis, with lines `read|write|metrics TOKEN`; required beyond loopback.
+    #[arg(long, value_name = "FILE")]
+    pub http_tokens: Option<String>,
+    /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub dns: Option<String>,
+    /// Address at which the store speaks the protocol of Redis [default: off].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub redis: Option<String>,
+    /// A node to join through, retried forever; may be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub join: Vec<String>,
+    /// Without data, start a cluster only if more than half of the nodes in --join answer.
+    #[arg(long)]
+    pub seed_majority: bool,
+    /// Set of defaults: local, lan or wan [default: lan].
+    #[arg(long, value_name = "PROFILE")]
+    pub profile: Option<String>,
+    /// Directory for the node's identity and data; without one nothing is written to disk.
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<String>,
+    /// Let this agent be a voter of the Raft log, or a spare for one; needs --data-dir.
+    #[arg(long)]
+    pub voter: bool,
+    /// Keep the keys under PREFIX in the Raft log, or all with /; may be repeated. Give it to every agent.
+    #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub strong: Vec<String>,
+    /// Offer this agent's disk to the partitioned store; needs --data-dir.
+    #[arg(long)]
+    pub store: bool,
+    /// A tag of this node; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub tag: Vec<String>,
+    /// Name of the cluster; nodes of other clusters are refused [default: tidings].
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// off, error, warn, info, debug or trace [default: info].
+    #[arg(long, value_name = "LEVEL")]
+    pub log_level: Option<String>,
+    /// Encrypt with the keys of this file, the same for all nodes. `tidings keygen FILE` makes it.
+    #[arg(long, value_name = "FILE")]
+    pub keyring: Option<String>,
+    /// off, warn or require: whether members must prove with a certificate who they are [default: off].
+    #[arg(long, value_name = "MODE")]
+    pub signatures: Option<String>,
+    /// The key and the certificate of this node. `tidings authority issue NAME` makes the file.
+    #[arg(long, value_name = "FILE")]
+    pub certificate: Option<String>,
+    /// The trusted authorities and their revocations. `tidings authority init` makes the file.
+    #[arg(long, value_name = "FILE")]
+    pub authorities: Option<String>,
+    /// Show in this keyspace only what a publisher has signed; may be repeated.
+    #[arg(long, value_name = "KEYSPACE")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub protect: Vec<String>,
+    /// Gossip only with this network, such as 10.0.0.0/8; may be repeated [default: all].
+    #[arg(long, value_name = "CIDR")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub gossip_allow: Vec<String>,
+    /// File or directory that defines services and their checks.
+    #[arg(long, value_name = "PATH")]
+    pub services: Option<String>,
+    /// Let others reach this node without a keyring: they can read and write all data.
+    #[arg(long)]
+    pub plaintext: bool,
+    /// Exit when the process with this id, which must be the parent, exits.
+    #[arg(long, hide = true, value_name = "PID")]
+    pub die_with_parent: Option<u32>,
+}

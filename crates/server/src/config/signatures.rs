@@ -1,0 +1,126 @@
+//! The settings `signatures`, `certificate`, `authorities` and `protected_keyspaces`.
+
+use std::path::{Path, PathBuf};
+
+use tidings::signatures::{Signatures, Signing};
+use tidings_proto::limits::{KEYSPACE_BYTES_MAX, PROTECTED_MAX};
+use tidings_proto::signed::Authorship;
+
+use super::table::{Setting, secret_file, setting};
+use super::{Loaded, Origin, Settings};
+use crate::failure::Failure;
+use crate::text;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SignatureSettings {
+    pub mode: Signatures,
+    pub certificate: Option<PathBuf>,
+    pub authorities: Option<PathBuf>,
+    /// In order, and each only once.
+    pub protected: Vec<String>,
+}
+
+impl SignatureSettings {
+    pub fn is_on(&self) -> bool {
+        self.mode != Signatures::Off
+    }
+
+    /// `None` if signatures are off.
+    pub fn signing(&self) -> Option<Signing> {
+        let (certificate, authorities) = (self.certificate.as_ref()?, self.authorities.as_ref()?);
+        let signing = self.is_on().then(|| Signing::new(self.mode, certificate, authorities))?;
+        Some(self.protected.iter().fold(signing, Signing::protect))
+    }
+
+    /// What is doubtful in the file of authorities.
+    pub fn warnings(&self) -> Vec<String> {
+        self.signing().map(|signing| signing.warnings()).unwrap_or_default()
+    }
+}
+
+pub(super) fn rows() -> [Setting; 4] {
+    [
+        setting("signatures", Some("--signatures"), "off, warn or require", read_mode, |s| {
+            s.signatures.mode.to_string()
+        }),
+        setting("certificate", Some("--certificate"), CERTIFICATE, read_certificate, |s| {
+            shown(s.signatures.certificate.as_deref())
+        }),
+        setting("authorities", Some("--authorities"), AUTHORITIES, read_authorities, |s| {
+            shown(s.signatures.authorities.as_deref())
+        }),
+        setting("protected_keyspaces", Some("--protect"), PROTECTED, read_protected, |s| {
+            s.signatures.protected.join(",")
+        }),
+    ]
+}
+
+/// Checks the settings against each other and the build. It reads no file.
+pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
+    let Settings { signatures, keyring, .. } = &loaded.settings;
+    let expected = match signatures {
+        SignatureSettings { mode: Signatures::Off, protected, .. } if !protected.is_empty() => {
+            let expected = "--signatures warn or require as well: only a signature protects keys";
+            return Err(loaded.refuse("protected_keyspaces", &protected.join(","), expected));
+        }
+        SignatureSettings { mode: Signatures::Off, .. } => return Ok(()),
+        _ if !cfg!(feature = "encryption") => {
+            "a build with encryption: run `make build`, then use target/release/tidings"
+        }
+        SignatureSettings { certificate: None, .. } => {
+            "--certificate FILE as well, which `tidings authority issue NAME` makes"
+        }
+        SignatureSettings { authorities: None, .. } => {
+            "--authorities FILE as well, which `tidings authority init` makes"
+        }
+        _ if keyring.is_none() => "--keyring FILE as well, which `tidings keygen FILE` makes",
+        _ => return Ok(()),
+    };
+    Err(loaded.refuse("signatures", signatures.mode.as_str(), expected))
+}
+
+/// A certificate without a mode looks like protection, and is none. The files may add warnings.
+pub(super) fn warning(loaded: &Loaded) -> impl Iterator<Item = String> {
+    let is_unused = loaded.settings.signatures.certificate.is_some()
+        && loaded.origin("signatures") == Origin::Default;
+    let advice = "the certificate is not used: set signatures to warn or require";
+    let unused = is_unused.then(|| format!("{}: {advice}", loaded.origin("certificate")));
+    unused.into_iter().chain(loaded.settings.signatures.warnings())
+}
+
+fn shown(path: Option<&Path>) -> String {
+    path.map_or_else(String::new, |path| path.display().to_string())
+}
+
+fn read_mode(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.mode = text.parse().ok()?;
+    Some(())
+}
+
+fn read_certificate(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.certificate = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_authorities(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.authorities = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_protected(settings: &mut Settings, text: &str) -> Option<()> {
+    let names = text.split(',').map(text::trim).filter(|name| !name.is_empty());
+    let mut names: Vec<String> = names.map(str::to_owned).collect();
+    names.sort_unstable();
+    names.dedup();
+    let is_possible = |name: &String| {
+        name.len() <= KEYSPACE_BYTES_MAX && Authorship::of(name) == Some(Authorship::Publishers)
+    };
+    let fits = names.len() <= PROTECTED_MAX && names.iter().all(is_possible);
+    settings.signatures.protected = fits.then_some(names)?;
+    Some(())
+}
+
+const CERTIFICATE: &str = "the path of a file that `tidings authority issue NAME` makes";
+const AUTHORITIES: &str = "the path of a file that `tidings authority init` makes";
+const PROTECTED: &str =
+    "up to 64 names of keyspaces without a leading dot, other than flags and external-services";

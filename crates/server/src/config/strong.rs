@@ -1,0 +1,75 @@
+//! The settings `voter` and `strong`, and how people write a strong prefix.
+
+use tidings_proto::limits::KEY_BYTES_MAX;
+
+use super::{Loaded, Settings};
+use crate::failure::Failure;
+use crate::text;
+
+/// How the prefix of all keys is written.
+pub const ALL_KEYS: &str = "/";
+pub const PREFIX_EXPECTED: &str = "the start of keys without a leading slash, space, comma or *, such as locks/, or / for all keys";
+
+/// Reads a prefix. A prefix is strong for good, so this refuses what a variable that is not set
+/// leaves behind: an empty text, or a leading slash. It also refuses what looks like a pattern or a
+/// list.
+pub fn prefix(typed: &str) -> Option<String> {
+    let typed = text::trim(typed);
+    let is_odd = |it: char| it.is_control() || it.is_whitespace() || matches!(it, ',' | '*');
+    let fits = (1..=KEY_BYTES_MAX).contains(&typed.len()) && !typed.contains(is_odd);
+    (typed == ALL_KEYS || fits && !typed.starts_with('/')).then(|| typed.to_owned())
+}
+
+pub(super) fn read_voter(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.voter = text.parse().ok()?;
+    Some(())
+}
+
+pub(super) fn read_strong(settings: &mut Settings, text: &str) -> Option<()> {
+    let items = text.split(',').filter(|item| !text::trim(item).is_empty());
+    let mut prefixes = items.map(prefix).collect::<Option<Vec<String>>>()?;
+    prefixes.sort_unstable();
+    prefixes.dedup();
+    settings.strong = prefixes;
+    Some(())
+}
+
+/// Checks both settings against the build and the data directory.
+pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
+    let Settings { voter, strong, data_dir, .. } = &loaded.settings;
+    let refuse_voter = |expected| Err(loaded.refuse("voter", "true", expected));
+    let refuse_strong = |expected: &str| Err(loaded.refuse("strong", &strong.join(","), expected));
+    if !cfg!(feature = "consensus") {
+        let expected = "a build with consensus: run `make build`, then use target/release/tidings";
+        if *voter {
+            return refuse_voter(expected);
+        }
+        if !strong.is_empty() {
+            return refuse_strong(expected);
+        }
+    }
+    if *voter && data_dir.is_none() {
+        return refuse_voter("--data-dir DIR as well, where a voter keeps its log");
+    }
+    #[cfg(feature = "consensus")]
+    if strong.len() > tidings_consensus::limits::PREFIXES_MAX {
+        let most = tidings_consensus::limits::PREFIXES_MAX;
+        return refuse_strong(&format!("at most {most} prefixes"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_loses_stray_spaces_but_keeps_its_case() {
+        for (typed, read) in [("Locks/", "Locks/"), (" a/b ", "a/b"), ("/", "/")] {
+            assert_eq!(prefix(typed).as_deref(), Some(read));
+        }
+        for bad in ["", " ", "//", "/a", "a\nb", &"k".repeat(KEY_BYTES_MAX + 1)] {
+            assert_eq!(prefix(bad), None, "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The open connections of a server. At the limit, a new one replaces the one that is idle for
+//! longest, so that a client that leaks connections locks nobody out.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{self, AbortHandle, JoinSet};
+
+pub struct Connections {
+    /// The name of the server in the log.
+    server: &'static str,
+    limit: usize,
+    tasks: JoinSet<()>,
+    open: BTreeMap<task::Id, (Arc<Activity>, AbortHandle)>,
+}
+
+impl Connections {
+    pub fn new(server: &'static str, limit: usize) -> Connections {
+        Connections { server, limit, tasks: JoinSet::new(), open: BTreeMap::new() }
+    }
+
+    /// Waits for the next client, and forgets the connections that end meanwhile.
+    pub async fn accept(&mut self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
+        loop {
+            tokio::select! {
+                Some(ended) = self.tasks.join_next_with_id() => {
+                    self.open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+                }
+                accepted = listener.accept() => match accepted {
+                    Ok(accepted) => return accepted,
+                    Err(error) if is_peer_error(&error) => {}
+                    Err(error) => {
+                        tracing::warn!("{}: cannot accept a connection: {error}", self.server);
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                    }
+                },
+            }
+        }
+    }
+
+    /// Serves a connection in a task of its own, which reports its activity.
+    pub async fn add<F>(&mut self, serve: impl FnOnce(Arc<Activity>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if self.open.len() >= self.limit {
+            // The others first read what has arrived, because one with a new request is not idle.
+            task::yield_now().await;
+            let idlest = self.open.iter().min_by_key(|(_, (activity, _))| activity.rank());
+            if let Some((_, task)) = idlest.map(|(id, _)| *id).and_then(|id| self.open.remove(&id))
+            {
+                task.abort();
+            }
+        }
+        let activity = Arc::new(Activity::new());
+        let task = self.tasks.spawn(serve(Arc::clone(&activity)));
+        self.open.insert(task.id(), (activity, task));
+    }
+}
+
+/// The activity of a connection.
+#[derive(Debug)]
+pub struct Activity {
+    /// The number of requests that have begun.
+    pub begun: AtomicU64,
+    /// A connection with an open request is closed only if all have one.
+    pub answering: AtomicBool,
+    /// Time of the last traffic, in milliseconds after `opened`.
+    moved_ms: AtomicU64,
+    opened: Instant,
+}
+
+impl Activity {
+    pub(crate) fn new() -> Activity {
+        let (begun, answering, moved_ms) = Default::default();
+        Activity { begun, answering, moved_ms, opened: Instant::now() }
+    }
+
+    pub fn moved(&self) {
+        self.moved_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
+    }
+
+    pub fn last_moved(&self) -> Instant {
+        self.opened + Duration::from_millis(self.moved_ms.load(Ordering::Relaxed))
+    }
+
+    /// The connection with the lowest rank is closed first.
+    fn rank(&self) -> (bool, Instant) {
+        (self.answering.load(Ordering::Relaxed), self.last_moved())
+    }
+}
+
+fn is_peer_error(error: &io::Error) -> bool {
+    use io::ErrorKind::*;
+    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
+}
+
+/// Pause after a failure to accept a connection.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

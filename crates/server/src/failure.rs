@@ -1,0 +1,39 @@
+//! Why a command or the agent ends early, and how that is printed.
+
+/// Why a command ended early.
+#[derive(Debug)]
+pub enum Failure {
+    /// The user asked for something impossible or misspelt: exit 2.
+    Misuse(String),
+    /// The operation failed: exit 1.
+    Failed(String),
+    /// The reader of our output closed it: exit 0.
+    PipeClosed,
+}
+
+impl Failure {
+    /// The same failure with a text in front.
+    pub fn after(self, came_to: &str) -> Failure {
+        match self {
+            Failure::Misuse(text) => Failure::Misuse(format!("{came_to}: {text}")),
+            Failure::Failed(text) => Failure::Failed(format!("{came_to}: {text}")),
+            Failure::PipeClosed => Failure::PipeClosed,
+        }
+    }
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Misuse(text) | Failure::Failed(text) => f.write_str(text),
+            Failure::PipeClosed => f.write_str("the reader of the output closed it"),
+        }
+    }
+}
+
+/// Prints a text as one line on standard error.
+pub fn print_error(text: &str) {
+    use std::io::Write;
+    let line: Vec<&str> = text.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
+    let _ = writeln!(std::io::stderr(), "tidings: {}", line.join("; "));
+}

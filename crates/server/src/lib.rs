@@ -1,0 +1,29 @@
+//! What the ports and the commands of the agent share. It listens on no port itself.
+//!
+//! A part uses only those in the rows below it.
+//!
+//! | Part | Job |
+//! |---|---|
+//! | `handlers` | Runs programs for queries, events and member changes. |
+//! | `checks` | Keeps the registered services, and runs their health checks. |
+//! | `launcher` | Starts those programs with the original limit of open files. |
+//! | `backup` | The formats of snapshots and backups, and how they are taken and restored. |
+//! | `api` | The shapes of the JSON that routes write and commands read. |
+//! | `config` | The settings and flags of the agent. |
+//! | `children`, `connections`, `outbound` | Running programs, clients, and other servers. |
+//! | `failure`, `journal`, `log`, `os`, `text` | Errors, events, the log, the system, and text. |
+
+pub mod api;
+pub mod backup;
+pub mod checks;
+mod children;
+pub mod config;
+pub mod connections;
+pub mod failure;
+pub mod handlers;
+pub mod journal;
+pub mod launcher;
+pub mod log;
+pub mod os;
+pub mod outbound;
+pub mod text;

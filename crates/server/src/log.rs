@@ -1,0 +1,180 @@
+//! Writes log lines to standard error, through a bounded queue and a separate thread. So a slow
+//! reader loses lines, which are counted, but never delays the agent.
+
+pub mod monitor;
+
+use std::io::{IsTerminal, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::{Registry, reload};
+
+/// Lines in the queue. If it is full, new lines are dropped and counted.
+const LINES_WAITING_MAX: usize = 1024;
+/// How long the process waits at its end until the last lines are written.
+const FLUSH_WAIT: Duration = Duration::from_millis(200);
+
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+/// The level of standard error.
+static LEVEL: Mutex<LevelFilter> = Mutex::new(LevelFilter::OFF);
+/// Lets through what standard error or any monitor wants.
+static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
+
+enum Item {
+    Line(Vec<u8>),
+    Flush(SyncSender<()>),
+}
+
+/// The running log.
+pub struct Log {
+    queue: SyncSender<Item>,
+}
+
+/// Starts the log. Call it once.
+pub fn start(level: LevelFilter) -> Log {
+    let (queue, lines) = sync_channel(LINES_WAITING_MAX);
+    let writer = std::thread::Builder::new().name("log".to_owned()).stack_size(64 * 1024);
+    if writer.spawn(move || write_lines(&lines)).is_err() {
+        let _ = writeln!(std::io::stderr(), "tidings: cannot start the log thread: logging is off");
+    }
+    let (filter, handle) = reload::Layer::new(level);
+    let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let format = tracing_subscriber::fmt::layer()
+        .with_ansi(colours)
+        .with_target(false)
+        .with_writer(Lines { queue: queue.clone() });
+    // Openraft reports every lost message, and its details name keys. Alarms say what matters.
+    let without_raft = filter_fn(|line| !line.target().starts_with("openraft"));
+    let subscriber = tracing_subscriber::registry().with(filter).with(without_raft).with(format);
+    let _ = tracing::subscriber::set_global_default(subscriber);
+    FILTER.get_or_init(|| handle);
+    let log = Log { queue };
+    log.set_level(level);
+    log
+}
+
+impl Log {
+    pub fn set_level(&self, level: LevelFilter) {
+        *LEVEL.lock().unwrap_or_else(PoisonError::into_inner) = level;
+        update_filter();
+    }
+
+    /// Waits a little until the last lines are written. If nobody reads them, they are lost.
+    pub fn flush(&self) {
+        let (done, finished) = sync_channel(1);
+        if self.queue.try_send(Item::Flush(done)).is_ok() {
+            let _ = finished.recv_timeout(FLUSH_WAIT);
+        }
+    }
+}
+
+/// Lines that were dropped since the start because the reader was slow.
+pub fn lines_dropped() -> u64 {
+    DROPPED.load(Ordering::Relaxed)
+}
+
+fn own_level() -> LevelFilter {
+    *LEVEL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn update_filter() {
+    if let Some(filter) = FILTER.get() {
+        // This fails only if the subscriber is gone, and then nothing is logged.
+        let _ = filter.modify(|level| *level = own_level().max(monitor::level()));
+    }
+}
+
+fn write_lines(lines: &Receiver<Item>) {
+    let mut reported = 0;
+    while let Ok(item) = lines.recv() {
+        let mut out = std::io::stderr();
+        match item {
+            Item::Line(line) => {
+                let _ = out.write_all(&line);
+            }
+            Item::Flush(done) => {
+                let _ = out.flush();
+                let _ = done.try_send(());
+            }
+        }
+        let dropped = lines_dropped();
+        if dropped > reported {
+            let _ = writeln!(out, "{} log lines dropped: the reader is slow", dropped - reported);
+            reported = dropped;
+        }
+    }
+}
+
+/// Puts each line into the queue as a whole.
+struct Lines {
+    queue: SyncSender<Item>,
+}
+
+impl<'a> MakeWriter<'a> for Lines {
+    type Writer = Line<'a>;
+
+    fn make_writer(&'a self) -> Line<'a> {
+        Line { queue: &self.queue, level: Level::ERROR, bytes: Vec::with_capacity(160) }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line<'a> {
+        let mut line = self.make_writer();
+        line.level = *event.level();
+        line
+    }
+}
+
+struct Line<'a> {
+    queue: &'a SyncSender<Item>,
+    level: Level,
+    bytes: Vec<u8>,
+}
+
+impl Write for Line<'_> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Drop for Line<'_> {
+    fn drop(&mut self) {
+        let line = one_line(&self.bytes);
+        monitor::offer(self.level, &line);
+        if self.level <= own_level() && self.queue.try_send(Item::Line(line)).is_err() {
+            DROPPED.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Escapes the line breaks within a message, so that text of users or peers cannot forge a line.
+/// The formatter has escaped the characters that control a terminal.
+fn one_line(message: &[u8]) -> Vec<u8> {
+    let mut line = Vec::with_capacity(message.len());
+    for &byte in message.strip_suffix(b"\n").unwrap_or(message) {
+        match byte {
+            b'\n'..=b'\r' => line.extend(byte.escape_ascii()),
+            _ => line.push(byte),
+        }
+    }
+    line.push(b'\n');
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_message_is_one_line_whatever_it_quotes() {
+        assert_eq!(super::one_line(b"check a\r\nWARN b\n\n"), b"check a\\r\\nWARN b\\n\n");
+    }
+}

@@ -1,0 +1,141 @@
+//! Calls to the operating system that std and tokio do not offer.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Makes the kernel kill this process when its parent exits. Returns false if the parent is gone
+/// already.
+#[cfg(target_os = "linux")]
+pub fn die_with_parent(parent: u32) -> bool {
+    let asked =
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    asked.is_ok() && std::os::unix::process::parent_id() == parent
+}
+
+/// Other systems have no such signal, so a thread watches the parent.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn die_with_parent(parent: u32) -> bool {
+    let is_there = move || std::os::unix::process::parent_id() == parent;
+    let watch = move || {
+        while is_there() {
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        std::process::exit(1);
+    };
+    is_there() && std::thread::Builder::new().spawn(watch).is_ok()
+}
+
+/// The name of this host, if it has one.
+pub(crate) fn host_name() -> Option<String> {
+    let system = rustix::system::uname();
+    let name = system.nodename().to_str().ok()?.trim();
+    (!name.is_empty()).then(|| name.to_owned())
+}
+
+/// Raises the soft limit of open files to the hard limit, because each connection needs a file.
+/// Returns the limit.
+pub fn raise_file_limit() -> usize {
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current != limit.maximum {
+        let lifted = Rlimit { current: limit.maximum, ..limit };
+        if setrlimit(Resource::Nofile, lifted).is_ok() {
+            ORIGINAL_FILE_LIMIT.get_or_init(|| limit.current);
+            limit = lifted;
+        }
+    }
+    limit.current.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
+}
+
+/// The soft limit before [`raise_file_limit`], if that has changed it.
+pub(crate) fn original_file_limit() -> Option<u64> {
+    *ORIGINAL_FILE_LIMIT.get()?
+}
+
+static ORIGINAL_FILE_LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+
+/// The running program. On Linux, the path still works after an upgrade has replaced the file.
+pub fn own_program() -> io::Result<PathBuf> {
+    let running = Path::new("/proc/self/exe");
+    if running.exists() { Ok(running.to_owned()) } else { std::env::current_exe() }
+}
+
+/// Whether this host has an address of IPv6 that others can reach, and none of IPv4.
+pub(crate) fn has_only_ipv6() -> bool {
+    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let addresses: Vec<_> = interfaces.filter_map(|interface| interface.address).collect();
+    let mut v4 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in()?.ip()));
+    let mut v6 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in6()?.ip()));
+    v4.all(|ip| ip.is_loopback() || ip.is_link_local())
+        && v6.any(|ip| !ip.is_loopback() && !ip.is_unicast_link_local())
+}
+
+/// Makes glibc return the memory of large values to the system when they are freed. By default it
+/// raises the threshold for this to the largest size ever freed, and keeps the memory of deleted
+/// keys.
+pub fn set_mmap_threshold() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if glibc::mallopt(glibc::M_MMAP_THRESHOLD, LARGE_BYTES) == 0 {
+        tracing::warn!("the memory of deleted values may stay with this process: mallopt refused");
+    }
+}
+
+/// The initial threshold of glibc.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+const LARGE_BYTES: std::ffi::c_int = 128 * 1024;
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code)] // no safe crate has this function; it takes and returns plain numbers
+mod glibc {
+    use std::ffi::c_int;
+
+    pub(super) const M_MMAP_THRESHOLD: c_int = -3;
+
+    unsafe extern "C" {
+        pub(super) safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+    }
+}
+
+pub fn unix_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
+}
+
+/// Resources that this process uses.
+#[derive(Debug, Default)]
+pub struct Usage {
+    pub resident_bytes: u64,
+    pub cpu: Duration,
+    pub open_files: usize,
+    pub threads: u64,
+}
+
+/// CPU time that this process has used.
+pub fn cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
+}
+
+/// Reads `/proc`. Values that cannot be read are zero.
+pub fn usage() -> Usage {
+    let mut usage = Usage::default();
+    if let Ok(status) = fs::read_to_string("/proc/self/status") {
+        let field = |name: &str| -> u64 {
+            let line = status.lines().find_map(|line| line.strip_prefix(name));
+            line.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+        };
+        usage.resident_bytes = field("VmRSS:") * 1024;
+        usage.threads = field("Threads:");
+    }
+    if let Ok(stat) = fs::read_to_string("/proc/self/stat") {
+        // utime and stime are the 12th and 13th fields after the name, in ticks of 10 ms.
+        let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
+        let ticks: u64 =
+            after_name.split(' ').skip(11).take(2).filter_map(|t| t.parse::<u64>().ok()).sum();
+        usage.cpu = Duration::from_millis(ticks * 10);
+    }
+    usage.open_files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+    usage
+}

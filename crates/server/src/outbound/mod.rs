@@ -1,0 +1,92 @@
+//! Connections to the servers of others, with or without TLS, and one HTTP request on each.
+
+#[cfg(feature = "tls")]
+mod tls;
+
+use std::io;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1;
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+#[cfg(feature = "tls")]
+pub use self::tls::check_authorities;
+#[cfg(feature = "tls")]
+use self::tls::handshake;
+
+/// Headers of an answer that are accepted.
+const HEADERS_MAX: usize = 1000;
+
+/// How the certificate of a server is verified.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "tls"), allow(dead_code))]
+pub struct Verification<'a> {
+    pub trust: Trust<'a>,
+    /// The name to ask for and to verify, instead of the host in the address.
+    pub server_name: Option<&'a str>,
+}
+
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "tls"), allow(dead_code))]
+pub enum Trust<'a> {
+    AnyServer,
+    /// The root certificates of the system.
+    System,
+    /// Only the certificates in this PEM text.
+    Authorities(&'a str),
+}
+
+/// A connection with or without TLS.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Connects to `HOST:PORT`. With TLS, it offers these application protocols.
+pub(crate) async fn connect(
+    addr: &str,
+    tls: Option<Verification<'_>>,
+    protocols: &[&str],
+) -> io::Result<Box<dyn Stream>> {
+    let named = |error: io::Error| io::Error::new(error.kind(), format!("{addr}: {error}"));
+    let stream = TcpStream::connect(addr).await.map_err(named)?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    Ok(Box::new(handshake(stream, addr, tls, protocols).await.map_err(named)?))
+}
+
+/// Sends a request on a new connection, which ends when `connections` is dropped.
+pub async fn send(
+    addr: &str,
+    tls: Option<Verification<'_>>,
+    request: Request<Full<Bytes>>,
+    connections: &mut JoinSet<hyper::Result<()>>,
+) -> io::Result<Response<Incoming>> {
+    let stream = connect(addr, tls, &["http/1.1"]).await?;
+    let mut client = http1::Builder::new();
+    let handshake = client.max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
+    connections.spawn(connection);
+    sender.send_request(request).await.map_err(io::Error::other)
+}
+
+#[cfg(not(feature = "tls"))]
+const WITHOUT_TLS: &str = "this agent was built without TLS: expected the feature `tls`";
+
+#[cfg(not(feature = "tls"))]
+pub(crate) fn check_authorities(_: &str) -> io::Result<()> {
+    Err(io::Error::other(WITHOUT_TLS))
+}
+
+#[cfg(not(feature = "tls"))]
+async fn handshake(
+    _: TcpStream,
+    _: &str,
+    _: Verification<'_>,
+    _: &[&str],
+) -> io::Result<TcpStream> {
+    Err(io::Error::other(WITHOUT_TLS))
+}

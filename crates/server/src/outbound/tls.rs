@@ -1,0 +1,210 @@
+//! TLS as a client. Nothing is set up, and no certificate is read, until a connection needs it.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio::sync::OnceCell;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+
+use super::{Trust, Verification};
+
+/// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
+/// is resumed, so each run sees the certificate that the server has now.
+pub(super) async fn handshake(
+    stream: TcpStream,
+    addr: &str,
+    tls: Verification<'_>,
+    protocols: &[&str],
+) -> io::Result<TlsStream<TcpStream>> {
+    let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
+    let name = tls.server_name.unwrap_or(host);
+    let name = ServerName::try_from(name.to_owned()).map_err(|_| {
+        io::Error::other(format!("server name {name:?}: expected a DNS name or an IP address"))
+    })?;
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
+    let verifier: Arc<dyn ServerCertVerifier> = match tls.trust {
+        Trust::AnyServer => Arc::new(AnyServer),
+        Trust::System => trusted().await?,
+        Trust::Authorities(pem) => Arc::new(authorities(pem)?),
+    };
+    let config = config.dangerous().with_custom_certificate_verifier(verifier);
+    let mut config = config.with_no_client_auth();
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+}
+
+/// Fails unless the text has certificates that can be trusted.
+pub fn check_authorities(pem: &str) -> io::Result<()> {
+    authorities(pem).map(drop)
+}
+
+fn authorities(pem: &str) -> io::Result<Trusted> {
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
+    let trusted = certificates.ok().and_then(|certificates| Trusted::new(certificates).ok());
+    trusted.ok_or_else(|| io::Error::other("expected certificates in PEM format"))
+}
+
+/// The root certificates of the system. They are kept once some have been found.
+async fn trusted() -> io::Result<Arc<Trusted>> {
+    static ROOTS: OnceCell<Arc<Trusted>> = OnceCell::const_new();
+    let read = || async {
+        let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?;
+        Trusted::new(found.certs).map(Arc::new)
+    };
+    ROOTS.get_or_try_init(read).await.cloned()
+}
+
+/// Accepts a server whose certificate is signed by a trusted one, or is itself trusted.
+#[derive(Debug)]
+struct Trusted {
+    chains: Arc<WebPkiServerVerifier>,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Trusted {
+    fn new(certificates: Vec<CertificateDer<'static>>) -> io::Result<Trusted> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        if roots.is_empty() {
+            let expected = "the package ca-certificates, SSL_CERT_FILE or TLSSkipVerify";
+            return Err(io::Error::other(format!("no root certificates: expected {expected}")));
+        }
+        let provider = Arc::new(default_provider());
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        let chains = chains.build().map_err(io::Error::other)?;
+        Ok(Trusted { chains, certificates })
+    }
+}
+
+impl ServerCertVerifier for Trusted {
+    /// OpenSSL marks a self-signed certificate as an authority, which rustls refuses for a server.
+    /// It has checked the dates by then, so the name is what is left to check.
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match self.chains.verify_server_cert(own, intermediates, name, ocsp, now) {
+            Err(Error::InvalidCertificate(CertificateError::Other(cause)))
+                if matches!(cause.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
+            {
+                if !self.certificates.iter().any(|trusted| **trusted == **own) {
+                    let expected = "it in SSL_CERT_FILE or among those of the system";
+                    let text = format!("the certificate is its own authority: expected {expected}");
+                    return Err(Error::General(text));
+                }
+                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chains.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.chains.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chains.supported_verify_schemes()
+    }
+}
+
+/// Accepts every server, for `TLSSkipVerify`. A signature by an unverified key proves nothing, and
+/// checking it would refuse the certificates of version 1 that old tools make.
+#[derive(Debug)]
+struct AnyServer;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_authority_that_serves_must_be_trusted_itself_and_have_the_right_name_and_dates() {
+        let read = |pem| CertificateDer::from_pem_slice(pem).unwrap();
+        let own = read(include_bytes!("../../../agent/tests/agent/tls/authority.pem"));
+        let other = read(include_bytes!("../../../agent/tests/agent/tls/certificate.pem"));
+        let verify = |trusted: &CertificateDer<'static>, name: &str, year: u64| {
+            let trusted = Trusted::new(vec![trusted.clone()]).unwrap();
+            let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));
+            let result = trusted.verify_server_cert(&own, &[], &name.try_into().unwrap(), &[], now);
+            result.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
+        };
+        for (result, expected) in [
+            (verify(&own, "web.test", 2050), "accepted"),
+            (verify(&own, "db.test", 2050), "not valid for name"),
+            (verify(&own, "web.test", 2000), "not valid yet"),
+            (verify(&own, "web.test", 2200), "expired"),
+            (verify(&other, "web.test", 2050), "SSL_CERT_FILE"),
+        ] {
+            assert!(result.contains(expected), "{result}: expected {expected}");
+        }
+    }
+}
