@@ -12,8 +12,6 @@ use hickory_proto::rr::rdata::opt::EdnsCode;
 use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
-use super::recursors::Foreign;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Datagram,
@@ -112,8 +110,7 @@ impl Reply {
     }
 
     /// Passes on the reply of a recursor.
-    pub(super) fn relay(self, foreign: Foreign) -> Vec<u8> {
-        let mut bytes = foreign.bytes;
+    pub(super) fn relay(self, mut bytes: Vec<u8>) -> Vec<u8> {
         if bytes.len() > self.bytes_max {
             return self.truncated();
         }

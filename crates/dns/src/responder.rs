@@ -65,7 +65,7 @@ impl Responder {
             (None, Some(turn)) => {
                 let reply = Box::pin(async move {
                     match turn.ask(query, transport).await {
-                        Some(foreign) => reply.relay(foreign),
+                        Some(foreign) => reply.relay(foreign.bytes),
                         None => reply.encode(Answer::error(ResponseCode::ServFail)),
                     }
                 });

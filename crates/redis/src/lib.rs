@@ -35,30 +35,18 @@ use std::time::{Duration, Instant};
 
 use tidings::Node;
 use tidings::errors::CommandError;
-use tidings::store::Store;
 use tidings_server::config::tokens::Tokens;
 use tidings_server::connections::Connections;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use self::budget::{Budget, ReadsAhead};
-use self::session::Session;
+use self::session::{Server, Session};
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
 const CONNECTIONS_MAX: usize = 10_000;
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
-
-/// What all connections share.
-struct Server {
-    node: Node,
-    store: Store,
-    /// `None`: the port is on loopback, and needs no token.
-    tokens: watch::Receiver<Option<Tokens>>,
-    budget: Budget,
-    reads_ahead: ReadsAhead,
-    started: Instant,
-}
 
 /// Serves the port until the node stops. `files_max` is how many files its connections may take.
 pub async fn start(

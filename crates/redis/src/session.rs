@@ -2,15 +2,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
+use tidings::Node;
+use tidings::store::Store;
 use tidings_server::config::tokens::{Access, Token, Tokens, wrong};
 use tidings_store::Bytes;
 use tidings_store::io::{Done, Error, Level};
 use tidings_store::limits::COPIES_MAX;
 use tokio::sync::watch;
 
-use super::Server;
 use super::arguments::{integer, keyword};
+use super::budget::{Budget, ReadsAhead};
 use super::errors::{self, NO_TOKEN, Outcome, SYNTAX, shown};
 use super::replies::Replies;
 
@@ -18,6 +21,17 @@ use super::replies::Replies;
 const REDIS_VERSION: &str = "7.2.4";
 /// A longer name of a client is refused.
 const NAME_BYTES_MAX: usize = 1024;
+
+/// What all connections share.
+pub(super) struct Server {
+    pub(super) node: Node,
+    pub(super) store: Store,
+    /// `None`: the port is on loopback, and needs no token.
+    pub(super) tokens: watch::Receiver<Option<Tokens>>,
+    pub(super) budget: Budget,
+    pub(super) reads_ahead: ReadsAhead,
+    pub(super) started: Instant,
+}
 
 pub(super) struct Session {
     pub(super) server: Arc<Server>,
