@@ -1,5 +1,8 @@
 //! The HTTP interface of the agent: merges the routes of its folders, and serves them.
 //!
+//! [`Setup::read`], [`App::start`] and [`router`] give a [`Pipeline`], which answers requests
+//! without a socket. [`start`] serves one on a port.
+//!
 //! A part uses only those in the rows below it.
 //!
 //! | Part | Job |
@@ -18,33 +21,47 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
+use tidings::errors::Stopped;
 use tokio::net::TcpListener;
 
-use self::server::pipeline::Pipeline;
 use self::server::serve::serve;
 
 #[cfg(feature = "consensus")]
 pub use consul::bodies; // for its fuzz target
 pub use native::ready;
 pub use server::guard::Guard;
+pub use server::pipeline::Pipeline;
 pub use server::reload::ReloadRequest;
 pub use server::serve::listen;
-pub use server::{AgentInfo, App};
+pub use server::{AgentInfo, App, Setup};
 
 /// Serves HTTP until the process ends, on a separate thread, so clients cannot delay gossip.
 /// `files_max` is how many files its connections may take.
 pub fn start(listener: std::net::TcpListener, app: Arc<App>, files_max: usize) -> io::Result<()> {
-    // Before the first client, so that no client starts from an earlier point.
-    let changes = app.node.watch();
+    let router = router(app);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
         let _inside = runtime.enter();
         TcpListener::from_std(listener)?
     };
     let answer = async move {
-        if app.keys.start().await.is_err() {
+        let Ok(pipeline) = router.await else {
             return; // the node has stopped, and the agent ends with it
-        }
+        };
+        // A task like the connections, so the runtime treats them equally.
+        let _ = tokio::spawn(serve(listener, pipeline, files_max)).await;
+    };
+    let thread = std::thread::Builder::new().name("http".to_owned());
+    thread.spawn(move || runtime.block_on(answer))?;
+    Ok(())
+}
+
+/// All routes, behind the guard and the limits. Their tasks run on the runtime that awaits this.
+pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> {
+    // Before the first client, so that no client starts from an earlier point.
+    let changes = app.node.watch();
+    async move {
+        app.keys.start().await?;
         let shared = Arc::clone(&app);
         tokio::spawn(async move { shared.keys.follow().await });
         let shared = Arc::clone(&app);
@@ -53,17 +70,8 @@ pub fn start(listener: std::net::TcpListener, app: Arc<App>, files_max: usize) -
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));
         }
-        // A task like the connections, so the runtime treats them equally.
-        let _ = tokio::spawn(serve(
-            listener,
-            Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read),
-            files_max,
-        ))
-        .await;
-    };
-    let thread = std::thread::Builder::new().name("http".to_owned());
-    thread.spawn(move || runtime.block_on(answer))?;
-    Ok(())
+        Ok(Pipeline::new(app, routes(), consul::check_parameters, kv::consul::quick_read))
+    }
 }
 
 /// All paths with their handlers.
@@ -73,4 +81,36 @@ fn routes() -> Router<Arc<App>> {
         .merge(consul::routes())
         .merge(native::routes())
         .fallback(consul::no_endpoint)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::{Body, to_bytes};
+    use axum::http::Request;
+    use tidings::testing::Network;
+    use tidings_server::config::{self, flags::Agent};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_router_answers_and_refuses_without_a_socket() {
+        let network = Network::seeded(1);
+        let node = network.node("a").start().await.unwrap();
+        let loaded = config::load(&Agent { name: Some("a".into()), ..Agent::default() }).unwrap();
+        let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
+        let (reloads, _requests) = tokio::sync::mpsc::channel(1);
+        let app = App::start(node, Setup::read(&loaded).unwrap(), about, reloads).await.unwrap();
+        let router = router(app).await.unwrap();
+        let ask = async |method: &str, host: &str, body: &'static str| {
+            let request = Request::builder().method(method).uri("/v1/kv/greeting");
+            let request = request.header("host", host).body(Body::from(body)).unwrap();
+            router.answer(request, ([127, 0, 0, 1], 50_000).into()).await
+        };
+        assert_eq!(ask("PUT", "localhost", "hello").await.status(), 200);
+        let read = to_bytes(ask("GET", "localhost", "").await.into_body(), 1024).await.unwrap();
+        let read: serde_json::Value = serde_json::from_slice(&read).unwrap();
+        assert_eq!(read[0]["Value"], "aGVsbG8=");
+        assert_eq!(ask("GET", "example.org", "").await.status(), 421);
+        assert_eq!(ask("GET", &"x".repeat(70_000), "").await.status(), 431);
+    }
 }

@@ -11,7 +11,6 @@ use tidings_server::failure::{Failure, print_error};
 use tidings_server::{checks, os, text};
 
 use super::{counted, plain, print, print_json, print_line, to_json};
-use crate::daemon::signatures::check_services;
 
 const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
     write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";
@@ -96,7 +95,7 @@ impl Report {
             checks::examine_files(files, std::slice::from_ref(path), loaded.settings.scripts);
         self.errors.extend(errors);
         if signing_fault.is_none() {
-            let checked = check_services(&loaded.settings.signatures, defined.services());
+            let checked = checks::check_services(&loaded.settings.signatures, defined.services());
             self.errors.extend(checked.err().map(|unlisted| unlisted.to_string()));
         }
         self.warnings.extend(defined.warnings.iter().map(ToString::to_string));

@@ -3,11 +3,10 @@
 
 mod networks;
 mod renewal;
-pub(crate) mod signatures;
+mod signatures;
 pub(crate) mod systemd;
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +16,9 @@ use tidings::keyring::Rekeyed;
 use tidings::{Config, Node, StartError};
 #[cfg(feature = "dns")]
 use tidings_dns::Dns;
-use tidings_http::{AgentInfo, App, Guard, ReloadRequest};
+use tidings_http::{AgentInfo, App, Guard, ReloadRequest, Setup};
 use tidings_server::api::reload::Reloaded;
-use tidings_server::checks::{self, Defined, Registrar, Saved};
+use tidings_server::checks::{Defined, check_services};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::Failure;
@@ -102,11 +101,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let shares = Shares::of(os::raise_file_limit(), loaded.settings.store);
     let wanted = loaded.settings.http;
-    let guard = Guard::new(&loaded, &loaded.settings)?;
-    let services = service_files(&loaded.settings, checks::read_files)?;
-    signatures::check_services(&loaded.settings.signatures, services.services())?;
-    let data_dir = loaded.settings.data_dir.clone();
-    let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
+    let setup = Setup::read(&loaded)?;
     let listener = tidings_http::listen(wanted).map_err(|error| {
         Failure::Failed(format!("http {wanted}: {}", bind_reason(&error, "Consul", "--http")))
     })?;
@@ -119,20 +114,16 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
         node = start(&loaded) => node?,
         () = signals.end() => return Ok(()),
     };
-    let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     #[cfg(feature = "dns")]
     let about = AgentInfo::new(&loaded.settings, http, dns.as_ref().map(Dns::addr));
     #[cfg(not(feature = "dns"))]
     let about = AgentInfo::new(&loaded.settings, http, None);
-    let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
-        .map_err(|error| Failure::Failed(format!("services: {error}")))?;
-    let mut handlers = Handlers::new(node.clone(), Arc::clone(&registrar), http);
+    let app = App::start(node.clone(), setup, about, reload_orders).await?;
+    let mut handlers = Handlers::new(node.clone(), Arc::clone(&app.registrar), http);
     handlers.prepare(&loaded.settings.handlers)?;
     handlers.apply(&loaded.settings.handlers).await;
-    let app = App::new(node.clone(), about, registrar, guard, newest_ms, reload_orders);
-    let app = Arc::new(app);
     let listener = listener.into_std();
     listener
         .and_then(|listener| tidings_http::start(listener, Arc::clone(&app), shares.http))
@@ -224,15 +215,6 @@ fn warn_about(loaded: &Loaded, node: &Node) {
     }
 }
 
-/// The services and checks that are defined in files.
-fn service_files(
-    settings: &Settings,
-    read: impl FnOnce(&Path, bool) -> Result<Defined, String>,
-) -> Result<Defined, Failure> {
-    let Some(path) = &settings.services else { return Ok(Defined::default()) };
-    read(path, settings.scripts).map_err(Failure::Misuse)
-}
-
 async fn start(loaded: &Loaded) -> Result<Node, Failure> {
     let settings = &loaded.settings;
     let mut builder = Node::builder(settings.name.clone())
@@ -288,13 +270,6 @@ async fn start(loaded: &Loaded) -> Result<Node, Failure> {
         };
         if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
     })
-}
-
-/// The latest time that an entry bears.
-fn newest_ms(view: &tidings_proto::View<'_>) -> u64 {
-    let keyspaces = view.keyspaces();
-    let entries = keyspaces.iter().flat_map(|name| view.entries(name, b""));
-    entries.map(|entry| entry.timestamp.wall_ms()).max().unwrap_or(0)
 }
 
 /// Tells the cluster; a second signal ends the wait.
@@ -382,8 +357,8 @@ async fn reload_settings(
 ) -> Result<Reloaded, Failure> {
     let guard = Guard::new(&newer, &running.settings)?;
     let services =
-        service_files(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
-    signatures::check_services(&running.settings.signatures, services.services())?;
+        Defined::of(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
+    check_services(&running.settings.signatures, services.services())?;
     handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
     apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(

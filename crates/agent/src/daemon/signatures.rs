@@ -1,29 +1,14 @@
 //! What the start and a reload do for signatures.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
-use tidings::signatures::{Signatures, SigningError, read_certificate};
-use tidings::{Node, Service};
+use tidings::Node;
+use tidings::signatures::SigningError;
 use tidings_http::App;
 use tidings_proto::trust::PublicKey;
-use tidings_server::checks::unlisted;
+use tidings_server::checks::check_services;
 use tidings_server::config::signatures::SignatureSettings;
 use tidings_server::failure::Failure;
-
-/// Refuses the first service that `require` would hide, because the certificate does not list it.
-pub(crate) fn check_services<'a>(
-    settings: &SignatureSettings,
-    services: impl IntoIterator<Item = &'a Service>,
-) -> Result<(), Failure> {
-    let is_required = |_: &&PathBuf| settings.mode == Signatures::Require;
-    let Some(file) = settings.certificate.as_ref().filter(is_required) else { return Ok(()) };
-    let certificate = read_certificate(file).map_err(|error| Failure::Misuse(error.to_string()))?;
-    match services.into_iter().find(|service| !certificate.may_offer(&service.name)) {
-        Some(service) => Err(Failure::Misuse(format!("{}: {}", file.display(), unlisted(service)))),
-        None => Ok(()),
-    }
-}
 
 /// Reads both files again, and takes over `newer` unless that needs a restart. If that is refused, or
 /// if there are no usable settings, it still takes the revocations. It adds what it changed to `changed`.

@@ -1,6 +1,7 @@
 //! The state that all handlers share.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,9 +11,10 @@ use std::time::Instant;
 use tidings::Node;
 use tidings::services::Catalog;
 use tidings_server::api::writers::Writers;
-use tidings_server::checks::Registrar;
-use tidings_server::config::Settings;
+use tidings_server::checks::{self, Defined, Registrar, Saved};
 use tidings_server::config::tokens::Tokens;
+use tidings_server::config::{Loaded, Settings};
+use tidings_server::failure::Failure;
 use tidings_server::journal::Journal;
 use tidings_server::os;
 use tokio::sync::{Notify, mpsc, watch};
@@ -22,6 +24,26 @@ use super::guard::Guard;
 use super::reload::ReloadRequest;
 use super::samples::Samples;
 use super::{feed, keys, listing};
+
+/// What the routes need from files. It is read first, so that a bad file starts no node.
+pub struct Setup {
+    guard: Guard,
+    services: Defined,
+    data_dir: Option<PathBuf>,
+    saved: Saved,
+}
+
+impl Setup {
+    pub fn read(loaded: &Loaded) -> Result<Setup, Failure> {
+        let settings = &loaded.settings;
+        let guard = Guard::new(loaded, settings)?;
+        let services = Defined::of(settings, checks::read_files)?;
+        checks::check_services(&settings.signatures, services.services())?;
+        let data_dir = settings.data_dir.clone();
+        let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
+        Ok(Setup { guard, services, data_dir, saved })
+    }
+}
 
 /// State that all handlers share.
 pub struct App {
@@ -73,20 +95,22 @@ pub struct AgentInfo {
 }
 
 impl App {
-    /// `newest_ms` is the latest timestamp of the entries at the start.
-    pub fn new(
+    /// Registers the services and starts their checks. Requests for a reload go to `reloads`.
+    pub async fn start(
         node: Node,
+        setup: Setup,
         about: AgentInfo,
-        registrar: Arc<Registrar>,
-        guard: Guard,
-        newest_ms: u64,
         reloads: mpsc::Sender<ReloadRequest>,
-    ) -> App {
+    ) -> Result<Arc<App>, Failure> {
+        let Setup { guard, services, data_dir, saved } = setup;
+        let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
+        let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
+            .map_err(|error| Failure::Failed(format!("services: {error}")))?;
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
         let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));
         let journal = Journal::new(move |filter| filter.admits(&name, &own.services()));
-        App {
+        Ok(Arc::new(App {
             catalog: node.catalog(),
             keys: keys::Keys::new(node.clone(), index_base),
             stages: super::stages::Stages::new(),
@@ -108,7 +132,7 @@ impl App {
             listings: listing::Listings::default(),
             restoring: tokio::sync::Mutex::default(),
             publishing: tokio::sync::Mutex::default(),
-        }
+        }))
     }
 
     /// Finds the members that made writes.
@@ -144,6 +168,13 @@ impl App {
         *current = guard;
         differ
     }
+}
+
+/// The latest time that an entry bears.
+fn newest_ms(view: &tidings_proto::View<'_>) -> u64 {
+    let keyspaces = view.keyspaces();
+    let entries = keyspaces.iter().flat_map(|name| view.entries(name, b""));
+    entries.map(|entry| entry.timestamp.wall_ms()).max().unwrap_or(0)
 }
 
 impl AgentInfo {

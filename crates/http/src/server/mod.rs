@@ -34,6 +34,6 @@ pub(super) mod strong;
 pub(super) mod sums;
 pub(super) mod value;
 
-pub use app::{AgentInfo, App};
+pub use app::{AgentInfo, App, Setup};
 pub(super) use body::{body_within, json, millis};
 pub(super) use error::ApiError;

@@ -11,11 +11,10 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::response::IntoResponse;
+use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use tidings_server::connections::{Activity, Connections};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -23,9 +22,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-use super::ApiError;
 use super::budget::{self, Charge};
-use super::pipeline::Pipeline;
+use super::pipeline::{HEAD_BYTES_MAX, Pipeline};
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
@@ -33,8 +31,6 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// Longest time from the first to the last byte of a request's head. Between requests, a connection
 /// may be idle.
 const HEAD_WAIT: Duration = Duration::from_secs(20);
-/// The request line and the headers. If they are longer, the answer is 431.
-const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// A head that is longer needs one of [`LONG_HEADS_MAX`] permits, so that incomplete requests of
 /// unauthenticated clients cannot fill the memory.
 const SHORT_HEAD_BYTES: usize = 8 * 1024;
@@ -81,10 +77,7 @@ async fn answer(
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
         async move {
-            let response = match check_head(&request) {
-                Ok(()) => pipeline.answer(request, from).await,
-                Err(refusal) => refusal.into_response(),
-            };
+            let response = pipeline.answer(request, from).await;
             activity.answering.store(false, Ordering::Relaxed);
             if let Some(charge) = response.extensions().get() {
                 charges.send_replace(Weak::clone(charge));
@@ -102,19 +95,6 @@ async fn answer(
             tracing::info!("http: closed a connection whose client stopped reading a large answer");
         }
     }
-}
-
-/// The parser applies the limit only to a head that is still incomplete after a read.
-fn check_head(request: &Request<Incoming>) -> Result<(), ApiError> {
-    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
-    let headers = request.headers().iter();
-    let lines = headers.map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
-    let bytes = target + lines.sum::<usize>();
-    if bytes <= HEAD_BYTES_MAX {
-        return Ok(());
-    }
-    let text = format!("URL and headers of {bytes} bytes: expected at most {HEAD_BYTES_MAX}");
-    Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, text))
 }
 
 /// A stream that fails if a request's head does not arrive in time, or if it is long and many

@@ -1,9 +1,14 @@
 //! Services that the certificate of this node does not list. Under `require` a new one is refused. One
 //! that was registered earlier stays, but is not offered until a certificate lists it.
 
+use std::path::PathBuf;
+
 use tidings::Service;
+use tidings::signatures::{Signatures, read_certificate};
 
 use super::Registrar;
+use crate::config::signatures::SignatureSettings;
+use crate::failure::Failure;
 
 impl Registrar {
     /// Offers or withdraws each service, after the certificate or the mode has changed.
@@ -21,7 +26,21 @@ impl Registrar {
     }
 }
 
+/// Refuses the first service that `require` would hide, because the certificate does not list it.
+pub fn check_services<'a>(
+    settings: &SignatureSettings,
+    services: impl IntoIterator<Item = &'a Service>,
+) -> Result<(), Failure> {
+    let is_required = |_: &&PathBuf| settings.mode == Signatures::Require;
+    let Some(file) = settings.certificate.as_ref().filter(is_required) else { return Ok(()) };
+    let certificate = read_certificate(file).map_err(|error| Failure::Misuse(error.to_string()))?;
+    match services.into_iter().find(|service| !certificate.may_offer(&service.name)) {
+        Some(service) => Err(Failure::Misuse(format!("{}: {}", file.display(), unlisted(service)))),
+        None => Ok(()),
+    }
+}
+
 /// The cause and the remedy.
-pub fn unlisted(Service { name, .. }: &Service) -> String {
+fn unlisted(Service { name, .. }: &Service) -> String {
     format!("the certificate does not list the service {name:?}: issue one with --service {name:?}")
 }

@@ -7,6 +7,8 @@ use std::{fmt, fs, io};
 use super::definition::{CheckDefinition, Definition, Source, admit};
 use super::document::{Fields, Origin};
 use super::formats::{self, Content};
+use crate::config::Settings;
+use crate::failure::Failure;
 
 /// The content of all service files.
 #[derive(Debug, Default)]
@@ -172,6 +174,15 @@ impl Found {
 }
 
 impl Defined {
+    /// The services and checks in the files that the settings name.
+    pub fn of(
+        settings: &Settings,
+        read: impl FnOnce(&Path, bool) -> Result<Defined, String>,
+    ) -> Result<Defined, Failure> {
+        let Some(path) = &settings.services else { return Ok(Defined::default()) };
+        read(path, settings.scripts).map_err(Failure::Misuse)
+    }
+
     pub fn services(&self) -> impl Iterator<Item = &tidings::Service> {
         self.services.values().map(|definition| &definition.service)
     }

@@ -31,7 +31,7 @@ mod results;
 mod runner;
 mod script;
 
-pub use certified::unlisted;
+pub use certified::check_services;
 pub(crate) use definition::Probe;
 pub use definition::{CheckDefinition, Definition, Source};
 pub use document::Fields;
