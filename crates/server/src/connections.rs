@@ -57,7 +57,7 @@ impl Connections {
                 task.abort();
             }
         }
-        let activity = Arc::new(Activity::new());
+        let activity = Arc::new(Activity::default());
         let task = self.tasks.spawn(serve(Arc::clone(&activity)));
         self.open.insert(task.id(), (activity, task));
     }
@@ -75,12 +75,14 @@ pub struct Activity {
     opened: Instant,
 }
 
-impl Activity {
-    pub(crate) fn new() -> Activity {
+impl Default for Activity {
+    fn default() -> Activity {
         let (begun, answering, moved_ms) = Default::default();
         Activity { begun, answering, moved_ms, opened: Instant::now() }
     }
+}
 
+impl Activity {
     pub fn moved(&self) {
         self.moved_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
     }

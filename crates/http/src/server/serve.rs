@@ -223,7 +223,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let (mut client, stream) = duplex(64);
-            let activity = Arc::new(Activity::new());
+            let activity = Arc::new(Activity::default());
             let head_wait = Duration::from_millis(50);
             let long_heads = Arc::new(Semaphore::new(1));
             let mut limited = HeadLimited::new(stream, Arc::clone(&activity), long_heads);
@@ -247,7 +247,7 @@ mod tests {
         let long_heads = Arc::new(Semaphore::new(1));
         let limited = || {
             let (client, stream) = duplex(2 * SHORT_HEAD_BYTES);
-            let activity = Arc::new(Activity::new());
+            let activity = Arc::new(Activity::default());
             (client, HeadLimited::new(stream, activity, Arc::clone(&long_heads)))
         };
         let ((mut first, mut one), (mut second, mut other)) = (limited(), limited());

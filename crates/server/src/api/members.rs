@@ -15,7 +15,7 @@ pub struct Member {
     #[serde(default)]
     pub suppressed: bool,
     #[serde(default)]
-    pub(crate) protocol: u8,
+    pub protocol: u8,
     pub tags: BTreeMap<String, String>,
 }
 

@@ -61,7 +61,7 @@ pub struct Signer {
 pub struct Refused {
     pub name: String,
     /// `missing`, `foreign`, `expired`, `revoked` or `forged`.
-    pub(crate) flaw: String,
+    pub flaw: String,
     /// The cause and the remedy.
     pub reason: String,
 }

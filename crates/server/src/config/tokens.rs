@@ -86,7 +86,7 @@ impl Tokens {
         Tokens::parse(&crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)?)
     }
 
-    pub(crate) fn parse(text: &str) -> Result<Tokens, String> {
+    pub fn parse(text: &str) -> Result<Tokens, String> {
         let mut tokens: Vec<(Token, Access)> = Vec::new();
         for (line, text) in (1..).zip(text.lines()) {
             let mut words = text.split_whitespace();
