@@ -1,4 +1,4 @@
-//! Fuzzes the target `handshake`; what must hold is in `crates/tidings/src/secure/trials.rs`.
+//! Fuzzes the target `handshake`; what must hold is in `crates/tidings/src/transport/secure/trials.rs`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| tidings::trials::run("handshake", data));

@@ -17,25 +17,26 @@ use tidings_proto::{Config, Identity, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::advertised::{Advertised, advertised};
-use crate::departure::{Departure, DepartureWatch};
-use crate::disk::{Disk, Recovered};
+use crate::driver::WeakHandle;
 use crate::driver::addresses::OwnAddress;
+use crate::driver::departure::{Departure, DepartureWatch};
+use crate::driver::seeds::{self, Seeds};
 use crate::driver::{Driver, DriverRequest, Parts};
 use crate::errors::{DataDirFault, StartError};
+use crate::host::disk::{Disk, LastKey, Recovered};
+#[cfg(feature = "testing")]
+use crate::host::memory::Network;
 use crate::host::{Bound, Host};
 use crate::merge::{Hook, Hooks};
-use crate::net::Losses;
-use crate::net::allowed::AllowList;
 use crate::node::{Node, Shared, check_tag_name};
 use crate::questions;
-use crate::secure::curve::ExchangeKey;
-use crate::secure::keyring::Keyring;
-use crate::secure::{self, LastKey};
-use crate::seeds::{self, Seeds};
-use crate::services::{Catalog, Follower, Link, Publisher};
+use crate::services::{Catalog, Follower, Publisher};
 use crate::signatures::Signing;
-#[cfg(feature = "testing")]
-use crate::testing::Network;
+use crate::transport::Losses;
+use crate::transport::allowed::AllowList;
+use crate::transport::secure;
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::keyring::Keyring;
 use crate::watch::{Indexes, Registry, Subscribers};
 
 /// The configuration of a node, made by [`Node::builder`].
@@ -368,7 +369,7 @@ impl Builder {
         driver_requests: &mpsc::Sender<DriverRequest>,
         id: &watch::Receiver<NodeId>,
     ) -> Publisher {
-        let (link, id) = (Link(driver_requests.downgrade()), id.clone());
+        let (link, id) = (WeakHandle(driver_requests.downgrade()), id.clone());
         Publisher { catalog, disturbed, leaving, link, id, durable: self.data_dir.is_some() }
     }
 

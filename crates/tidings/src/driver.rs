@@ -2,14 +2,18 @@
 //! and limits the work for each, so that none delays the timers. It never blocks.
 
 pub(crate) mod addresses;
-pub(crate) mod clock;
+mod alarms;
 mod connections;
+pub(crate) mod departure;
 pub(crate) mod keys;
+pub(crate) mod mirror;
 mod networks;
 mod renewal;
+pub(crate) mod seeds;
 mod senders;
 pub(crate) mod signing;
 mod streams;
+mod weak;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,30 +38,31 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::addresses::OwnAddress;
-use self::clock::Clock;
 use self::connections::Connections;
 use self::keys::{KeyRequest, KeyWatch};
 use self::senders::Senders;
 use self::signing::SigningRequest;
 use self::streams::Lasting;
-use crate::alarms::AlarmLog;
-use crate::disk::{Disk, DiskEvent, Remember};
+pub(crate) use self::weak::WeakHandle;
+use crate::driver::alarms::AlarmLog;
+use crate::driver::mirror::{Mirror, MirrorWriter};
+use crate::driver::seeds::Seeds;
 use crate::errors::DataDirFault;
+use crate::host::clock::Clock;
+use crate::host::disk::{Disk, DiskEvent, LastKey, Remember};
+use crate::host::timer::Timer;
+use crate::host::udp::DATAGRAM_BYTES_MAX;
 use crate::host::{Bound, Datagrams, Host, Listener};
 use crate::members::hide_reserved_tags;
-use crate::mirror::{Mirror, MirrorWriter};
-use crate::net::Losses;
-use crate::net::allowed::AllowList;
-use crate::net::lasting::Streams;
-use crate::net::stream::{self, Incoming, Received, Unanswered};
-use crate::net::udp::DATAGRAM_BYTES_MAX;
 use crate::questions::Question;
-use crate::secure::curve::ExchangeKey;
-use crate::secure::keyring::Keyring;
-use crate::secure::{LastKey, Security};
-use crate::seeds::Seeds;
 use crate::services::{Follower, Offers};
-use crate::timer::Timer;
+use crate::transport::Losses;
+use crate::transport::allowed::AllowList;
+use crate::transport::lasting::Streams;
+use crate::transport::secure::Security;
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::keyring::Keyring;
+use crate::transport::stream::{self, Incoming, Received, Unanswered};
 use crate::watch::{Indexes, Subscribers};
 
 /// Requests of handles to the loop.

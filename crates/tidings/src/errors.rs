@@ -1,5 +1,8 @@
 //! Errors for callers. Each names the thing, its value and what was expected.
 
+pub(crate) mod keyring;
+pub(crate) mod signing;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,7 +12,7 @@ use tidings_proto::config::ConfigError;
 use tidings_proto::io::one_line;
 pub use tidings_proto::io::{CommandError, JoinFailure};
 
-use crate::secure::keyring::KeyringFault;
+use self::keyring::KeyringFault;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +93,7 @@ pub enum StartError {
     ClockPaused,
     /// The certificate or the authorities cannot be used.
     #[error("{0}")]
-    Signing(#[from] crate::signatures::SigningError),
+    Signing(#[from] signing::SigningError),
     /// The system gave no random numbers, no thread or no socket registration.
     #[error("the system refused {what}: {source}")]
     System {
@@ -129,7 +132,7 @@ impl StartError {
 #[non_exhaustive]
 pub enum AllowListError {
     /// An entry is neither a network nor an address.
-    #[error("allowed network {value:?}: expected {}", crate::net::allowed::EXPECTED)]
+    #[error("allowed network {value:?}: expected {NETWORK_EXPECTED}")]
     Entry {
         /// The entry.
         value: String,
@@ -143,6 +146,23 @@ pub enum AllowListError {
     /// The node has stopped.
     #[error("{0}")]
     Stopped(#[from] Stopped),
+}
+
+pub(crate) const NETWORK_EXPECTED: &str = "an IP address or a network, such as 10.0.0.0/8";
+
+impl From<AllowListError> for StartError {
+    fn from(error: AllowListError) -> StartError {
+        let (what, value, expected) = match error {
+            AllowListError::Entry { value } => ("allowed network", value, NETWORK_EXPECTED),
+            AllowListError::OwnAddress { addr } => (
+                "advertised address",
+                addr.to_string(),
+                "one within the allowed networks (gossip_allow)",
+            ),
+            AllowListError::Stopped(_) => unreachable!("a node that has not started cannot stop"),
+        };
+        StartError::Address { what, value, expected }
+    }
 }
 
 /// What is wrong with a data directory.

@@ -3,6 +3,17 @@
 //! A node gets everything from outside through the types of this module. Each stands for the real
 //! thing or, in tests, for a part of [`testing::Network`](crate::testing::Network).
 
+pub(crate) mod clock;
+pub(crate) mod disk;
+#[cfg(feature = "testing")]
+pub(crate) mod memory;
+#[cfg(target_os = "linux")]
+mod refusals;
+pub(crate) mod route;
+pub(crate) mod sockets;
+pub(crate) mod timer;
+pub(crate) mod udp;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -12,17 +23,14 @@ use std::time::{Duration, SystemTime};
 use tidings_proto::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc::WeakSender;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::disk::{Disk, Recovered};
-use crate::driver::DriverRequest;
-use crate::errors::StartError;
-use crate::net::{self, stream, udp};
+use self::disk::{Disk, Recovered};
 #[cfg(feature = "testing")]
-use crate::testing::machine::{self, Machine};
-use crate::timer::Timer;
+use self::memory::machine::{self, Machine};
+use self::timer::Timer;
+use crate::errors::StartError;
 
 /// A connection to another node. There are few, so they may cost an allocation.
 pub(crate) type Connection = Box<dyn ByteStream>;
@@ -40,7 +48,7 @@ pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {
 
 impl ByteStream for TcpStream {
     fn make_lasting(&self) -> io::Result<()> {
-        stream::make_lasting(self)
+        sockets::make_lasting(self)
     }
 
     #[cfg(feature = "store")]
@@ -100,7 +108,7 @@ impl Host {
         match self {
             Host::Real { bind } => {
                 let leave_from = Some(*bind).filter(|ip| !ip.is_unspecified());
-                Ok(Box::new(stream::connect(to, leave_from).await?))
+                Ok(Box::new(sockets::connect(to, leave_from).await?))
             }
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => Ok(Box::new(machine.connect(to).await?)),
@@ -111,7 +119,7 @@ impl Host {
     pub(crate) fn source_towards(&self, to: IpAddr) -> Option<IpAddr> {
         match self {
             Host::Real { bind } if !reaches(*bind, to) => None,
-            Host::Real { .. } => net::route::source_towards(to),
+            Host::Real { .. } => route::source_towards(to),
             #[cfg(feature = "testing")]
             Host::Virtual(machine) => Some(machine.ip().into()),
         }
@@ -179,8 +187,7 @@ impl Host {
         match self {
             #[cfg(feature = "disk")]
             Host::Real { .. } => {
-                let (disk, recovered) =
-                    crate::disk::files::DataDir::open(dir, cluster, fresh_id).await?;
+                let (disk, recovered) = disk::files::DataDir::open(dir, cluster, fresh_id).await?;
                 Ok((disk, recovered))
             }
             #[cfg(not(feature = "disk"))]
@@ -205,12 +212,12 @@ impl Host {
         }
     }
 
-    /// A test ends this task when it crashes the machine.
-    pub(crate) fn runs(&self, _node: AbortHandle, _handles: WeakSender<DriverRequest>) {
+    /// A test ends this task when it crashes the machine, or once all handles of the node are dropped.
+    pub(crate) fn runs(&self, _node: AbortHandle, _is_dropped: impl Fn() -> bool + Send + 'static) {
         match self {
             Host::Real { .. } => {}
             #[cfg(feature = "testing")]
-            Host::Virtual(machine) => machine.runs(_node, _handles),
+            Host::Virtual(machine) => machine.runs(_node, Box::new(_is_dropped)),
         }
     }
 }
@@ -221,7 +228,8 @@ fn reaches(bind: IpAddr, to: IpAddr) -> bool {
 }
 
 fn bind_sockets(addr: SocketAddr) -> Result<Bound, StartError> {
-    let (listener, socket) = net::bind(addr).map_err(|source| StartError::Bind { addr, source })?;
+    let (listener, socket) =
+        sockets::bind(addr).map_err(|source| StartError::Bind { addr, source })?;
     let register = |source| StartError::System { what: "a socket", source };
     let addr = listener.local_addr().map_err(register)?;
     let listener = Listener::Tcp(TcpListener::from_std(listener).map_err(register)?);

@@ -95,27 +95,27 @@ pub mod strong;
 pub mod testing;
 pub mod watch;
 
-mod alarms;
 mod builder;
-mod departure;
 #[doc(hidden)]
 mod deprecated;
-mod disk;
 mod driver;
 mod host;
-mod mirror;
-mod net;
+mod mutex;
 mod node;
-mod secure;
-mod seeds;
-mod timer;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+#[doc(hidden)]
+mod targets;
+mod transport;
 
 #[cfg(feature = "encryption")]
 #[doc(hidden)]
 pub mod trials {
-    pub use crate::secure::cost::exchange;
+    pub use crate::transport::secure::cost::exchange;
     #[cfg(feature = "_trials")]
-    pub use crate::secure::trials::{TARGETS, Target, Thief, run};
+    pub use crate::{
+        targets::{TARGETS, Target, run},
+        transport::secure::trials::Thief,
+    };
 }
 
 #[doc(hidden)]
@@ -153,8 +153,9 @@ pub mod config {
 
 /// The keys that encrypt a cluster; see [`Builder::keyring`] and [`Node::reload_keyring`].
 pub mod keyring {
-    pub use crate::secure::keyring::{KeyringFault, add_key, count_keys};
-    pub use crate::secure::{KeyStatus, Rekeyed};
+    pub use crate::errors::keyring::KeyringFault;
+    pub use crate::transport::secure::keyring::{add_key, count_keys};
+    pub use crate::transport::secure::{KeyStatus, Rekeyed};
 }
 
 /// Counters for your metrics.

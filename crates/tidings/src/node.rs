@@ -15,8 +15,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::aggregate::Aggregate;
 use crate::builder::Builder;
-use crate::departure::{Departure, DepartureWatch};
+use crate::driver::departure::{Departure, DepartureWatch};
 use crate::driver::keys::KeyRequest;
+use crate::driver::mirror::Mirror;
 use crate::driver::{Driver, DriverRequest, Ended};
 use crate::errors::{Error, JoinError, RekeyError, Stopped};
 use crate::flags::Flags;
@@ -24,13 +25,12 @@ use crate::host::Host;
 use crate::kv::Keyspace;
 use crate::members::{Members, is_reserved_tag};
 use crate::merge::Hooks;
-use crate::mirror::Mirror;
-use crate::net::Losses;
-use crate::net::lasting::Streams;
 use crate::questions::Question;
-use crate::secure::keyring::Keyring;
-use crate::secure::{KeyStatus, Rekeyed};
 use crate::services::{Catalog, Discovery, Own, Services};
+use crate::transport::Losses;
+use crate::transport::lasting::Streams;
+use crate::transport::secure::keyring::Keyring;
+use crate::transport::secure::{KeyStatus, Rekeyed};
 use crate::watch::{Indexes, Registry, Watch};
 
 /// How long a leaving node waits until its leases are released.
@@ -118,7 +118,8 @@ impl Node {
     /// Spawns the task of this node.
     pub(crate) fn run(&self, driver: Driver, ended: watch::Sender<Option<Ended>>) {
         let task = tokio::spawn(driver.run(ended)).abort_handle();
-        self.shared.host.runs(task, self.shared.driver_requests.downgrade());
+        let handles = self.shared.driver_requests.downgrade();
+        self.shared.host.runs(task, move || handles.strong_count() == 0);
     }
 
     /// The identity of this node's state. It changes only if another node has the same one.
@@ -439,7 +440,7 @@ impl Node {
     /// The first alarms of this node. This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub fn first_alarms(&self) -> Vec<crate::watch::Change> {
-        crate::watch::locked(&self.shared.registry.first_alarms).clone()
+        crate::mutex::locked(&self.shared.registry.first_alarms).clone()
     }
 
     /// Follows all changes of members, beginning with a snapshot.

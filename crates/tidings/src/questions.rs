@@ -67,7 +67,7 @@ impl Node {
 
     /// The questions that other nodes ask this program. Only the first call returns them.
     pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
-        crate::watch::locked(&self.shared().questions).take()
+        crate::mutex::locked(&self.shared().questions).take()
     }
 }
 

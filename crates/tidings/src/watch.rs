@@ -4,13 +4,14 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
 
 use crate::members::Members;
+use crate::mutex::locked;
 
 /// An item that a [`Watch`] returns.
 #[derive(Clone, Debug, PartialEq)]
@@ -337,11 +338,6 @@ fn weight(change: &Change) -> usize {
         What::Event(Event::Conflict(lost)) => lost.value.as_ref().map_or(0, |value| value.len()),
         _ => 0,
     }
-}
-
-/// Ignores poisoning, because a panic elsewhere cannot leave a queue half changed.
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A larger queue is freed when it is empty.

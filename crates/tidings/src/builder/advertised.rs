@@ -3,10 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crate::driver::addresses::OwnAddress;
+use crate::driver::seeds::Seeds;
 use crate::errors::StartError;
-use crate::host::Host;
-use crate::net;
-use crate::seeds::Seeds;
+use crate::host::{Host, route};
 
 /// If the port is missing, the bound one is used.
 #[derive(Clone, Copy, Debug)]
@@ -44,9 +43,9 @@ pub(super) fn advertised(
         None if bound.ip().is_unspecified() => {
             let mut seeds = seeds.found.addrs.iter().map(SocketAddr::ip);
             let source = |to| host.source_towards(to);
-            let ip = net::route::choose(source, None, seeds.clone(), []);
+            let ip = route::choose(source, None, seeds.clone(), []);
             let addr = SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), bound.port());
-            match seeds.any(|seed| net::route::towards(source, seed).is_some()) {
+            match seeds.any(|seed| route::towards(source, seed).is_some()) {
                 true => OwnAddress::following_routes(addr),
                 false => OwnAddress::guessed(addr),
             }

@@ -7,12 +7,12 @@ use tidings_proto::trust::{Trust, bound_id, is_bound};
 use tidings_proto::{Config, NodeId};
 
 use super::{Builder, random};
-use crate::disk::{Disk, DiskEvent, Recovered};
 use crate::errors::StartError;
 use crate::host::Host;
-use crate::secure::curve::ExchangeKey;
-use crate::secure::keyring::Keyring;
+use crate::host::disk::{Disk, DiskEvent, Recovered};
 use crate::signatures::{Signatures, Signing, SigningError};
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::keyring::Keyring;
 
 impl Builder {
     /// Signs what this node says, and checks what others say; see [`signatures`](crate::signatures).

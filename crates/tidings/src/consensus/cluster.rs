@@ -13,18 +13,19 @@ use tokio::sync::oneshot;
 
 use super::parties::{Own, Rejections};
 use super::{gossip, known, streams};
-use crate::disk::{KNOWN_FILE, Remember};
 use crate::driver::DriverRequest;
+use crate::driver::WeakHandle;
+use crate::driver::mirror::Mirror;
 use crate::errors::{Error, Stopped};
+use crate::host::disk::{KNOWN_FILE, Remember};
 use crate::members::{RETIRES_TAG, VOTER_TAG};
-use crate::mirror::Mirror;
-use crate::net::lasting::{Streams, opening};
 use crate::node::Shared;
-use crate::services::{self, Catalog, Link};
+use crate::services::{self, Catalog};
+use crate::transport::lasting::{Streams, opening};
 
 pub(super) struct NodeCluster {
     name: String,
-    link: Link,
+    link: WeakHandle,
     mirror: Arc<Mirror>,
     catalog: Arc<Catalog>,
     streams: Arc<Streams>,
@@ -39,7 +40,7 @@ impl NodeCluster {
     pub(super) fn new(node: &Shared) -> NodeCluster {
         NodeCluster {
             name: node.name.clone(),
-            link: Link(node.driver_requests.downgrade()),
+            link: WeakHandle(node.driver_requests.downgrade()),
             mirror: node.mirror.clone(),
             catalog: node.services.catalog.clone(),
             streams: node.streams.clone(),

@@ -14,11 +14,11 @@ use tidings_proto::node::EntryView;
 use tidings_proto::wire::codec::{Decoded, Reader, put_dot};
 use tokio::time::{Instant, sleep};
 
+use crate::driver::WeakHandle;
 use crate::errors::Error;
-use crate::services::Link;
 
 /// Writes nothing if gossip has this record already.
-pub(super) async fn publish(link: &Link, log: LogId, record: Vec<u8>) -> Result<(), Error> {
+pub(super) async fn publish(link: &WeakHandle, log: LogId, record: Vec<u8>) -> Result<(), Error> {
     let key = log.to_string().into_bytes();
     let wanted = key.clone();
     let present = link.query(move |view| view.entry(LOGS, &wanted)?.value).await?;
@@ -30,7 +30,7 @@ pub(super) async fn publish(link: &Link, log: LogId, record: Vec<u8>) -> Result<
 
 /// Writes nothing if gossip has this ring or a later one. Each epoch has its own key, so that no
 /// clock decides between them.
-pub(crate) async fn publish_ring(link: &Link, ring: DecidedRing) -> Result<(), Error> {
+pub(crate) async fn publish_ring(link: &WeakHandle, ring: DecidedRing) -> Result<(), Error> {
     let key = format!("{:016x}", ring.epoch).into_bytes();
     let present = link.query(|view| view.entries(RINGS, b"").map(|it| it.key.to_vec()).collect());
     let present: Vec<Vec<u8>> = present.await?;
@@ -44,7 +44,7 @@ pub(crate) async fn publish_ring(link: &Link, ring: DecidedRing) -> Result<(), E
 
 /// The mark is the version vector. So it also covers the writes of earlier processes of this node,
 /// and those of members that are gone.
-pub(super) async fn written(link: &Link) -> Result<Bytes, Error> {
+pub(super) async fn written(link: &WeakHandle) -> Result<Bytes, Error> {
     // The loop also decides about writes, so all that it has accepted come before this query.
     if let Some(last) = link.query(|view| view.last_unpublished(DEFAULT_KEYSPACE)).await? {
         await_writes(link, &[last], CATCH_UP_LIMIT).await?;
@@ -58,7 +58,7 @@ pub(super) async fn written(link: &Link) -> Result<Bytes, Error> {
     Ok(mark.into())
 }
 
-pub(super) async fn catch_up(link: &Link, name: &str, mark: Bytes) -> Result<(), String> {
+pub(super) async fn catch_up(link: &WeakHandle, name: &str, mark: Bytes) -> Result<(), String> {
     let mut dots = read_mark(&mark).map_err(|e| format!("the mark of {name:?} is damaged: {e}"))?;
     let deadline = Instant::now() + CATCH_UP_LIMIT;
     let caught_up = async {
@@ -79,7 +79,7 @@ pub(super) async fn catch_up(link: &Link, name: &str, mark: Bytes) -> Result<(),
     })
 }
 
-pub(super) async fn keys(link: &Link, prefix: Bytes) -> Result<Vec<Arc<Entry>>, String> {
+pub(super) async fn keys(link: &WeakHandle, prefix: Bytes) -> Result<Vec<Arc<Entry>>, String> {
     let listed = link.query(move |view| {
         view.why_not_synced().map_or_else(|| view.may_read(DEFAULT_KEYSPACE), Err)?;
         Ok::<Vec<_>, CommandError>(view.entries(DEFAULT_KEYSPACE, &prefix).collect())
@@ -89,7 +89,7 @@ pub(super) async fn keys(link: &Link, prefix: Bytes) -> Result<Vec<Arc<Entry>>, 
 }
 
 /// Deletes in the order of the keys, by which other nodes tell an import from keys that stay.
-pub(super) async fn delete(link: &Link, mut keys: Vec<Bytes>) -> Result<(), Error> {
+pub(super) async fn delete(link: &WeakHandle, mut keys: Vec<Bytes>) -> Result<(), Error> {
     keys.sort();
     for part in keys.chunks(WRITES_PER_COMMAND_MAX) {
         let deletes = part.iter().map(|key| (key.to_vec(), None)).collect();
@@ -107,7 +107,7 @@ fn read_mark(mark: &[u8]) -> Decoded<Vec<Dot>> {
 }
 
 /// Waits for these writes and all earlier ones of their writers, which the core fetches.
-async fn await_writes(link: &Link, dots: &[Dot], wait: Duration) -> Result<(), Error> {
+async fn await_writes(link: &WeakHandle, dots: &[Dot], wait: Duration) -> Result<(), Error> {
     let mut session = Session::new();
     for dot in dots {
         assert!(session.add(*dot), "the writers fit into one session");
@@ -140,7 +140,7 @@ fn strong_entry(entry: EntryView) -> Result<Arc<Entry>, String> {
 
 /// Waits while the backlog of gossip or of the disk is full.
 async fn write_patiently(
-    link: &Link,
+    link: &WeakHandle,
     keyspace: &str,
     writes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 ) -> Result<(), Error> {

@@ -12,17 +12,17 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::driver::DriverRequest;
-use crate::mirror::Mirror;
-use crate::net::Losses;
-use crate::net::lasting::StreamPeer;
+use crate::driver::WeakHandle;
+use crate::driver::mirror::Mirror;
+use crate::mutex::locked;
 use crate::node::Shared;
-use crate::services::Link;
 use crate::signatures::Role;
-use crate::watch::locked;
+use crate::transport::Losses;
+use crate::transport::lasting::StreamPeer;
 
 /// Counts what members send although they may not, and raises an alarm at most once a second.
 pub(crate) struct Rejections {
-    link: Link,
+    link: WeakHandle,
     mirror: Arc<Mirror>,
     losses: Arc<Losses>,
     /// That of the node. The store calls from its own thread.
@@ -42,7 +42,7 @@ pub(super) struct Own(pub(super) Arc<Mirror>);
 impl Rejections {
     pub(crate) fn new(node: &Shared, runtime: Handle) -> Rejections {
         Rejections {
-            link: Link(node.driver_requests.downgrade()),
+            link: WeakHandle(node.driver_requests.downgrade()),
             mirror: node.mirror.clone(),
             losses: node.losses.clone(),
             runtime,

@@ -12,11 +12,11 @@ use tidings_proto::base::policy::LOGS;
 
 use super::cluster::NodeCluster;
 use super::{Options, known, streams};
-use crate::disk::KNOWN_FILE;
 use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
-use crate::net::lasting::{Handler, Protocol};
+use crate::host::disk::KNOWN_FILE;
 use crate::node::Node;
+use crate::transport::lasting::{Handler, Protocol};
 
 impl Options {
     /// Returns the protocol that the node has to serve. `known` is the content of its file.

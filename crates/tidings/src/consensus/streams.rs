@@ -8,8 +8,8 @@ use tidings_consensus::cluster::{self, Lane, Later, Stream};
 use tidings_consensus::limits::MESSAGE_BYTES_MAX;
 
 use super::parties::{Rejections, Remote};
-use crate::net::lasting::{Handler, Protocol, Receiver, Sender};
 use crate::signatures::Role;
+use crate::transport::lasting::{Handler, Protocol, Receiver, Sender};
 
 /// Only voters open the first two lanes. Every member may open the third.
 pub(super) const PROTOCOL: Protocol = Protocol {

@@ -10,8 +10,8 @@ use tidings_proto::limits::SEEDS_MAX;
 use tokio::sync::watch;
 
 use super::Driver;
-use crate::net::route;
-use crate::seeds::Found;
+use crate::driver::seeds::Found;
+use crate::host::route;
 
 /// The address that this node advertises.
 pub(crate) struct OwnAddress {

@@ -10,8 +10,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::net::source_network;
-use crate::net::stream::{CONNECTIONS_MAX, Progress, Unserved};
+use crate::transport::source_network;
+use crate::transport::stream::{CONNECTIONS_MAX, Progress, Unserved};
 
 /// Why a peer was refused, and its address.
 pub(super) type Refused = (Unserved, SocketAddr);

@@ -8,10 +8,11 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::Status;
-use crate::secure::keyring::{KeyId, Keyring, PLAIN};
-use crate::secure::packet::Dropped;
-use crate::secure::{KEYS_TAG, KeyStatus, LastKey, Rekeyed};
+use crate::host::disk::LastKey;
+use crate::members::Status;
+use crate::transport::secure::keyring::{KeyId, Keyring, PLAIN};
+use crate::transport::secure::packet::Dropped;
+use crate::transport::secure::{KEYS_TAG, KeyStatus, Rekeyed};
 
 /// Requests of handles about keys.
 pub(crate) enum KeyRequest {

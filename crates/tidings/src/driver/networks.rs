@@ -6,9 +6,9 @@ use tokio::sync::oneshot;
 
 use super::{Driver, DriverRequest};
 use crate::errors::{AllowListError, Stopped};
-use crate::net::allowed::AllowList;
 use crate::node::Node;
-use crate::secure::packet::Dropped;
+use crate::transport::allowed::AllowList;
+use crate::transport::secure::packet::Dropped;
 
 impl Node {
     /// Replaces the list of [`Builder::allow_networks`](crate::Builder::allow_networks), and closes

@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::net::stream::Received;
-use crate::secure::curve::ExchangeKey;
-use crate::secure::gate::{Gate, Notice};
-use crate::secure::pairwise::Pairwise;
-use crate::secure::peers::Peers;
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::gate::{Gate, Notice};
+use crate::transport::secure::pairwise::Pairwise;
+use crate::transport::secure::peers::Peers;
+use crate::transport::stream::Received;
 
 /// What only the loop of a node that signs has.
 pub(super) struct Senders {

@@ -11,12 +11,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::net::certified::Distrust;
-use crate::net::lasting::Streams;
-use crate::net::stream::{self, Incoming, Received, Unanswered, Unserved};
 use crate::questions::{self, Question};
-use crate::secure::gate::Notice;
-use crate::secure::packet::Dropped;
+use crate::transport::certified::Distrust;
+use crate::transport::lasting::Streams;
+use crate::transport::secure::gate::Notice;
+use crate::transport::secure::packet::Dropped;
+use crate::transport::stream::{self, Incoming, Received, Unanswered, Unserved};
 
 /// Closes the lasting streams when the loop ends, even if its task is cancelled.
 pub(super) struct Lasting(pub(super) Arc<Streams>);

@@ -13,8 +13,8 @@ use tidings_proto::node::EntryView;
 use tokio::sync::Notify;
 
 use crate::errors::Stopped;
+use crate::mutex::locked;
 use crate::node::Node;
-use crate::watch::locked;
 
 /// The reader's side. This exists for the agent, so any release may change it.
 #[derive(Debug)]

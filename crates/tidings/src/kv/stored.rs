@@ -10,8 +10,8 @@ use tidings_proto::state::disk;
 use tidings_proto::state::store::Store;
 use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
 
-use crate::disk::files;
 use crate::errors::{DataDirFault, StartError};
+use crate::host::disk::files;
 
 /// A core with the data of a directory. Nothing drives it, so it neither writes nor joins anything.
 /// `cluster` is needed if the directory does not record the name and it is not the default.

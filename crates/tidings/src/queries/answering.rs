@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::message::{Asked, Reply};
 use super::{HELD_MAX, PING, Request};
-use crate::net::lasting::{Receiver, Sender};
-use crate::watch::locked;
+use crate::mutex::locked;
+use crate::transport::lasting::{Receiver, Sender};
 
 #[derive(Default)]
 pub(super) struct Answering {

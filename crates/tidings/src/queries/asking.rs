@@ -17,11 +17,11 @@ use super::answering::{Answering, Delivery};
 use super::message::{Asked, Reply};
 use super::{OPEN_MAX, PROTOCOL, Query, QueryError, Reason, Response, Responses};
 use crate::driver::Ended;
+use crate::driver::mirror::Mirror;
 use crate::host::Host;
 use crate::members::{Member, Status};
-use crate::mirror::Mirror;
-use crate::net::lasting::{Receiver, Sender, Streams};
 use crate::node::Shared;
+use crate::transport::lasting::{Receiver, Sender, Streams};
 
 /// What all queries of a node share.
 pub(super) struct Budget {

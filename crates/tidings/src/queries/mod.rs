@@ -44,8 +44,8 @@ use std::time::Duration;
 
 use self::answering::Answering;
 use self::asking::{Asking, Budget};
-use crate::net::lasting::{Handler, Protocol};
 use crate::node::Node;
+use crate::transport::lasting::{Handler, Protocol};
 
 pub use inbox::{Inbox, Request};
 pub use query::{Query, QueryError, check_name};

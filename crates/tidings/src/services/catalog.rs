@@ -12,7 +12,7 @@ use super::instance::{Host, Instance, Listing, Names};
 use super::outputs::Outputs;
 use super::record::{Check, Health, Service};
 use super::topics::{Change, Tags, Topics};
-use crate::watch::locked;
+use crate::mutex::locked;
 
 /// The services of the cluster as one node knows them. Reading it never waits.
 #[derive(Debug)]

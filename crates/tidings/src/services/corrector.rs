@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::corrections::{Corrections, NODE};
-use super::link::Link;
 use super::publisher::{Offers, Written};
 use super::record::Service;
+use crate::driver::WeakHandle;
 use crate::errors::{Error, Stopped};
 
 /// What other nodes can know of the offers, from entries and corrections together.
@@ -30,7 +30,7 @@ pub(super) struct Published {
 }
 
 pub(super) struct Corrector {
-    link: Link,
+    link: WeakHandle,
     offered: watch::Receiver<Offers>,
     written: watch::Receiver<Written>,
     /// The corrections in the record of this node.
@@ -51,7 +51,7 @@ struct Entries {
 
 impl Corrector {
     pub(super) fn start(
-        link: Link,
+        link: WeakHandle,
         offered: watch::Receiver<Offers>,
         written: watch::Receiver<Written>,
     ) -> watch::Receiver<Published> {

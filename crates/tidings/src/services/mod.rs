@@ -28,7 +28,6 @@ mod corrector;
 mod external;
 mod follower;
 mod instance;
-mod link;
 mod outputs;
 mod publisher;
 mod record;
@@ -39,8 +38,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::errors::Error;
+use crate::mutex::locked;
 use crate::node::Node;
-use crate::watch::locked;
 
 pub use catalog::Catalog;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
@@ -48,7 +47,6 @@ pub use instance::{Host, Instance, Listing, Names};
 pub use record::{Check, Health, Service, Weights};
 
 pub(crate) use follower::Follower;
-pub(crate) use link::Link;
 pub(crate) use publisher::{Offers, Own, Publisher};
 
 /// The services that this node offers; see [`Node::services`].

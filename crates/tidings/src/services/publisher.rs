@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
-use super::link::Link;
 use super::record::Service;
-use crate::departure::DepartureWatch;
+use crate::driver::WeakHandle;
+use crate::driver::departure::DepartureWatch;
 use crate::errors::{Error, Stopped};
 
 /// The services that this node offers, by id. The record without an id has the checks of the node.
@@ -115,7 +115,7 @@ pub(crate) struct Publisher {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) disturbed: watch::Receiver<u64>,
     pub(crate) leaving: DepartureWatch,
-    pub(crate) link: Link,
+    pub(crate) link: WeakHandle,
     pub(crate) id: watch::Receiver<NodeId>,
     /// Without a data directory this node returns under a new identity, so it withdraws its
     /// services when it leaves.

@@ -15,9 +15,10 @@ use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
 use super::CertificateStatus;
-use super::files::{self, FileError, expected, line, unwritable};
+use super::FileError;
+use super::files::{self, expected, line, unwritable};
 use super::issued::List;
-use crate::secure::curve::SigningKey;
+use crate::transport::secure::curve::SigningKey;
 
 /// The key of an authority, and the file that lists it for the nodes. It keeps a list of what it has
 /// issued beside the key, in a file whose name has `.issued` added.

@@ -9,7 +9,7 @@
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use tidings_files::{private, sync_name};
 use tidings_proto::trust::PublicKey;
@@ -17,61 +17,16 @@ use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
-use super::CertificateStatus;
 use super::joined::{self, Joined};
-use crate::secure::curve::{self, SigningKey};
-use crate::secure::encoding::Encoding;
+use super::{CertificateStatus, FileError, FileFault};
+use crate::transport::secure::curve::{self, SigningKey};
+use crate::transport::secure::encoding::Encoding;
 
 pub(super) const AUTHORITY_KEY: &str = "authority-key";
 pub(super) const AUTHORITY: &str = "authority";
 pub(super) const REVOCATION: &str = "revocation";
 pub(super) const NODE_KEY: &str = "node-key";
 pub(super) const CERTIFICATE: &str = "certificate";
-
-/// A file that cannot be used, or something that cannot be written to it.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {fault}", path.display())]
-#[non_exhaustive]
-pub struct FileError {
-    /// The file.
-    pub path: PathBuf,
-    /// What is wrong with it.
-    pub fault: FileFault,
-}
-
-/// What is wrong with a file. It never quotes the file.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum FileFault {
-    /// It cannot be read.
-    #[error("{source}: expected {expected}")]
-    Unreadable {
-        /// The error of the system.
-        source: io::Error,
-        /// The kind of file, and what makes one.
-        expected: &'static str,
-    },
-    /// It cannot be written.
-    #[error("{0}: expected a file that can be written, in a directory that exists")]
-    Unwritable(io::Error),
-    /// It holds a secret, and its permissions give other users access.
-    #[error("mode {mode:04o}: expected 0600 or 0640 (in Kubernetes, defaultMode: 0400)")]
-    Mode {
-        /// The permission bits.
-        mode: u32,
-    },
-    /// A line is damaged, or belongs in another kind of file.
-    #[error("line {number} is damaged or of another kind: expected {expected}")]
-    Line {
-        /// The number of the line, from 1.
-        number: usize,
-        /// The kind of file, and what makes one.
-        expected: &'static str,
-    },
-    /// Its content, or what was to be written, is not what is needed.
-    #[error("expected {0}")]
-    Expected(String),
-}
 
 /// What the file of authorities lists.
 #[derive(Debug, Default)]

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
 
-use super::files::{self, CERTIFICATE, FileError, FileFault, line, unwritable};
+use super::files::{self, CERTIFICATE, line, unwritable};
+use super::{FileError, FileFault};
 
 #[derive(Debug)]
 pub(super) struct List {

@@ -50,17 +50,17 @@ use tidings_proto::trust::{PublicKey, Trust};
 use tokio::sync::oneshot;
 
 pub use self::authority::{Authority, Issued, Terms};
-pub use self::documents::Document;
 pub(crate) use self::documents::dropped_by;
-pub use self::files::{FileError, FileFault, read_certificate};
+pub use self::files::read_certificate;
 pub(crate) use self::status::has_unsigned_externals;
-pub use self::status::{CertificateStatus, Published, Refused, SignatureStatus};
+pub use self::status::{CertificateStatus, Published, SignatureStatus};
 use crate::driver::DriverRequest;
 use crate::driver::signing::SigningRequest;
+pub use crate::errors::signing::{Document, FileError, FileFault, Refused, SigningError};
 use crate::errors::{Error, Stopped};
 use crate::kv::Keyspace;
 use crate::node::Node;
-use crate::secure::curve;
+use crate::transport::secure::curve;
 
 /// How a node signs: its mode, its two files, and its protected keyspaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,101 +70,6 @@ pub struct Signing {
     pub(crate) certificate: PathBuf,
     authorities: PathBuf,
     protected: Vec<String>,
-}
-
-/// Why a node does not take its certificate or its authorities.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum SigningError {
-    /// A file cannot be used.
-    #[error("{0}")]
-    File(#[from] FileError),
-    /// The certificate is not valid for this node, or the settings do not allow it.
-    #[error("certificate {}: {}", path.display(), reason(refused))]
-    Refused {
-        /// The file of the certificate.
-        path: PathBuf,
-        /// The reason.
-        refused: CommandError,
-    },
-    /// Signatures need a keyring that does not accept plaintext.
-    #[error(
-        "signatures need encryption: expected a keyring without the line `plain` (--keyring FILE)"
-    )]
-    NoKeyring,
-    /// The data directory was used with signatures, and nothing says that they are to be off now.
-    #[doc(hidden)]
-    #[error(
-        "data directory {}: it was used with signatures: expected --signatures warn or require, or \
-         --signatures off to give them up", path.display()
-    )]
-    Forgotten {
-        /// The data directory.
-        path: PathBuf,
-    },
-    /// Signatures were to be turned on or off while the node runs.
-    #[error("only a restart turns signatures on or off")]
-    NeedsRestart,
-    /// With these files and this mode, the node would refuse live members that it accepts now.
-    #[error(
-        "this would refuse {}: give them valid certificates first, or force the reload",
-        status::listed(members)
-    )]
-    CutsOff {
-        /// These members.
-        members: Vec<Refused>,
-    },
-    /// The node is set up as a voter or as a store, and its certificate lacks that role.
-    #[error(
-        "certificate {}: it lacks the role {role}, which --{role} needs: issue one with --role \
-         {role}, or start the node without --{role}", path.display()
-    )]
-    LacksRole {
-        /// The file of the certificate.
-        path: PathBuf,
-        /// The role.
-        role: Role,
-    },
-    /// With `Require`, the node would cease to take live members as voters or as stores.
-    #[error(
-        "this would refuse the offers of {}: give them certificates with these roles first, or \
-         force the reload",
-        offers::listed(members)
-    )]
-    MembersLackRoles {
-        /// Their names, each with the role that it lacks.
-        members: Vec<(String, Role)>,
-    },
-    /// With `Require`, the node would hide external services.
-    #[error(
-        "this would hide external services that no administrator has signed: run a node with that \
-         role in warn first, or force the reload"
-    )]
-    HidesExternals,
-    /// The node has stopped.
-    #[error("{0}")]
-    Stopped(#[from] Stopped),
-    /// Without an authority that it trusts now, the node would drop what members have signed.
-    #[error(
-        "this would drop {}: keep the old authority until each author has run with a new certificate \
-         or another member has written the same again, or force the reload",
-        documents::listed(documents)
-    )]
-    DropsDocuments {
-        /// These documents.
-        documents: Vec<Document>,
-    },
-    /// The new certificate lacks a role that the present one has.
-    #[error(
-        "certificate {}: it lacks the role {role}, which this node has now: issue one with --role \
-         {role}, or force the reload", path.display()
-    )]
-    DropsRole {
-        /// The file of the certificate.
-        path: PathBuf,
-        /// The first such role.
-        role: Role,
-    },
 }
 
 impl Signing {
@@ -269,13 +174,5 @@ impl Keyspace {
             tidings_proto::io::Reply::Written { timestamp, .. } => Ok(timestamp.wall_ms()),
             other => unreachable!("a version is answered by its number, not {other:?}"),
         }
-    }
-}
-
-/// The file is named already.
-fn reason(refused: &CommandError) -> String {
-    match refused {
-        CommandError::Certificate { reason } => reason.replacen("its certificate", "it", 1),
-        other => other.to_string(),
     }
 }

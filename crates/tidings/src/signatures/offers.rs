@@ -57,13 +57,6 @@ pub(super) fn lacking_roles(view: &View<'_>) -> Vec<(String, Role)> {
     found
 }
 
-/// The first few, in one line.
-pub(super) fn listed(members: &[(String, Role)]) -> String {
-    let named = members.iter().take(5).map(|(name, role)| format!("{name:?} ({role})"));
-    let more = members.len().checked_sub(6).map(|more| format!("{} more", more + 1));
-    named.chain(more).collect::<Vec<_>>().join(", ")
-}
-
 fn lacked(member: &Member, certificate: &NodeCertificate) -> impl Iterator<Item = Role> {
     offered(member).filter(|role| !certificate.has(*role))
 }

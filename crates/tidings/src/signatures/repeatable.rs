@@ -5,7 +5,7 @@ use tidings_proto::trust::Signer;
 use tidings_proto::trust::certificate::{Grant, NodeCertificate};
 
 use super::files::{AUTHORITY, CERTIFICATE, NODE_KEY, line};
-use crate::secure::curve::SigningKey;
+use crate::transport::secure::curve::SigningKey;
 
 /// The text of the file of authorities.
 pub fn authorities() -> String {

@@ -3,12 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use tidings_proto::View;
+use tidings_proto::base::policy::EXTERNALS;
 use tidings_proto::node::EntryView;
+use tidings_proto::trust::Signatures;
 use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
-use tidings_proto::trust::{Flaw, Signatures};
 
-use super::documents::{self, Document};
-use crate::services::EXTERNAL_KEYSPACE;
+use super::{Document, Refused, documents};
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,16 +57,6 @@ pub struct CertificateStatus {
     pub roles: Vec<Role>,
     /// The services that the node may offer.
     pub services: Vec<String>,
-}
-
-/// A member without a valid certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Refused {
-    /// Its name.
-    pub name: String,
-    /// What is wrong. It displays as the cause and the remedy.
-    pub flaw: Flaw,
 }
 
 /// A version of a protected keyspace.
@@ -150,13 +140,6 @@ impl CertificateStatus {
 }
 
 pub(crate) fn has_unsigned_externals(view: &View<'_>) -> bool {
-    let is_unsigned = |it: EntryView| view.signed_entry(EXTERNAL_KEYSPACE, &it.key).is_none();
-    !view.is_signed(EXTERNAL_KEYSPACE) && view.entries(EXTERNAL_KEYSPACE, b"").any(is_unsigned)
-}
-
-/// The first few, in one line.
-pub(super) fn listed(members: &[Refused]) -> String {
-    let named = members.iter().take(5).map(|it| format!("{:?} ({})", it.name, it.flaw.as_str()));
-    let more = members.len().checked_sub(6).map(|more| format!("{} more", more + 1));
-    named.chain(more).collect::<Vec<_>>().join(", ")
+    let is_unsigned = |it: EntryView| view.signed_entry(EXTERNALS, &it.key).is_none();
+    !view.is_signed(EXTERNALS) && view.entries(EXTERNALS, b"").any(is_unsigned)
 }

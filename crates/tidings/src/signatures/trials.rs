@@ -7,7 +7,7 @@ use tidings_proto::trust::revocation::Revocation;
 use super::files::{AUTHORITY, CERTIFICATE, REVOCATION, line, lines};
 use super::issued::Entries;
 use super::joined::{Joined, records};
-use crate::secure::curve::SigningKey;
+use crate::transport::secure::curve::SigningKey;
 
 /// A record is found only in a line that has its digits, and a damaged line makes a list incomplete.
 pub(crate) fn authority_files(data: &[u8]) {

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::inbox::{Arrival, Inbox};
-use crate::watch::locked;
+use crate::mutex::locked;
 
 /// The loop's side.
 pub(crate) struct Attachment(pub(crate) Arc<Attached>);

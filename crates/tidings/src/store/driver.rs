@@ -21,11 +21,11 @@ use super::files::{self, Commits, Opened, Thread};
 use super::gossip::Gossip;
 use super::inbox::{Arrival, Replier};
 use super::links::{Links, Network};
-use crate::driver::clock::Clock;
+use crate::driver::WeakHandle;
 use crate::host::Host;
+use crate::host::clock::Clock;
+use crate::mutex::locked;
 use crate::node::Node;
-use crate::services::Link;
-use crate::watch::locked;
 
 /// What the store needs of its node. It holds no handle, so it does not keep the node running.
 pub(super) struct Parts {
@@ -34,7 +34,7 @@ pub(super) struct Parts {
     offer: Option<(PathBuf, u64)>,
     attached: Arc<Attached>,
     consensus: Consensus,
-    link: Link,
+    link: WeakHandle,
     network: Network,
     gate: Option<Gate>,
 }
@@ -74,7 +74,7 @@ impl Parts {
             offer,
             attached: shared.store.clone(),
             consensus: node.consensus().clone(),
-            link: Link(shared.driver_requests.downgrade()),
+            link: WeakHandle(shared.driver_requests.downgrade()),
             network: Network::new(shared),
             gate: match &shared.host {
                 Host::Real { .. } => None,

@@ -18,14 +18,14 @@ use super::links::{MEETING_TIME, is_live};
 use super::options::WEIGHT_MAX;
 use crate::consensus::{Rejections, publish_ring};
 use crate::driver::DriverRequest;
+use crate::driver::WeakHandle;
 use crate::errors::Error;
 use crate::members::STORE_TAG;
-use crate::services::Link;
 use crate::signatures::Role;
 
 pub(super) struct Gossip {
     tasks: Consensus,
-    link: Link,
+    link: WeakHandle,
     rejections: Arc<Rejections>,
     /// `None` if this node keeps no keys.
     weight: Option<u64>,
@@ -34,7 +34,7 @@ pub(super) struct Gossip {
 impl Gossip {
     pub(super) fn start(
         tasks: Consensus,
-        link: Link,
+        link: WeakHandle,
         attached: Arc<Attached>,
         rejections: Arc<Rejections>,
         weight: Option<u64>,
@@ -133,7 +133,7 @@ fn in_words(overstep: Overstep) -> (&'static str, &'static str) {
     }
 }
 
-async fn follow_round_trips(link: Link, attached: Arc<Attached>) {
+async fn follow_round_trips(link: WeakHandle, attached: Arc<Attached>) {
     sleep(MEETING_TIME).await;
     loop {
         let ring = attached.ring();

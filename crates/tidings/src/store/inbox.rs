@@ -12,8 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::files::Opened;
 use super::links::Link;
-use crate::net::lasting::{Receiver, Sender};
-use crate::watch::locked;
+use crate::mutex::locked;
+use crate::transport::lasting::{Receiver, Sender};
 
 pub(super) type Replier = oneshot::Sender<Result<Reply, Error>>;
 

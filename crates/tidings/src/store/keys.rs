@@ -10,8 +10,8 @@ use tidings_store::record::{self, Edit};
 use tidings_store::slot::Position;
 
 use super::{Entry, Error, Pending, Value, Written, start};
+use crate::mutex::locked;
 use crate::node::Node;
-use crate::watch::locked;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///

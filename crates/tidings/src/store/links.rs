@@ -23,10 +23,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Attached;
 use super::inbox::Arrival;
 use crate::consensus::Rejections;
-use crate::mirror::Mirror;
-use crate::net::lasting::{Protocol, Receiver, Sender, StreamPeer, Streams};
+use crate::driver::mirror::Mirror;
 use crate::node::Shared;
 use crate::signatures::Role;
+use crate::transport::lasting::{Protocol, Receiver, Sender, StreamPeer, Streams};
 
 pub(super) const PROTOCOL: Protocol =
     Protocol { number: 3, budgets: &[4096], roles: &[], message_bytes_max: PACKET_BYTES_MAX };

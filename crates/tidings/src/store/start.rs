@@ -13,9 +13,9 @@ use super::inbox::Arrival;
 use super::links::PROTOCOL;
 use super::{Attached, Options};
 use crate::errors::{DataDirFault, StartError};
-use crate::net::lasting::{Handler, Protocol};
+use crate::mutex::locked;
 use crate::node::Node;
-use crate::watch::locked;
+use crate::transport::lasting::{Handler, Protocol};
 
 impl Options {
     /// Returns the protocol that the node has to serve, if it keeps keys.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::error::text;
 use super::watch::Follower;
 use super::{Error, RETRY_AFTER, Strong};
-use crate::departure::DepartureWatch;
+use crate::driver::departure::DepartureWatch;
 
 /// Asks for the release, and takes its result.
 pub(super) type Release = oneshot::Sender<Result<(), Error>>;

@@ -1,0 +1,38 @@
+//! The list of the library's fuzz targets. What each one checks is beside its parser.
+
+use crate::queries::trials as queries;
+use crate::signatures::trials as authority;
+use crate::transport::lasting::trials as lasting;
+use crate::transport::secure::{specimens, trials as secure};
+
+/// A fuzz target. `run` panics if the input violates an invariant.
+pub struct Target {
+    pub name: &'static str,
+    pub run: fn(&[u8]),
+    /// Valid inputs, to be mutated.
+    pub samples: fn() -> Vec<Vec<u8>>,
+}
+
+pub const TARGETS: [Target; 7] = [
+    Target { name: "keyring", run: secure::keyring, samples: secure::keyrings },
+    Target {
+        name: "encrypted_packet",
+        run: secure::encrypted_packet,
+        samples: secure::encrypted_packets,
+    },
+    Target { name: "handshake", run: secure::handshake, samples: secure::handshakes },
+    Target { name: "credentials", run: specimens::credentials, samples: specimens::samples },
+    Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
+    Target { name: "query_message", run: queries::message, samples: queries::samples },
+    Target {
+        name: "authority_files",
+        run: authority::authority_files,
+        samples: authority::samples,
+    },
+];
+
+/// Runs the target of this name.
+pub fn run(name: &str, data: &[u8]) {
+    let target = TARGETS.iter().find(|t| t.name == name);
+    (target.expect("the name of a target").run)(data);
+}
