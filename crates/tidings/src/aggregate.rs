@@ -4,8 +4,8 @@ pub use tidings_proto::aggregation::message::Extreme;
 pub use tidings_proto::aggregation::tally::Outcome;
 use tidings_proto::io::{Command, Contribution};
 
+use crate::driver::Handle;
 use crate::errors::{Error, Stopped};
-use crate::node::Node;
 
 /// The sum, mean, extremes, count and quantiles of the numbers that the members contribute under
 /// one name. Each member contributes one number, which counts until the member withdraws it or
@@ -27,13 +27,13 @@ use crate::node::Node;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Aggregate {
-    node: Node,
+    node: Handle,
     name: String,
     quantiles: bool,
 }
 
 impl Aggregate {
-    pub(crate) fn new(node: Node, name: String) -> Aggregate {
+    pub(crate) fn new(node: Handle, name: String) -> Aggregate {
         Aggregate { node, name, quantiles: false }
     }
 

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use tidings_proto::base::clocks::{Dot, Hlc};
 pub use tidings_proto::base::flag::{FlagChange, FlagRefused, Share, ValueType};
 use tidings_proto::io::{Command, Reply};
-use tidings_proto::node::FlagView;
 
+#[cfg(doc)]
+use crate::Node;
+use crate::driver::Handle;
+pub use crate::driver::flag::{Flag, Stage};
 use crate::errors::Error;
 use crate::kv::Token;
-use crate::node::Node;
 
 /// The flags of the cluster. [`Node::watch`] reports each new value for this node once and in
 /// order, as [`Event::Flag`](crate::Event::Flag).
@@ -34,11 +35,11 @@ use crate::node::Node;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Flags {
-    node: Node,
+    node: Handle,
 }
 
 impl Flags {
-    pub(crate) fn new(node: Node) -> Flags {
+    pub(crate) fn new(node: Handle) -> Flags {
         Flags { node }
     }
 
@@ -113,61 +114,5 @@ impl Flags {
             Reply::Written { dots, timestamp } => Ok(Token::new(dots, timestamp, &self.node)),
             other => unreachable!("a write is answered by its dots, not {other:?}"),
         }
-    }
-}
-
-/// A flag as one node knows it.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct Flag {
-    /// The name of the flag.
-    pub name: String,
-    /// The type of its values.
-    pub kind: ValueType,
-    /// The value for this node, as text: the staged value if the stage includes it.
-    pub value: Arc<str>,
-    /// The value for members outside the stage.
-    pub base: Arc<str>,
-    /// The rollout of another value, if there is one.
-    pub stage: Option<Stage>,
-    /// Rises with each change.
-    pub revision: u64,
-    /// The number of concurrent changes that lost against this one.
-    pub concurrent: usize,
-    /// The identity of the last write.
-    pub dot: Dot,
-    /// The time of the last write.
-    pub timestamp: Hlc,
-}
-
-/// The rollout of a value to a share of the members.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct Stage {
-    /// The new value, as text.
-    pub value: Arc<str>,
-    /// The members that get it.
-    pub share: Share,
-    /// Whether this node has the new value.
-    pub here: bool,
-    /// Why the stage was stopped. Empty while it runs.
-    pub stops: Vec<Arc<str>>,
-}
-
-impl Flag {
-    pub(crate) fn new(view: FlagView) -> Arc<Flag> {
-        let value = view.value().clone();
-        let (document, stops, here) = (view.flag.document, view.flag.stops, view.staged_here);
-        Arc::new(Flag {
-            name: view.name,
-            kind: document.kind,
-            value,
-            base: document.value,
-            stage: document.stage.map(|it| Stage { value: it.value, share: it.share, here, stops }),
-            revision: document.revision,
-            concurrent: view.flag.rivals,
-            dot: view.dot,
-            timestamp: view.timestamp,
-        })
     }
 }

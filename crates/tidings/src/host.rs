@@ -212,6 +212,16 @@ impl Host {
         }
     }
 
+    /// What the tasks of consensus and the store wait at while a test has paused the machine.
+    #[cfg(feature = "consensus")]
+    pub(crate) fn gate(&self) -> Option<tidings_consensus::raft::Gate> {
+        match self {
+            Host::Real { .. } => None,
+            #[cfg(feature = "testing")]
+            Host::Virtual(machine) => Some(machine.gate()),
+        }
+    }
+
     /// A test ends this task when it crashes the machine, or once all handles of the node are dropped.
     pub(crate) fn runs(&self, _node: AbortHandle, _is_dropped: impl Fn() -> bool + Send + 'static) {
         match self {

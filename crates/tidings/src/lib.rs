@@ -68,6 +68,26 @@
 //! go back until the last member is upgraded.
 //!
 //! The protocol itself is in [`tidings_proto`], without I/O; this crate runs it on tokio.
+//!
+//! # Layers
+//!
+//! For readers of the source: each module uses only those in the rows above its own.
+//!
+//! | layer | modules | contains |
+//! |---|---|---|
+//! | plain types | `mutex`, [`members`], [`merge`] | what needs no node |
+//! | | [`errors`], [`watch`] | what all layers report |
+//! | host | `host` | the clock, sockets, timer and disk, real or in memory |
+//! | transport | `transport` | encryption, certificates, requests and lasting streams |
+//! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
+//! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
+//! | | [`kv`] | replicated keys |
+//! | | [`flags`], [`services`], [`session`], [`signatures`] | those that build on keys |
+//! | | `consensus`, [`queries`] | those that read the catalog of services |
+//! | | `store`, `strong` | those that need the Raft log |
+//! | top | `node` | [`Node`], which leads to every subsystem |
+//! | | `builder` | [`Builder`], which attaches and starts them |
+//! | | `testing`, `targets` | nodes on a network in memory; the list of fuzz targets |
 
 #![warn(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -18,16 +18,18 @@
 //! ```
 
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::wire::packet;
+use tidings_proto::{NodeId, View};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::driver::DriverRequest;
+use crate::driver::{Attachment, DriverRequest, Handle, Launch};
 use crate::errors::Error;
-use crate::node::Node;
+use crate::mutex::locked;
+use crate::transport::stream::Incoming;
 
 /// A question that another node has asked this program.
 #[derive(Debug)]
@@ -36,7 +38,7 @@ pub struct Question {
     pub from: SocketAddr,
     /// The question, in any encoding that the two programs share.
     pub text: Vec<u8>,
-    pub(crate) answer: oneshot::Sender<Vec<u8>>,
+    answer: oneshot::Sender<Vec<u8>>,
 }
 
 impl Question {
@@ -46,33 +48,55 @@ impl Question {
     }
 }
 
-impl Node {
-    /// Asks the program on another node and waits for its answer, for `limit` but at most for 10 s.
-    pub async fn ask(
-        &self,
-        member: NodeId,
-        text: Vec<u8>,
-        limit: Duration,
-    ) -> Result<Vec<u8>, Error> {
-        let found = self.query(move |view, _| view.member_by_id(member)).await?;
-        let name = found.as_ref().map_or_else(|| member.to_string(), |member| member.name.clone());
-        let no_answer = || Error::NoAnswer { name };
-        let Some(to) = found.map(|member| (member.name, member.addr)) else {
-            return Err(no_answer());
-        };
-        let (reply, replied) = oneshot::channel();
-        self.send_request(DriverRequest::Ask { to, text, limit, reply }).await?;
-        replied.await.map_err(|_| no_answer())
+/// The loop's side.
+struct Recipient(mpsc::Sender<Question>);
+
+/// The handles' side, until the program takes it.
+struct Untaken(Mutex<Option<mpsc::Receiver<Question>>>);
+
+impl Attachment for Recipient {
+    fn claim(&self, view: &View<'_>, request: &[u8]) -> Option<Vec<u8>> {
+        open(request, &view.settings().cluster)
     }
 
-    /// The questions that other nodes ask this program. Only the first call returns them.
-    pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
-        crate::mutex::locked(&self.shared().questions).take()
+    fn serve(&self, Incoming { message, answer }: Incoming) {
+        // If the program does not take questions, the connection closes without an answer.
+        let _ = self.0.try_send(Question { from: message.from, text: message.bytes, answer });
     }
 }
 
+pub(crate) fn attach(launch: &mut Launch) {
+    let (sender, questions) = mpsc::channel(WAITING_MAX);
+    launch.attach(Recipient(sender));
+    launch.keep(Untaken(Mutex::new(Some(questions))));
+}
+
+pub(crate) fn take(node: &Handle) -> Option<mpsc::Receiver<Question>> {
+    locked(&node.shared().state::<Untaken>().0).take()
+}
+
+pub(crate) async fn ask(
+    node: &Handle,
+    member: NodeId,
+    text: Vec<u8>,
+    limit: Duration,
+) -> Result<Vec<u8>, Error> {
+    let found =
+        node.query(move |view, _| (view.member_by_id(member), view.settings().cluster.clone()));
+    let (found, cluster) = found.await?;
+    let name = found.as_ref().map_or_else(|| member.to_string(), |member| member.name.clone());
+    let no_answer = || Error::NoAnswer { name };
+    let Some(to) = found.map(|member| (member.name, member.addr)) else {
+        return Err(no_answer());
+    };
+    let (reply, replied) = oneshot::channel();
+    let message = seal(&text, &cluster, node.id());
+    node.send_request(DriverRequest::Ask { to, message, limit, reply }).await?;
+    replied.await.map_err(|_| no_answer())
+}
+
 /// Marks a question as one of this cluster. No packet of the core begins with this byte.
-pub(crate) fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
+fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
     let (key, mut message) = (HashKey::for_cluster(cluster), vec![MARK]);
     let start = packet::begin(&mut message, &key, me);
     message.extend_from_slice(text);
@@ -81,7 +105,7 @@ pub(crate) fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
 }
 
 /// The text of a question; `None` for messages to the core.
-pub(crate) fn open(message: &[u8], cluster: &str) -> Option<Vec<u8>> {
+fn open(message: &[u8], cluster: &str) -> Option<Vec<u8>> {
     let sealed = message.strip_prefix(&[MARK])?;
     let (_, text) = packet::open(sealed, &HashKey::for_cluster(cluster)).ok()?;
     Some(text.to_vec())
@@ -89,7 +113,7 @@ pub(crate) fn open(message: &[u8], cluster: &str) -> Option<Vec<u8>> {
 
 const MARK: u8 = b'?';
 /// Questions that wait for the program. Further ones get no answer.
-pub(crate) const WAITING_MAX: usize = 16;
+const WAITING_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {

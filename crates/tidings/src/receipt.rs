@@ -25,16 +25,15 @@ pub use tidings_proto::io::{
     Certificate, Holder, Missing, MissingReason, Path, Receipt, Receipted,
 };
 
+use crate::driver::Handle;
 use crate::errors::Error;
-use crate::kv::{Keyspace, Token};
-use crate::node::Node;
 
 /// A wait that starts when it is awaited. Returns the members that have the data, or
 /// [`CommandError::NotEnough`](crate::errors::CommandError::NotEnough), which names those that do not.
 #[derive(Clone, Debug)]
 #[must_use = "a wait begins when it is awaited"]
 pub struct Waiting {
-    node: Node,
+    node: Handle,
     what: Awaited,
     need: Receipt,
     durable: bool,
@@ -42,6 +41,10 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    pub(crate) fn new(node: &Handle, what: Awaited, need: Receipt) -> Waiting {
+        Waiting { node: node.clone(), what, need, durable: false, timeout: None }
+    }
+
     /// How long to wait, at most ten minutes. Default: three times what an update takes to reach
     /// all nodes.
     pub fn timeout(mut self, timeout: Duration) -> Waiting {
@@ -78,12 +81,6 @@ pub enum Version {
     Timestamp(Hlc),
 }
 
-impl From<&Token> for Version {
-    fn from(token: &Token) -> Version {
-        Version::Write(token.run())
-    }
-}
-
 impl From<Dot> for Version {
     fn from(dot: Dot) -> Version {
         Version::Write(dot.into())
@@ -96,54 +93,7 @@ impl From<Hlc> for Version {
     }
 }
 
-impl Node {
-    /// Waits until this many members have applied these writes of any node.
-    pub fn receipt(&self, writes: impl Into<Run>, receipt: Receipt) -> Waiting {
-        self.wait(Awaited::Writes(writes.into()), receipt)
-    }
-
-    /// Waits until all live members know the same members and have the same state as this node.
-    pub fn agreement(&self) -> Waiting {
-        self.wait(Awaited::Agreement, Receipt::All)
-    }
-
-    /// Asks all members how they received the latest write of a key. Returns the answers that
-    /// arrive in time.
-    pub async fn trace(
-        &self,
-        keyspace: impl Into<String>,
-        key: impl AsRef<[u8]>,
-        timeout: Option<Duration>,
-    ) -> Result<Receipted, Error> {
-        let (keyspace, key) = (keyspace.into(), key.as_ref().to_vec());
-        receipted(self.command(Command::Trace { keyspace, key, timeout }).await?)
-    }
-
-    fn wait(&self, what: Awaited, need: Receipt) -> Waiting {
-        Waiting { node: self.clone(), what, need, durable: false, timeout: None }
-    }
-}
-
-impl Keyspace {
-    /// Waits until this node has this version of the key, and then until this many members have it.
-    pub fn wait_until(
-        &self,
-        key: impl AsRef<[u8]>,
-        version: impl Into<Version>,
-        receipt: Receipt,
-    ) -> Waiting {
-        let what = match version.into() {
-            Version::Write(run) => Awaited::Writes(run),
-            Version::Timestamp(timestamp) => {
-                let (keyspace, key) = (self.name().to_owned(), key.as_ref().to_vec());
-                Awaited::Version { keyspace, key, timestamp }
-            }
-        };
-        self.node().wait(what, receipt)
-    }
-}
-
-fn receipted(reply: Reply) -> Result<Receipted, Error> {
+pub(crate) fn receipted(reply: Reply) -> Result<Receipted, Error> {
     match reply {
         Reply::Receipted(receipted) => Ok(*receipted),
         other => unreachable!("a wait is answered by a receipt, not {other:?}"),

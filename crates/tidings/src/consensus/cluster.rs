@@ -2,26 +2,36 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Party, Peer, Stream, Trouble};
 use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
-use tidings_proto::io::{Alarm, Command, CommandError, Member, Status};
+use tidings_proto::io::{Alarm, Member, Status};
 use tidings_proto::membership::facts::STREAMS_SINCE;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::offers::Offers;
 use super::parties::{Own, Rejections};
-use super::{gossip, known, streams};
+use super::{Attached, gossip, known, streams};
 use crate::driver::DriverRequest;
+use crate::driver::Shared;
 use crate::driver::WeakHandle;
 use crate::driver::mirror::Mirror;
 use crate::errors::{Error, Stopped};
 use crate::host::disk::{KNOWN_FILE, Remember};
 use crate::members::{RETIRES_TAG, VOTER_TAG};
-use crate::node::Shared;
 use crate::services::{self, Catalog};
+use crate::signatures::Role;
 use crate::transport::lasting::{Streams, opening};
+
+/// What consensus asks the store, whose rings it decides but cannot read.
+pub(crate) trait Rings: Send + Sync {
+    /// The latest ring that this node knows.
+    fn decided_ring(&self) -> Option<DecidedRing>;
+
+    /// The ring that continues a change after `present`, in a log with so many recoveries.
+    fn next_step(&self, present: Option<&DecidedRing>, recoveries: usize) -> Option<DecidedRing>;
+}
 
 pub(super) struct NodeCluster {
     name: String,
@@ -30,23 +40,24 @@ pub(super) struct NodeCluster {
     catalog: Arc<Catalog>,
     streams: Arc<Streams>,
     pub(super) rejections: Arc<Rejections>,
-    #[cfg(feature = "store")]
-    store: Arc<crate::store::Attached>,
+    offers: Arc<Offers>,
+    /// `None` in a build without the store, which cannot read rings.
+    rings: Option<Arc<dyn Rings>>,
     /// Alarms also come from threads outside it.
     runtime: Handle,
 }
 
 impl NodeCluster {
-    pub(super) fn new(node: &Shared) -> NodeCluster {
+    pub(super) fn new(node: &Shared, rings: Option<Arc<dyn Rings>>) -> NodeCluster {
         NodeCluster {
             name: node.name.clone(),
-            link: WeakHandle(node.driver_requests.downgrade()),
+            link: node.downgrade(),
             mirror: node.mirror.clone(),
-            catalog: node.services.catalog.clone(),
+            catalog: services::catalog(node).clone(),
             streams: node.streams.clone(),
             rejections: Arc::new(Rejections::new(node, Handle::current())),
-            #[cfg(feature = "store")]
-            store: node.store.clone(),
+            offers: Attached::of(node).offers.clone(),
+            rings,
             runtime: Handle::current(),
         }
     }
@@ -58,8 +69,9 @@ impl NodeCluster {
             Status::Failed => Health::Failed,
             _ => Health::Left,
         };
-        let offers = self.mirror.voter(member.id).map(VoterId);
-        let (retires, zone) = (self.mirror.retires(member.id), member.tag("zone").map(Into::into));
+        let offers = self.offers.voter(member.id).map(VoterId);
+        let offers = offers.filter(|_| self.mirror.member_has(member.id, Role::Voter));
+        let (retires, zone) = (self.offers.retires(member.id), member.tag("zone").map(Into::into));
         Peer {
             name: member.name.clone(),
             health,
@@ -68,25 +80,6 @@ impl NodeCluster {
             retires,
             zone,
         }
-    }
-
-    /// Sets or removes a reserved tag.
-    fn announce(&self, tag: &str, value: Option<String>) -> Later<'_, Result<(), String>> {
-        let command = match value {
-            Some(value) => Command::SetTags { set: vec![(tag.into(), value)], unset: vec![] },
-            None => Command::SetTags { set: vec![], unset: vec![tag.into()] },
-        };
-        Box::pin(in_words(async move {
-            loop {
-                match self.link.submit(command.clone()).await?.await {
-                    // The node is storing a new identity, which keeps the tags of the old one.
-                    Err(Error::Refused(CommandError::NotSynced)) => {
-                        tokio::time::sleep(RENEWAL_PAUSE).await;
-                    }
-                    done => return done,
-                }
-            }
-        }))
     }
 }
 
@@ -138,38 +131,26 @@ impl Cluster for NodeCluster {
     }
 
     /// Without signatures, every store does that.
-    #[cfg(feature = "store")]
     fn known_ring(&self) -> Option<DecidedRing> {
-        self.mirror.requires_signatures().then(|| self.store.decided_ring())?
+        self.rings.as_ref().filter(|_| self.mirror.requires_signatures())?.decided_ring()
     }
 
-    #[cfg(feature = "store")]
     fn is_next_step(
         &self,
         present: Option<&DecidedRing>,
         proposed: &DecidedRing,
         recoveries: usize,
     ) -> bool {
-        self.store.next_step(present, recoveries).as_ref() == Some(proposed)
-    }
-
-    /// A build without the store cannot read rings.
-    #[cfg(not(feature = "store"))]
-    fn known_ring(&self) -> Option<DecidedRing> {
-        None
-    }
-
-    #[cfg(not(feature = "store"))]
-    fn is_next_step(&self, _: Option<&DecidedRing>, _: &DecidedRing, _: usize) -> bool {
-        false
+        let next = self.rings.as_ref().and_then(|rings| rings.next_step(present, recoveries));
+        next.as_ref() == Some(proposed)
     }
 
     fn offer(&self, voter: Option<VoterId>) -> Later<'_, Result<(), String>> {
-        self.announce(VOTER_TAG, voter.map(|id| id.to_string()))
+        Box::pin(in_words(self.link.announce(VOTER_TAG, voter.map(|id| id.to_string()))))
     }
 
     fn announce_retirement(&self, retires: bool) -> Later<'_, Result<(), String>> {
-        self.announce(RETIRES_TAG, retires.then(String::new))
+        Box::pin(in_words(self.link.announce(RETIRES_TAG, retires.then(String::new))))
     }
 
     fn remember(&self, record: Vec<u8>) -> Later<'_, Result<(), String>> {
@@ -233,5 +214,3 @@ fn alarm(trouble: Trouble) -> Alarm {
         Trouble::NearlyFull { bytes } => Alarm::ConsensusNearlyFull { bytes },
     }
 }
-
-const RENEWAL_PAUSE: Duration = Duration::from_millis(100);

@@ -3,12 +3,13 @@
 //!
 //! | module | contains |
 //! |---|---|
-//! | `options` | the methods of the builder |
+//! | `options` | what a program chooses before the start |
 //! | `start` | the start, and the settings that follow from those of the node |
 //! | `cluster` | the node as consensus sees it |
 //! | `streams` | the protocol of consensus among the lasting streams |
 //! | `parties` | the rights that roles give, and the report of what exceeds them |
 //! | `gossip` | the records of logs, rings, and Consul's keys on their way into the log |
+//! | `offers` | the voters that members offer, and who retires |
 //! | `known` | the format of what a node remembers |
 //! | `attachment` | the part that runs in the node's loop |
 //! | `hidden` | the search for gossip keys that strong prefixes hide |
@@ -18,6 +19,7 @@ mod cluster;
 mod gossip;
 mod hidden;
 mod known;
+mod offers;
 mod options;
 mod parties;
 mod start;
@@ -25,29 +27,26 @@ mod streams;
 
 use tidings_consensus::Consensus;
 
-pub(crate) use self::attachment::{Attached, Attachment};
+use self::attachment::Attached;
+pub(crate) use self::attachment::attach;
+pub(crate) use self::cluster::Rings;
 #[cfg(feature = "store")]
 pub(crate) use self::gossip::publish_ring;
 pub(crate) use self::options::Options;
 pub use self::options::parse_prefix;
 #[cfg(feature = "store")]
 pub(crate) use self::parties::Rejections;
-use crate::node::Node;
+use crate::driver::Handle;
 
-impl Node {
-    /// Sessions, strong keys and the operations on the Raft log. This exists for the agent, so any
-    /// release may change it.
-    #[doc(hidden)]
-    pub fn consensus(&self) -> &Consensus {
-        self.shared().consensus.get().expect("the start has set it")
-    }
+pub(crate) fn of(node: &Handle) -> &Consensus {
+    Attached::of(node.shared()).get().expect("the start has set it")
+}
 
-    /// Hands over the leadership and frees the voter's file.
-    pub(crate) async fn stop_consensus(&self) {
-        if let Some(consensus) = self.shared().consensus.get() {
-            consensus.stop().await;
-        }
-        // A stream that is refused shows its sender that nothing happened. One that ends does not.
-        self.shared().streams.close();
+/// Hands over the leadership and frees the voter's file.
+pub(crate) async fn stop(node: &Handle) {
+    if let Some(consensus) = Attached::of(node.shared()).get() {
+        consensus.stop().await;
     }
+    // A stream that is refused shows its sender that nothing happened. One that ends does not.
+    node.shared().streams.close();
 }

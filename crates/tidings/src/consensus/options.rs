@@ -1,60 +1,19 @@
 //! What a program says about consensus before its node starts.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidings_consensus::Settings;
 use tidings_consensus::limits::{KEY_BYTES_MAX, PREFIXES_MAX};
 use tidings_proto::wire::record::Bytes;
 
-use crate::builder::Builder;
 use crate::errors::StartError;
 use crate::signatures::Role;
 
 #[derive(Clone, Default)]
 pub(crate) struct Options {
-    pub(super) voter: bool,
-    prefixes: Vec<String>,
-    pub(super) tunings: Vec<Arc<dyn Fn(&mut Settings) + Send + Sync>>,
-}
-
-impl Builder {
-    /// Lets this node keep the Raft log, which holds locks and strong keys. It votes once it is
-    /// named as a voter, and is a spare until then. The start fails without [`Builder::data_dir`].
-    pub fn voter(mut self) -> Builder {
-        self.consensus.voter = true;
-        self
-    }
-
-    /// Gives the keys under this prefix, such as `locks/`, to the Raft log; `/` stands for all keys.
-    /// The keyspace `kv` refuses to set them from then on. Give every node the same prefixes.
-    pub fn strong(mut self, prefix: impl Into<String>) -> Builder {
-        self.consensus.prefixes.push(prefix.into());
-        self
-    }
-
-    /// How long a voter must have failed before a spare takes its place: ten minutes by default.
-    /// The value of the leader counts, so give all voters and spares the same.
-    pub fn replace_failed_voter_after(self, wait: Duration) -> Builder {
-        self.tune_consensus(move |settings| settings.replace_after = wait)
-    }
-
-    /// The same after [`Node::leave`](crate::Node::leave), which a restart may follow: one minute by
-    /// default. [`Node::retire`](crate::Node::retire) does not wait.
-    pub fn replace_left_voter_after(self, wait: Duration) -> Builder {
-        self.tune_consensus(move |settings| settings.replace_left_after = wait)
-    }
-
-    /// Changes the settings of consensus, in the order of the calls. This exists for the tests in
-    /// this repository, so any release may change it.
-    #[doc(hidden)]
-    pub fn tune_consensus(
-        mut self,
-        tune: impl Fn(&mut Settings) + Send + Sync + 'static,
-    ) -> Builder {
-        self.consensus.tunings.push(Arc::new(tune));
-        self
-    }
+    pub(crate) voter: bool,
+    pub(crate) prefixes: Vec<String>,
+    pub(crate) tunings: Vec<Arc<dyn Fn(&mut Settings) + Send + Sync>>,
 }
 
 /// The bytes of a strong prefix as users write it. `/` stands for all keys, and gives no bytes.

@@ -12,10 +12,10 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::driver::DriverRequest;
+use crate::driver::Shared;
 use crate::driver::WeakHandle;
 use crate::driver::mirror::Mirror;
 use crate::mutex::locked;
-use crate::node::Shared;
 use crate::signatures::Role;
 use crate::transport::Losses;
 use crate::transport::lasting::StreamPeer;
@@ -42,7 +42,7 @@ pub(super) struct Own(pub(super) Arc<Mirror>);
 impl Rejections {
     pub(crate) fn new(node: &Shared, runtime: Handle) -> Rejections {
         Rejections {
-            link: WeakHandle(node.driver_requests.downgrade()),
+            link: node.downgrade(),
             mirror: node.mirror.clone(),
             losses: node.losses.clone(),
             runtime,

@@ -11,21 +11,22 @@ use tidings_proto::Config;
 use tidings_proto::base::policy::LOGS;
 
 use super::cluster::NodeCluster;
-use super::{Options, known, streams};
+use super::{Attached, Options, Rings, known, streams};
+use crate::driver::Handle;
 use crate::errors::{DataDirFault, StartError};
 use crate::host::Host;
 use crate::host::disk::KNOWN_FILE;
-use crate::node::Node;
 use crate::transport::lasting::{Handler, Protocol};
 
 impl Options {
     /// Returns the protocol that the node has to serve. `known` is the content of its file.
     pub(crate) async fn start(
         &self,
-        node: &Node,
+        node: &Handle,
         config: &Config,
         dir: Option<&Path>,
         known: Option<Vec<u8>>,
+        rings: Option<Arc<dyn Rings>>,
     ) -> Result<(Protocol, Handler), StartError> {
         let (shared, unreadable) = (node.shared(), |reason| unreadable(dir, reason));
         let remembered = known.as_deref().map(known::decode).transpose();
@@ -39,15 +40,16 @@ impl Options {
             settings.heartbeat *= WIDE_FACTOR;
         }
         self.tunings.iter().for_each(|tune| tune(&mut settings));
-        let (cluster, tasks) = (Arc::new(NodeCluster::new(shared)), shared.consensus.tasks());
+        let (cluster, attached) = (Arc::new(NodeCluster::new(shared, rings)), Attached::of(shared));
         if let Err(reason) = remembered {
             // The file holds no vote, and gossip and the voters have its content too.
             let reason = format!("{KNOWN_FILE}: {reason}, so the node learns it again from gossip");
             cluster.alarm(Trouble::Storage { reason });
         }
         let rejections = cluster.rejections.clone();
-        let consensus = Consensus::start(cluster, tasks, settings).await.map_err(unreadable)?;
-        shared.consensus.set(consensus.clone());
+        let consensus =
+            Consensus::start(cluster, attached.tasks(), settings).await.map_err(unreadable)?;
+        attached.set(consensus.clone());
         // The loop passes on later records. It runs this too, so none is lost in between.
         let learner = consensus.clone();
         let learned = node.query(move |view, _| {

@@ -49,7 +49,7 @@ impl OwnAddress {
 
 impl Driver {
     /// Contacts seeds until one has answered. Without seeds, this node starts a cluster of its own.
-    pub(crate) fn join(&mut self) {
+    pub(super) fn join(&mut self) {
         let addrs = self.seeds.found.addrs.clone();
         self.give_seeds();
         if !self.seeds.found.unresolved.is_empty() {
@@ -69,7 +69,7 @@ impl Driver {
         if *addrs == before.addrs && unresolved.len() == before.unresolved.len() {
             return;
         }
-        let members = self.mirror.shared.members();
+        let members = self.readers.mirror.shared.members();
         let is_new = |addr: &SocketAddr| {
             !before.addrs.contains(addr) && members.iter().all(|member| member.addr != *addr)
         };
@@ -116,7 +116,7 @@ impl Driver {
         let (now, old) = (self.clock.now(), self.address.get());
         self.address.check_at = now.mono + CHECK_INTERVAL;
         let seeds = self.seeds.found.addrs.iter().take(SEEDS_MAX).map(SocketAddr::ip);
-        let members = self.mirror.shared.members();
+        let members = self.readers.mirror.shared.members();
         let others = members.iter().map(|member| member.addr.ip()).filter(|&ip| ip != old.ip());
         let peers = peer.into_iter().chain(others.take(PEERS_TRIED));
         let source = |to| self.host.source_towards(to);

@@ -134,11 +134,11 @@ impl Driver {
     /// Passes a change of the keys on to the lasting streams. Also stores which key is in use, so
     /// that a restart does not send plaintext.
     pub(super) fn remember_key(&mut self) {
-        self.lasting.0.rekey(&self.security.streams);
+        self.exchanges.lasting.0.rekey(&self.security.streams);
         let using = self.security.in_use().map(|key| LastKey(Some(key)));
         if self.key_watch.remembered != using {
             self.key_watch.remembered = using;
-            if let Some(disk) = &mut self.disk {
+            if let Some(disk) = &mut self.storage.disk {
                 disk.remember_key(using);
             }
         }
@@ -199,7 +199,7 @@ impl Driver {
                 let me = view.me().name;
                 let others = view.tag(KEYS_TAG).filter(|(name, ..)| *name != me);
                 let mut replaced = self.security.replace(keyring, force || cut_off, others);
-                self.lasting.0.rekey(&self.security.streams);
+                self.exchanges.lasting.0.rekey(&self.security.streams);
                 if let Ok(rekeyed) = &mut replaced {
                     self.key_watch.foreign = None;
                     if cut_off {

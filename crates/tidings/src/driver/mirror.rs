@@ -9,14 +9,15 @@ use std::sync::{Arc, Mutex};
 use tidings_proto::io::{Event, Member, Output};
 use tidings_proto::state::flag;
 use tidings_proto::trust::certificate::NodeCertificate;
+#[cfg(feature = "consensus")]
+use tidings_proto::trust::certificate::Role;
 use tidings_proto::{NodeId, View};
 
-use crate::flags::Flag;
-use crate::kv::ChangeQueue;
+use super::Attachment;
+use super::changes::ChangeQueue;
+use super::flag::Flag;
 use crate::members::{Members, hide_reserved_tags};
 use crate::mutex::locked;
-#[cfg(feature = "consensus")]
-use crate::signatures::Role;
 
 /// The readers' side. No code of the program runs while a lock is held.
 #[derive(Debug, Default)]
@@ -26,12 +27,6 @@ pub(crate) struct Mirror {
     pub(crate) keys: ChangeQueue,
     /// The certificate of this node, if it requires signatures.
     pub(crate) certificate: Mutex<Option<Arc<NodeCertificate>>>,
-    /// The ids that members offer as voters. Their tag is hidden in `members`.
-    #[cfg(feature = "consensus")]
-    voters: Mutex<BTreeMap<NodeId, u64>>,
-    /// The members that leave for good. That tag is hidden too.
-    #[cfg(feature = "consensus")]
-    retiring: Mutex<std::collections::BTreeSet<NodeId>>,
     /// The certificates of the members that have a role.
     #[cfg(feature = "consensus")]
     certified: Mutex<BTreeMap<NodeId, Arc<NodeCertificate>>>,
@@ -53,15 +48,6 @@ impl Mirror {
 
 #[cfg(feature = "consensus")]
 impl Mirror {
-    pub(crate) fn voter(&self, member: NodeId) -> Option<u64> {
-        let offered = locked(&self.voters).get(&member).copied();
-        offered.filter(|_| self.member_has(member, Role::Voter))
-    }
-
-    pub(crate) fn retires(&self, member: NodeId) -> bool {
-        locked(&self.retiring).contains(&member)
-    }
-
     pub(crate) fn requires_signatures(&self) -> bool {
         locked(&self.certificate).is_some()
     }
@@ -86,26 +72,6 @@ impl Mirror {
             };
         }
     }
-
-    /// `new` takes the slot of `old`, which may have moved to another one.
-    fn copy_voter(&self, view: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
-        let (mut voters, mut retiring) = (locked(&self.voters), locked(&self.retiring));
-        if let Some(old) = old.filter(|it| voters.contains_key(&it.id) || retiring.contains(&it.id))
-            && view.facts(old.id).is_none()
-        {
-            voters.remove(&old.id);
-            retiring.remove(&old.id);
-        }
-        let Some(new) = new else { return };
-        match new.tag(crate::members::RETIRES_TAG) {
-            Some(_) => retiring.insert(new.id),
-            None => retiring.remove(&new.id),
-        };
-        match new.tag(crate::members::VOTER_TAG).and_then(|id| u64::from_str_radix(id, 16).ok()) {
-            Some(id) => voters.insert(new.id, id),
-            None => voters.remove(&new.id),
-        };
-    }
 }
 
 /// The loop's side. It copies only what has changed.
@@ -121,10 +87,10 @@ pub(crate) struct MirrorWriter {
 
 impl MirrorWriter {
     /// Copies everything, because the core was started or replaced.
-    pub(crate) fn restart(&mut self, view: &View<'_>) {
+    pub(crate) fn restart(&mut self, view: &View<'_>, attachments: &mut [Box<dyn Attachment>]) {
         (self.slots, self.member_index) = (Vec::new(), 0);
         let mut members = Members::default();
-        self.copy_members(view, &mut members);
+        self.copy_members(view, &mut members, attachments);
         *locked(&self.shared.members) = members;
         self.copy_all_flags(view);
         self.shared.keys.restart(view);
@@ -137,10 +103,16 @@ impl MirrorWriter {
     }
 
     /// Copies the changes of one input, which produced `outputs`.
-    pub(crate) fn update(&mut self, view: &View<'_>, outputs: &[Output], me: NodeId) {
+    pub(crate) fn update(
+        &mut self,
+        view: &View<'_>,
+        outputs: &[Output],
+        me: NodeId,
+        attachments: &mut [Box<dyn Attachment>],
+    ) {
         if view.member_index() != self.member_index {
             let shared = self.shared.clone();
-            self.copy_members(view, &mut locked(&shared.members));
+            self.copy_members(view, &mut locked(&shared.members), attachments);
         }
         self.shared.keys.update(view, outputs);
         for output in outputs {
@@ -160,12 +132,18 @@ impl MirrorWriter {
         }
     }
 
-    fn copy_members(&mut self, view: &View<'_>, members: &mut Members) {
+    fn copy_members(
+        &mut self,
+        view: &View<'_>,
+        members: &mut Members,
+        attachments: &mut [Box<dyn Attachment>],
+    ) {
         for (slot, mut member) in view.members_since(self.member_index) {
             let slot = slot as usize;
             self.slots.resize(self.slots.len().max(slot + 1), None);
-            #[cfg(feature = "consensus")]
-            self.shared.copy_voter(view, self.slots[slot].as_deref(), member.as_ref());
+            for attachment in attachments.iter_mut() {
+                attachment.note_slot(view, self.slots[slot].as_deref(), member.as_ref());
+            }
             #[cfg(feature = "consensus")]
             self.shared.copy_roles(view, [self.slots[slot].as_deref(), member.as_ref()]);
             member.iter_mut().for_each(hide_reserved_tags);

@@ -21,13 +21,13 @@ impl Driver {
         };
         let old = self.identity.id;
         tracing::warn!(%old, new = %id, "starting over under a new identity");
-        for (_, waiting) in std::mem::take(&mut self.replies) {
+        for (_, waiting) in std::mem::take(&mut self.callers.replies) {
             let _ = waiting.reply.send(Err(identity_taken()));
         }
         self.commit();
-        self.answers.clear();
-        self.requests.abort_all();
-        match &mut self.disk {
+        self.exchanges.answers.clear();
+        self.exchanges.requests.abort_all();
+        match &mut self.storage.disk {
             Some(disk) => disk.renew(id, old),
             None => self.restart(id, None),
         }
@@ -46,7 +46,8 @@ impl Driver {
         // The new core receives the recent events again. The old one has none if it never synced.
         let events = view.events();
         if !events.is_empty() {
-            self.delivered_before = events.iter().map(|event| (event.origin, event.seq)).collect();
+            self.readers.delivered_before =
+                events.iter().map(|event| (event.origin, event.seq)).collect();
         }
         let (boot, facts) = (u64::from_le_bytes(boot), FactStore::default());
         let next = Successor { id, boot, seed, stored, facts };
@@ -54,17 +55,17 @@ impl Driver {
             Ok(core) => (self.core, self.tuner) = (core, tidings_proto::Tuner::default()),
             Err(e) => return self.end(Some(format!("no start under a new identity: {e}"))),
         }
-        self.id.send_replace(id);
+        self.readers.id.send_replace(id);
         self.senders.iter_mut().for_each(|senders| senders.datagrams.peers.restart());
-        self.services.restart(&self.core.view());
-        self.mirror.restart(&self.core.view());
-        self.subscribers.restart();
+        self.restart_attachments();
+        self.readers.mirror.restart(&self.core.view(), &mut self.attachments);
+        self.readers.subscribers.restart();
         self.send_member_snapshots();
-        self.requests = JoinSet::new();
-        self.withheld.clear();
+        self.exchanges.requests = JoinSet::new();
+        self.exchanges.withheld.clear();
         self.feed(Input::Tick);
         self.join();
-        for command in std::mem::take(&mut self.expected) {
+        for command in std::mem::take(&mut self.callers.expected) {
             self.submit(command, None);
         }
     }

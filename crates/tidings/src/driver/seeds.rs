@@ -7,28 +7,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tidings_proto::io::CommandError;
-use tidings_proto::limits::SEEDS_MAX;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::driver::DriverRequest;
-use crate::errors::{Error, StartError};
+use crate::errors::StartError;
 use crate::host::Host;
-use crate::node::Node;
-
-impl Node {
-    /// Replaces the list of seeds by these, in the form `HOST:PORT`. As with
-    /// [`Builder::join`](crate::Builder::join), names are resolved for as long as the node runs. A
-    /// seed that does not resolve is logged and tried again.
-    pub async fn set_seed_names(&self, seeds: Vec<String>) -> Result<(), Error> {
-        if seeds.len() > SEEDS_MAX {
-            return Err(Error::Refused(CommandError::Full { what: "seeds", max: SEEDS_MAX }));
-        }
-        let seeds = Seeds::resolve(&self.shared().host, seeds).await;
-        Ok(self.send_request(DriverRequest::Seeds(Box::new(seeds))).await?)
-    }
-}
 
 /// The seeds of a node, with their present addresses.
 #[derive(Default)]

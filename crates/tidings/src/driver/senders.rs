@@ -53,7 +53,7 @@ impl Driver {
     /// that no longer pass. This precedes the sending of an outbox, so a revocation holds at once.
     pub(super) fn follow_trust(&mut self, now: Now) {
         let Some(senders) = &mut self.senders else { return };
-        let (view, streams) = (self.core.view(), &self.lasting.0);
+        let (view, streams) = (self.core.view(), &self.exchanges.lasting.0);
         let changes = senders.datagrams.peers.follow(&view, self.identity.id, now.wall_ms);
         if changes.rules || streams.has_expired(now.wall_ms) {
             streams.review();

@@ -1,17 +1,21 @@
 //! The loop's work for connections: it accepts them, and passes on requests and responses.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tidings_proto::io::{Input, RequestError, RequestId};
 use tidings_proto::trust::Flaw;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::questions::{self, Question};
+use super::connections::Connections;
+use crate::host::Listener;
 use crate::transport::certified::Distrust;
 use crate::transport::lasting::Streams;
 use crate::transport::secure::gate::Notice;
@@ -27,21 +31,80 @@ impl Drop for Lasting {
     }
 }
 
+/// The connections of a node, and the requests on them.
+pub(super) struct Exchanges {
+    listener: Listener,
+    pub(super) accept_after: Option<Instant>,
+    connections: Connections,
+    pub(super) lasting: Lasting,
+    incoming: mpsc::Receiver<Incoming>,
+    incoming_tx: mpsc::Sender<Incoming>,
+    pub(super) answers: BTreeMap<RequestId, oneshot::Sender<Vec<u8>>>,
+    pub(super) requests: JoinSet<(RequestId, Result<Received, Unanswered>)>,
+    /// The requests of subsystems. They end with this node.
+    asking: JoinSet<()>,
+    /// Requests that were not sent, because they would give a loopback address to another host, or
+    /// because the allow list lacks their address.
+    pub(super) withheld: Vec<(RequestId, SocketAddr)>,
+}
+
+impl Exchanges {
+    pub(super) fn new(listener: Listener, lasting: Arc<Streams>) -> Exchanges {
+        let (incoming_tx, incoming) = mpsc::channel(INCOMING_WAITING_MAX);
+        Exchanges {
+            listener,
+            accept_after: None,
+            connections: Connections::default(),
+            lasting: Lasting(lasting),
+            incoming,
+            incoming_tx,
+            answers: BTreeMap::new(),
+            requests: JoinSet::new(),
+            asking: JoinSet::new(),
+            withheld: Vec::new(),
+        }
+    }
+
+    pub(super) async fn shutdown(&mut self) {
+        self.connections.shutdown().await;
+        self.lasting.0.close().shutdown().await;
+        self.requests.shutdown().await;
+        self.asking.shutdown().await;
+    }
+}
+
 impl Driver {
-    pub(crate) fn streams(&self) -> Arc<Streams> {
-        self.lasting.0.clone()
+    pub(super) fn request(
+        &mut self,
+        to: SocketAddr,
+        id: RequestId,
+        bytes: &[u8],
+        range: Range<usize>,
+        timeout: Duration,
+    ) {
+        if self.callers.left.is_some() {
+            return;
+        }
+        if !self.admits_address(to) || self.address.would_mislead(to) {
+            return self.exchanges.withheld.push((id, to));
+        }
+        let (message, host) = (bytes[range].to_vec(), self.host.clone());
+        let keys = self.security.streams.clone();
+        self.exchanges.requests.spawn(async move {
+            (id, stream::exchange(&host, (None, to), message, keys, timeout).await)
+        });
     }
 
     pub(super) fn poll_responses(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut busy = !self.withheld.is_empty();
-        for (id, to) in std::mem::take(&mut self.withheld) {
+        let mut busy = !self.exchanges.withheld.is_empty();
+        for (id, to) in std::mem::take(&mut self.exchanges.withheld) {
             if self.security.streams.allowed.allows(to) {
                 self.find_address_for(to);
             }
             self.feed(Input::Response { id, result: Err(RequestError::Broken) });
         }
         for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(Some(done)) = self.requests.poll_join_next(cx) else { break };
+            let Poll::Ready(Some(done)) = self.exchanges.requests.poll_join_next(cx) else { break };
             busy = true;
             let Ok((id, result)) = done else { continue };
             match result {
@@ -83,9 +146,9 @@ impl Driver {
     pub(super) fn poll_incoming(&mut self, cx: &mut Context<'_>) -> bool {
         let mut busy = false;
         for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(Some(incoming)) = self.incoming.poll_recv(cx) else { break };
+            let Poll::Ready(Some(incoming)) = self.exchanges.incoming.poll_recv(cx) else { break };
             busy = true;
-            let Some(Incoming { message, answer }) = self.route_question(incoming) else {
+            let Some(Incoming { message, answer }) = self.route(incoming) else {
                 continue;
             };
             let Ok(sender) = self.prove(&message) else {
@@ -93,44 +156,40 @@ impl Driver {
                 continue;
             };
             let id = RequestId(self.number());
-            if self.answers.len() >= ANSWERS_MAX {
-                self.answers.retain(|_, answer| !answer.is_closed());
+            if self.exchanges.answers.len() >= ANSWERS_MAX {
+                self.exchanges.answers.retain(|_, answer| !answer.is_closed());
             }
-            self.answers.insert(id, answer);
+            self.exchanges.answers.insert(id, answer);
             self.find_address_for(message.from);
             self.feed(Input::Request { from: message.from, sender, id, bytes: &message.bytes });
         }
         busy
     }
 
-    /// Gives a question to the program; returns requests to the core.
-    fn route_question(&self, incoming: Incoming) -> Option<Incoming> {
-        let cluster = &self.core.view().settings().cluster;
-        let Some(text) = questions::open(&incoming.message.bytes, cluster) else {
-            return Some(incoming);
-        };
+    /// Gives a request to the attachment that claims it; returns those for the core.
+    fn route(&self, mut incoming: Incoming) -> Option<Incoming> {
+        let (view, request) = (self.core.view(), &incoming.message.bytes);
+        let claimed = self.attachments.iter().find_map(|it| Some((it, it.claim(&view, request)?)));
+        let Some((attachment, content)) = claimed else { return Some(incoming) };
         if self.screen(&incoming.message).is_err() {
             self.losses.count(Dropped::Unsigned);
             return None;
         }
-        let (from, answer) = (incoming.message.from, incoming.answer);
-        // If the program does not take questions, the connection closes without an answer.
-        let _ = self.questions.try_send(Question { from, text, answer });
+        incoming.message.bytes = content;
+        attachment.serve(incoming);
         None
     }
 
     pub(super) fn ask(
         &mut self,
         (name, to): (String, SocketAddr),
-        text: &[u8],
+        message: Vec<u8>,
         limit: Duration,
         reply: oneshot::Sender<Vec<u8>>,
     ) {
-        while self.asking.try_join_next().is_some() {}
-        let cluster = &self.core.view().settings().cluster;
-        let message = questions::seal(text, cluster, self.identity.id);
+        while self.exchanges.asking.try_join_next().is_some() {}
         let (host, keys) = (self.host.clone(), self.security.streams.clone());
-        self.asking.spawn(async move {
+        self.exchanges.asking.spawn(async move {
             let to = (Some(&*name), to);
             if let Ok(answer) = stream::exchange(&host, to, message, keys, limit).await {
                 let _ = reply.send(answer.bytes); // the caller gave up
@@ -143,7 +202,7 @@ impl Driver {
     pub(super) fn poll_accept(&mut self, cx: &mut Context<'_>) -> bool {
         let mut busy = false;
         for _ in 0..STREAMS_PER_TURN {
-            let Poll::Ready(dropped) = self.connections.poll_ended(cx) else { break };
+            let Poll::Ready(dropped) = self.exchanges.connections.poll_ended(cx) else { break };
             busy = true;
             match dropped {
                 Some((Unserved::Dropped(why), from)) => self.on_dropped(why, from),
@@ -151,20 +210,22 @@ impl Driver {
                 None => {}
             }
         }
-        if self.accept_after.is_some_and(|at| at > Instant::now()) {
+        if self.exchanges.accept_after.is_some_and(|at| at > Instant::now()) {
             return busy;
         }
-        self.accept_after = None;
-        if !self.connections.has_capacity() {
+        self.exchanges.accept_after = None;
+        if !self.exchanges.connections.has_capacity() {
             return busy;
         }
-        match self.listener.poll_accept(cx) {
+        match self.exchanges.listener.poll_accept(cx) {
             Poll::Pending => return busy,
             Poll::Ready(Ok((_, from))) if !self.admits_address(from) => {}
             Poll::Ready(Ok((stream, from))) => {
-                let (incoming_tx, losses) = (self.incoming_tx.clone(), self.losses.clone());
-                let (lasting, keys) = (self.lasting.0.clone(), self.security.streams.clone());
-                let replaced = self.connections.add(from, |progress| {
+                let (incoming_tx, losses) =
+                    (self.exchanges.incoming_tx.clone(), self.losses.clone());
+                let (lasting, keys) =
+                    (self.exchanges.lasting.0.clone(), self.security.streams.clone());
+                let replaced = self.exchanges.connections.add(from, |progress| {
                     stream::serve(stream, from, lasting, keys, incoming_tx, losses, progress)
                 });
                 if let Some(from) = replaced {
@@ -173,7 +234,7 @@ impl Driver {
             }
             Poll::Ready(Err(e)) => {
                 tracing::warn!("cannot accept a connection: {e}");
-                self.accept_after = Some(Instant::now() + ACCEPT_PAUSE);
+                self.exchanges.accept_after = Some(Instant::now() + ACCEPT_PAUSE);
             }
         }
         true
@@ -183,5 +244,7 @@ impl Driver {
 /// Responses that connections still wait for. If there are more, those whose connection is closed
 /// are dropped.
 const ANSWERS_MAX: usize = 2 * stream::CONNECTIONS_MAX;
+/// Requests that were read and wait for the loop.
+const INCOMING_WAITING_MAX: usize = 32;
 const STREAMS_PER_TURN: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -4,7 +4,7 @@
 //! [`session`](crate::session) lets a client read its own writes on any node, and
 //! [`receipt`](crate::receipt) waits until other members have a write.
 
-mod changes;
+mod hooks;
 mod lease;
 #[cfg(feature = "disk")]
 mod stored;
@@ -21,22 +21,24 @@ use tidings_proto::base::operation::{Kind, Operation};
 pub use tidings_proto::base::policy::{Consistency, Mode, Policy, PolicyError, Values};
 use tidings_proto::base::policy::{LOGS, RINGS};
 pub use tidings_proto::io::Conflict;
-use tidings_proto::io::{Command, CommandError, Receipt, Reply, Stats};
+use tidings_proto::io::{Awaited, Command, CommandError, Receipt, Reply, Stats};
 pub use tidings_proto::node::EntryView;
 use tidings_proto::state::crdt::Merged;
 
-pub(crate) use self::changes::ChangeQueue;
-#[doc(hidden)]
-pub use self::changes::{ChangedKeys, KeyChanges};
+pub(crate) use self::hooks::{Hook, Hooks};
 pub use self::lease::Lease;
 #[cfg(feature = "disk")]
 #[doc(hidden)]
 pub use self::stored::{read_directory, read_unsigned};
 #[cfg(feature = "serde")]
 pub use self::typed::TypedKeyspace;
+#[cfg(doc)]
+use crate::Node;
+use crate::driver::Handle;
+#[doc(hidden)]
+pub use crate::driver::changes::{ChangedKeys, KeyChanges};
 use crate::errors::Error;
-use crate::node::Node;
-use crate::receipt::Waiting;
+use crate::receipt::{Version, Waiting};
 
 /// A named group of replicated keys. Keys and values are any bytes; by default, the last write
 /// wins.
@@ -60,7 +62,7 @@ use crate::receipt::Waiting;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Keyspace {
-    pub(crate) node: Node,
+    pub(crate) node: Handle,
     pub(crate) name: String,
     patience: Duration,
 }
@@ -72,17 +74,17 @@ pub struct Token {
     pub dots: Vec<Dot>,
     /// The time of the writes.
     pub timestamp: Hlc,
-    node: Node,
+    node: Handle,
 }
 
 impl Token {
-    pub(crate) fn new(dots: Vec<Dot>, timestamp: Hlc, node: &Node) -> Token {
+    pub(crate) fn new(dots: Vec<Dot>, timestamp: Hlc, node: &Handle) -> Token {
         Token { dots, timestamp, node: node.clone() }
     }
 
     /// Waits until this many members have applied the writes.
     pub fn receipt(&self, receipt: Receipt) -> Waiting {
-        self.node.receipt(self.run(), receipt)
+        Waiting::new(&self.node, Awaited::Writes(self.run()), receipt)
     }
 
     /// The writes as a range of sequence numbers.
@@ -142,11 +144,11 @@ impl IntoFuture for Set {
 }
 
 impl Keyspace {
-    pub(crate) fn new(node: Node, name: String) -> Keyspace {
+    pub(crate) fn new(node: Handle, name: String) -> Keyspace {
         Keyspace { node, name, patience: Duration::ZERO }
     }
 
-    pub(crate) fn node(&self) -> &Node {
+    pub(crate) fn node(&self) -> &Handle {
         &self.node
     }
 
@@ -267,6 +269,23 @@ impl Keyspace {
         self.read(move |view, name| Ok(view.entries(name, &prefix).collect())).await
     }
 
+    /// Waits until this node has this version of the key, and then until this many members have it.
+    pub fn wait_until(
+        &self,
+        key: impl AsRef<[u8]>,
+        version: impl Into<Version>,
+        receipt: Receipt,
+    ) -> Waiting {
+        let what = match version.into() {
+            Version::Write(run) => Awaited::Writes(run),
+            Version::Timestamp(timestamp) => {
+                let (keyspace, key) = (self.name().to_owned(), key.as_ref().to_vec());
+                Awaited::Version { keyspace, key, timestamp }
+            }
+        };
+        Waiting::new(&self.node, what, receipt)
+    }
+
     /// Checks that the keyspace can be read, and then reads.
     pub(crate) async fn read<R: Send + 'static>(
         &self,
@@ -284,5 +303,11 @@ impl Keyspace {
             read(view, &name)
         };
         self.node.query(question).await?.map_err(Error::Refused)
+    }
+}
+
+impl From<&Token> for Version {
+    fn from(token: &Token) -> Version {
+        Version::Write(token.run())
     }
 }

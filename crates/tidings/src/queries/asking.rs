@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::answering::{Answering, Delivery};
 use super::message::{Asked, Reply};
-use super::{OPEN_MAX, PROTOCOL, Query, QueryError, Reason, Response, Responses};
+use super::{OPEN_MAX, PROTOCOL, Query, QueryError, Reason, Response, Responses, State};
 use crate::driver::Ended;
+use crate::driver::Shared;
 use crate::driver::mirror::Mirror;
 use crate::host::Host;
 use crate::members::{Member, Status};
-use crate::node::Shared;
 use crate::transport::lasting::{Receiver, Sender, Streams};
 
 /// What all queries of a node share.
@@ -71,8 +71,8 @@ impl Asking {
         Query { name, payload, timeout, .. }: Query,
         chosen: Vec<&Member>,
     ) -> Result<Responses, QueryError> {
-        let budget =
-            node.queries.budget.get_or_init(|| Budget::new(streams_max(&node.host)).into());
+        let state: &State = node.state();
+        let budget = state.budget.get_or_init(|| Budget::new(streams_max(&node.host)).into());
         let place = budget.queries.clone().try_acquire_owned();
         let place = place.map_err(|_| QueryError::TooManyOpen)?;
         let (began, me, mut tasks) = (Instant::now(), *node.id.borrow(), JoinSet::new());
@@ -82,7 +82,7 @@ impl Asking {
             deadline: began + timeout,
             budget: budget.clone(),
             streams: node.streams.clone(),
-            answering: node.queries.answering.clone(),
+            answering: state.answering.clone(),
             mirror: node.mirror.clone(),
             ended: node.ended.clone(),
         });

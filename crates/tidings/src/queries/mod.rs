@@ -44,7 +44,10 @@ use std::time::Duration;
 
 use self::answering::Answering;
 use self::asking::{Asking, Budget};
-use crate::node::Node;
+#[cfg(doc)]
+use crate::Node;
+use crate::driver::Handle;
+use crate::services;
 use crate::transport::lasting::{Handler, Protocol};
 
 pub use inbox::{Inbox, Request};
@@ -69,17 +72,14 @@ pub const OPEN_MAX: usize = 32;
 /// Asks queries and receives them; see [`Node::queries`].
 #[derive(Clone, Debug)]
 pub struct Queries {
-    node: Node,
-}
-
-impl Node {
-    /// Asks the programs on many members at once, or answers their queries.
-    pub fn queries(&self) -> Queries {
-        Queries { node: self.clone() }
-    }
+    node: Handle,
 }
 
 impl Queries {
+    pub(crate) fn new(node: Handle) -> Queries {
+        Queries { node }
+    }
+
     /// Starts a query. It runs until each chosen member has a [`Response`], or until the result is
     /// dropped.
     ///
@@ -93,7 +93,7 @@ impl Queries {
             return Err(QueryError::Stopped);
         }
         let members = self.node.members();
-        let chosen = query.choose(&members, &shared.services.catalog)?;
+        let chosen = query.choose(&members, services::catalog(shared))?;
         Asking::start(shared, query, chosen)
     }
 
@@ -101,7 +101,7 @@ impl Queries {
     /// exists. A node without an inbox declines every query at once.
     pub fn listen(&self) -> Option<Inbox> {
         let shared = self.node.shared();
-        Some(Inbox::new(shared.queries.answering.listen()?, shared.ended.clone()))
+        Some(Inbox::new(shared.state::<State>().answering.listen()?, shared.ended.clone()))
     }
 }
 

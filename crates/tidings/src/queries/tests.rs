@@ -36,7 +36,7 @@ async fn behind_silent_members(streams: usize) -> Response {
         member
     };
     let members: Vec<Member> = (1..1000).map(silent).chain([live.clone()]).collect();
-    a.shared().queries.budget.get_or_init(|| Arc::new(Budget::new(streams)));
+    a.shared().state::<super::State>().budget.get_or_init(|| Arc::new(Budget::new(streams)));
     let mut responses = ask(&a, Query::new(PING).timeout(Duration::from_secs(3)), &members);
     let first = responses.next().await.unwrap();
     let rest = responses.collect().await.missing;
@@ -57,7 +57,7 @@ async fn a_thousand_silent_members_hardly_delay_a_live_one() {
 async fn a_member_for_which_no_stream_is_free_is_reported_as_not_asked() {
     let (a, b) = pair(&Network::seeded(2)).await;
     let _inbox = b.queries().listen();
-    a.shared().queries.budget.get_or_init(|| Arc::new(Budget::new(1)));
+    a.shared().state::<super::State>().budget.get_or_init(|| Arc::new(Budget::new(1)));
     let _slow = a.queries().ask(Query::new("slow").node("b")).unwrap();
     let next = Query::new(PING).node("b").timeout(Duration::from_secs(1));
     let missing = a.queries().ask(next).unwrap().collect().await.missing;

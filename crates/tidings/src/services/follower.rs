@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
-use tidings_proto::io::{Event, Member, MemberChange, Status};
+use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
 use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
@@ -15,10 +15,12 @@ use super::corrections::{Corrections, NODE};
 use super::external::{EXTERNAL_KEYSPACE, Externals};
 use super::instance::Host;
 use super::record::Service;
+use crate::driver::Attachment;
+use crate::host;
 
 /// The driver's side of the catalog: collects the events of one turn and applies them together.
 #[derive(Debug, Default)]
-pub(crate) struct Follower {
+pub(super) struct Follower {
     catalog: Arc<Catalog>,
     /// The identity of this node at the last event.
     me: Option<NodeId>,
@@ -38,56 +40,17 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// The catalog for readers, and the signal for the publisher.
-    pub(crate) fn links(&self) -> (Arc<Catalog>, watch::Receiver<u64>) {
+    pub(super) fn links(&self) -> (Arc<Catalog>, watch::Receiver<u64>) {
         (self.catalog.clone(), self.disturbed.subscribe())
     }
 
-    pub(crate) fn note(&mut self, event: &Event, me: NodeId) {
-        self.me = Some(me);
-        match event {
-            Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
-                self.keys.insert(key.clone());
-                if key.starts_with(&me.0) && Some(dot.origin) != self.writer {
-                    self.disturbed.send_modify(|count| *count += 1);
-                }
-            }
-            Event::Key { keyspace, key, .. } if **keyspace == *EXTERNAL_KEYSPACE => {
-                self.externals.note(key.clone());
-                self.catalog.is_behind.send_replace(true);
-            }
-            Event::Member { member, change } => {
-                self.members_changed |=
-                    !matches!(change, MemberChange::Suspect | MemberChange::Refute);
-                if member.protocol < EXTENDED_SINCE {
-                    self.disturbed.send_modify(|count| *count += 1);
-                }
-                self.members.insert(member.id);
-                self.names.insert(member.name.clone());
-            }
-            _ => {}
-        }
-    }
-
-    /// Reads everything again, because the core was started or replaced.
-    pub(crate) fn restart(&mut self, view: &View<'_>) {
-        self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
-        (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
-        self.members_changed = true;
-        self.externals.restart(view);
-        for member in view.members() {
-            self.members.insert(member.id);
-            self.names.insert(member.name);
-        }
-        self.disturbed.send_modify(|count| *count += 1);
-    }
-
     /// Whether anything has changed since the last call of `refresh`.
-    pub(crate) fn is_behind(&self) -> bool {
+    fn is_behind(&self) -> bool {
         !self.keys.is_empty() || !self.members.is_empty() || self.externals.is_behind()
     }
 
     /// Applies what has changed. `now_ms` is the wall clock.
-    pub(crate) fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
+    fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
         let mut keys = std::mem::take(&mut self.keys);
         let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
         let members_changed = std::mem::take(&mut self.members_changed);
@@ -121,6 +84,54 @@ impl Follower {
             self.externals.refresh(view, update);
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
+    }
+}
+
+impl Attachment for Follower {
+    fn note(&mut self, event: &Event, me: NodeId) {
+        self.me = Some(me);
+        match event {
+            Event::Key { keyspace, key, dot, .. } if **keyspace == *SERVICES => {
+                self.keys.insert(key.clone());
+                if key.starts_with(&me.0) && Some(dot.origin) != self.writer {
+                    self.disturbed.send_modify(|count| *count += 1);
+                }
+            }
+            Event::Key { keyspace, key, .. } if **keyspace == *EXTERNAL_KEYSPACE => {
+                self.externals.note(key.clone());
+                self.catalog.is_behind.send_replace(true);
+            }
+            Event::Member { member, change } => {
+                self.members_changed |=
+                    !matches!(change, MemberChange::Suspect | MemberChange::Refute);
+                if member.protocol < EXTENDED_SINCE {
+                    self.disturbed.send_modify(|count| *count += 1);
+                }
+                self.members.insert(member.id);
+                self.names.insert(member.name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    /// Reads everything again. The mode of signatures decides which services count.
+    fn restart(&mut self, view: &View<'_>) {
+        self.keys.extend(view.entries(SERVICES, b"").map(|entry| entry.key));
+        (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
+        self.members_changed = true;
+        self.externals.restart(view);
+        for member in view.members() {
+            self.members.insert(member.id);
+            self.names.insert(member.name);
+        }
+        self.disturbed.send_modify(|count| *count += 1);
+    }
+
+    fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
+        if self.is_behind() {
+            self.refresh(view, host.wall_ms());
+        }
+        None
     }
 }
 

@@ -37,26 +37,34 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+#[cfg(doc)]
+use crate::Node;
+use crate::driver::Handle;
+use crate::driver::Shared;
 use crate::errors::Error;
 use crate::mutex::locked;
-use crate::node::Node;
 
 pub use catalog::Catalog;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
 pub use instance::{Host, Instance, Listing, Names};
 pub use record::{Check, Health, Service, Weights};
 
-pub(crate) use follower::Follower;
-pub(crate) use publisher::{Offers, Own, Publisher};
+pub(crate) use publisher::Publisher;
+use publisher::{Offers, Own};
+
+/// All services of the cluster, as this node knows them.
+pub(crate) fn catalog(node: &Shared) -> &Arc<Catalog> {
+    &node.state::<Own>().catalog
+}
 
 /// The services that this node offers; see [`Node::services`].
 #[derive(Clone, Debug)]
 pub struct Services {
-    node: Node,
+    node: Handle,
 }
 
 impl Services {
-    pub(crate) fn new(node: Node) -> Services {
+    pub(crate) fn new(node: Handle) -> Services {
         Services { node }
     }
 
@@ -111,7 +119,7 @@ impl Services {
 
     /// The same without waiting until that is safe on this node.
     pub fn withdraw(&self, id: &str) -> bool {
-        self.node.shared().services.catalog.forget_outputs(id);
+        self.own().catalog.forget_outputs(id);
         self.offers().send_if_modified(|offers| offers.remove(id))
     }
 
@@ -143,7 +151,7 @@ impl Services {
     /// minute, so that a text with a time in it does not wake all readers each time.
     pub fn set_output(&self, id: Option<&str>, check: &str, health: Health, output: &str) {
         let (me, id) = (self.node.id(), id.unwrap_or_default());
-        self.node.shared().services.catalog.set_output(me, id, check, health, output);
+        self.own().catalog.set_output(me, id, check, health, output);
     }
 
     /// The nodes that run no Tidings, and their services.
@@ -178,13 +186,17 @@ impl Services {
         self.offers().borrow().services.get("").map_or(Vec::new(), |node| node.checks.clone())
     }
 
+    fn own(&self) -> &Own {
+        self.node.shared().state()
+    }
+
     fn offers(&self) -> &watch::Sender<Offers> {
-        &self.node.shared().services.offers
+        &self.own().offers
     }
 
     /// Waits until all changes so far are safe on this node.
     pub async fn stored(&self) -> Result<(), Error> {
-        let own = &self.node.shared().services;
+        let own = self.own();
         let revision = own.offers.borrow().revision;
         let mut written = own.written.clone();
         let done = written.wait_for(|state| state.upto >= revision).await;
@@ -201,7 +213,7 @@ impl Services {
     ///
     /// Fails if the change needs a write that was refused. The node keeps trying.
     pub async fn published(&self, id: Option<&str>) -> Result<(), Error> {
-        let (own, id) = (&self.node.shared().services, id.unwrap_or_default());
+        let (own, id) = (self.own(), id.unwrap_or_default());
         let revision = own.offers.borrow().revision;
         let mut published = own.published.clone();
         let decided = published.wait_for(|state| {

@@ -15,9 +15,10 @@ use tokio::time::Instant;
 
 use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
+use super::follower::Follower;
 use super::record::Service;
-use crate::driver::WeakHandle;
 use crate::driver::departure::DepartureWatch;
+use crate::driver::{Launch, WeakHandle};
 use crate::errors::{Error, Stopped};
 
 /// The services that this node offers, by id. The record without an id has the checks of the node.
@@ -39,7 +40,7 @@ struct Scope {
 
 impl Offers {
     /// The offers that this node had before it restarted.
-    pub(crate) fn recover(view: &View<'_>, id: NodeId) -> Offers {
+    fn recover(view: &View<'_>, id: NodeId) -> Offers {
         let mut offers = Offers::default();
         // In the first start with signatures, only the unsigned entries have them.
         let entries = match id == view.me().id {
@@ -103,8 +104,8 @@ pub(crate) struct Written {
 }
 
 /// What the handles of a node need for services.
-pub(crate) struct Own {
-    pub(crate) catalog: Arc<Catalog>,
+pub(super) struct Own {
+    pub(super) catalog: Arc<Catalog>,
     pub(super) offers: watch::Sender<Offers>,
     pub(super) written: watch::Receiver<Written>,
     pub(super) published: watch::Receiver<Published>,
@@ -112,20 +113,36 @@ pub(crate) struct Own {
 
 /// What the publisher needs. It does not keep the node running.
 pub(crate) struct Publisher {
-    pub(crate) catalog: Arc<Catalog>,
-    pub(crate) disturbed: watch::Receiver<u64>,
-    pub(crate) leaving: DepartureWatch,
-    pub(crate) link: WeakHandle,
-    pub(crate) id: watch::Receiver<NodeId>,
+    catalog: Arc<Catalog>,
+    disturbed: watch::Receiver<u64>,
+    leaving: DepartureWatch,
+    link: WeakHandle,
+    id: watch::Receiver<NodeId>,
     /// Without a data directory this node returns under a new identity, so it withdraws its
     /// services when it leaves.
-    pub(crate) durable: bool,
+    durable: bool,
 }
 
 impl Publisher {
-    /// Starts with the offers that the node had before it restarted.
-    pub(crate) fn start(self, offers: Offers) -> Own {
-        let (offers, offered) = watch::channel(offers);
+    /// Lets the loop keep the catalog.
+    pub(crate) fn attach(launch: &mut Launch) -> Publisher {
+        let follower = Follower::default();
+        let (catalog, disturbed) = follower.links();
+        launch.attach(follower);
+        let node = launch.shared();
+        Publisher {
+            catalog,
+            disturbed,
+            leaving: node.leaving.subscribe(),
+            link: node.downgrade(),
+            id: node.id.clone(),
+            durable: launch.view().settings().durable,
+        }
+    }
+
+    /// Starts with the offers that the node had before it restarted, under the identity `before`.
+    pub(crate) fn start(self, launch: &mut Launch, before: NodeId) {
+        let (offers, offered) = watch::channel(Offers::recover(&launch.view(), before));
         // Callers and the corrector have a channel each. The readers of one channel wake in a random
         // order, which would make runs on a test network differ.
         let progress = [watch::Sender::default(), watch::Sender::default()];
@@ -133,7 +150,7 @@ impl Publisher {
         let catalog = self.catalog.clone();
         let published = Corrector::start(self.link.clone(), offered.clone(), followed);
         tokio::spawn(self.run(offered, progress));
-        Own { catalog, offers, written, published }
+        launch.keep(Own { catalog, offers, written, published });
     }
 
     async fn run(

@@ -26,7 +26,7 @@ pub(super) fn all(view: &View<'_>) -> Vec<Document> {
 }
 
 /// Those that `verifier` would drop, unless it has revoked them.
-pub(crate) fn dropped_by(view: &View<'_>, verifier: &Verifier, wall_ms: u64) -> Vec<Document> {
+pub(super) fn dropped_by(view: &View<'_>, verifier: &Verifier, wall_ms: u64) -> Vec<Document> {
     let is_foreign = |it: &&SignedDocument| it.root.screen(verifier, wall_ms) == Err(Flaw::Foreign);
     needed(view).filter(is_foreign).map(Document::of).collect()
 }

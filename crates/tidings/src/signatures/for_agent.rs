@@ -1,16 +1,11 @@
 //! What the agent needs to check and to reload its settings. Any release may change it.
 
-use tidings_proto::Config;
 use tidings_proto::trust::Signatures;
 use tidings_proto::trust::certificate::NodeCertificate;
 use tidings_proto::trust::revocation::Revocation;
-use tokio::sync::oneshot;
+use tidings_proto::{Config, View};
 
 use super::{Signing, SigningError, files};
-use crate::driver::DriverRequest;
-use crate::driver::signing::SigningRequest;
-use crate::errors::Stopped;
-use crate::node::Node;
 
 #[doc(hidden)]
 impl Signing {
@@ -30,39 +25,18 @@ impl Signing {
     }
 }
 
-#[doc(hidden)]
-impl Node {
-    /// Takes only the revocations from the file of authorities, and only those of the authorities
-    /// that this node trusts already. So a reload that is refused holds up no revocation.
-    pub async fn reload_revocations(&self, signing: &Signing) -> Result<(), SigningError> {
-        let Some(trust) = self.query(|view, _| view.trust().cloned()).await? else { return Ok(()) };
-        let (mut trust, listed) = (Box::new(trust), files::read_authorities(&signing.authorities)?);
-        let keys = trust.authorities.clone();
-        trust.revocations = files::Authorities { keys, ..listed }.trusted_revocations();
-        let ((reply, replied), signing) = (oneshot::channel(), signing.clone());
-        let request = SigningRequest::Replace { trust, signing, force: true, reply };
-        self.send_request(DriverRequest::Signing(request)).await?;
-        replied.await.map_err(|_| Stopped)?
-    }
-
-    /// The live members whose name is revoked, but whose certificate is from the future. A revocation
-    /// that went by a clock has missed it.
-    pub async fn missed_by_revocations(&self) -> Result<Vec<String>, Stopped> {
-        self.query(|view, _| {
-            let is_missed = |revocation: &&Revocation| {
-                let member = view.member(&revocation.name).filter(|it| view.is_live(it.id));
-                let proof = member.and_then(|it| view.facts(it.id)?.proof.clone());
-                proof.is_some_and(|proof| {
-                    let NodeCertificate { authority, grant, .. } = &*proof.certificate;
-                    // The first one after a revocation can have the next millisecond.
-                    *authority == revocation.authority
-                        && grant.issued_ms > revocation.until_ms + 1
-                        && grant.begins_ms() > view.now().wall_ms
-                })
-            };
-            let revocations = view.verifier().into_iter().flat_map(|it| it.revocations());
-            revocations.filter(is_missed).map(|it| it.name.clone()).collect()
+pub(crate) fn missed_by_revocations(view: &View<'_>) -> Vec<String> {
+    let is_missed = |revocation: &&Revocation| {
+        let member = view.member(&revocation.name).filter(|it| view.is_live(it.id));
+        let proof = member.and_then(|it| view.facts(it.id)?.proof.clone());
+        proof.is_some_and(|proof| {
+            let NodeCertificate { authority, grant, .. } = &*proof.certificate;
+            // The first one after a revocation can have the next millisecond.
+            *authority == revocation.authority
+                && grant.issued_ms > revocation.until_ms + 1
+                && grant.begins_ms() > view.now().wall_ms
         })
-        .await
-    }
+    };
+    let revocations = view.verifier().into_iter().flat_map(|it| it.revocations());
+    revocations.filter(is_missed).map(|it| it.name.clone()).collect()
 }

@@ -30,7 +30,9 @@ mod files;
 mod for_agent;
 mod issued;
 mod joined;
+mod losses;
 mod offers;
+mod reload;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 #[doc(hidden)]
 pub mod repeatable;
@@ -50,16 +52,14 @@ use tidings_proto::trust::{PublicKey, Trust};
 use tokio::sync::oneshot;
 
 pub use self::authority::{Authority, Issued, Terms};
-pub(crate) use self::documents::dropped_by;
 pub use self::files::read_certificate;
-pub(crate) use self::status::has_unsigned_externals;
+pub(crate) use self::for_agent::missed_by_revocations;
 pub use self::status::{CertificateStatus, Published, SignatureStatus};
 use crate::driver::DriverRequest;
 use crate::driver::signing::SigningRequest;
 pub use crate::errors::signing::{Document, FileError, FileFault, Refused, SigningError};
 use crate::errors::{Error, Stopped};
 use crate::kv::Keyspace;
-use crate::node::Node;
 use crate::transport::secure::curve;
 
 /// How a node signs: its mode, its two files, and its protected keyspaces.
@@ -111,42 +111,6 @@ impl Signing {
 
     pub(crate) fn refused(&self, refused: CommandError) -> SigningError {
         SigningError::Refused { path: self.certificate.clone(), refused }
-    }
-}
-
-impl Node {
-    /// Reads the certificate and the authorities again, and changes to the mode and the protected
-    /// keyspaces of `signing`. New revocations spread to all members. After an error nothing has changed.
-    ///
-    /// # Errors
-    ///
-    /// Unless `force` is set, fails with [`SigningError::CutsOff`] if the node would refuse a live
-    /// member for any other reason than a revocation, and with [`SigningError::LacksRole`] or
-    /// [`SigningError::MembersLackRoles`] if it would cease to take itself or another member as a
-    /// voter or as a store. It then also fails with [`SigningError::DropsDocuments`] and
-    /// [`SigningError::DropsRole`].
-    pub async fn reload_signatures(
-        &self,
-        signing: &Signing,
-        force: bool,
-    ) -> Result<(), SigningError> {
-        let exchange = self.query(|view, _| view.trust().map(|trust| trust.exchange)).await?;
-        let trust = match (exchange, signing.mode) {
-            (None, Signatures::Off) => return Ok(()),
-            (Some(exchange), Signatures::Warn | Signatures::Require) => signing.read(exchange)?,
-            _ => return Err(SigningError::NeedsRestart),
-        };
-        let (reply, replied) = oneshot::channel();
-        let (trust, signing) = (Box::new(trust), signing.clone());
-        let request = SigningRequest::Replace { trust, signing, force, reply };
-        self.send_request(DriverRequest::Signing(request)).await?;
-        replied.await.map_err(|_| Stopped)?
-    }
-
-    /// The mode and the certificate of this node, and what it knows about those of others.
-    pub async fn signatures(&self) -> Result<SignatureStatus, Stopped> {
-        let host = self.shared().host.clone();
-        self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await
     }
 }
 

@@ -76,7 +76,7 @@ pub struct Published {
 }
 
 impl SignatureStatus {
-    pub(super) fn of(view: &View<'_>, wall_ms: u64) -> SignatureStatus {
+    pub(crate) fn of(view: &View<'_>, wall_ms: u64) -> SignatureStatus {
         let (Some(trust), Some(verifier)) = (view.trust(), view.verifier()) else {
             return SignatureStatus::default();
         };
@@ -139,7 +139,7 @@ impl CertificateStatus {
     }
 }
 
-pub(crate) fn has_unsigned_externals(view: &View<'_>) -> bool {
+pub(super) fn has_unsigned_externals(view: &View<'_>) -> bool {
     let is_unsigned = |it: EntryView| view.signed_entry(EXTERNALS, &it.key).is_none();
     !view.is_signed(EXTERNALS) && view.entries(EXTERNALS, b"").any(is_unsigned)
 }

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use tidings_proto::View;
+use tidings_proto::NodeId;
 use tidings_proto::base::policy::RINGS;
 use tidings_proto::io::Event;
 use tidings_store::io::{Report, Stats};
@@ -13,10 +13,12 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::inbox::{Arrival, Inbox};
+use crate::driver::{Attachment, Launch, Shared};
+use crate::host::disk::Closing;
 use crate::mutex::locked;
 
 /// The loop's side.
-pub(crate) struct Attachment(pub(crate) Arc<Attached>);
+struct InLoop(Arc<Attached>);
 
 pub(crate) struct Attached {
     pub(super) inbox: Inbox,
@@ -35,30 +37,35 @@ pub(crate) struct Attached {
     storeless: Mutex<Option<String>>,
 }
 
-impl Attachment {
-    /// Derives its seed from that of the core. Drawing one would change the runs on a test network.
-    pub(crate) fn new(core: &View<'_>, core_seed: &[u8; 32]) -> Attachment {
-        let attached = Attached {
-            inbox: Inbox::default(),
-            seed: blake3::derive_key("tidings 2026 store seed", core_seed),
-            config: OnceLock::new(),
-            node_runtime: Handle::current(),
-            runtime: OnceLock::new(),
-            ended: Mutex::default(),
-            shown: Mutex::default(),
-            ring: Mutex::default(),
-            storeless: Mutex::default(),
-        };
-        core.entries(RINGS, b"").filter_map(|it| it.value).for_each(|ring| attached.hear(&ring));
-        Attachment(Arc::new(attached))
-    }
+/// Derives its seed from that of the core. Drawing one would change the runs on a test network.
+pub(crate) fn attach(launch: &mut Launch, core_seed: &[u8; 32]) {
+    let attached = Arc::new(Attached {
+        inbox: Inbox::default(),
+        seed: blake3::derive_key("tidings 2026 store seed", core_seed),
+        config: OnceLock::new(),
+        node_runtime: Handle::current(),
+        runtime: OnceLock::new(),
+        ended: Mutex::default(),
+        shown: Mutex::default(),
+        ring: Mutex::default(),
+        storeless: Mutex::default(),
+    });
+    launch
+        .view()
+        .entries(RINGS, b"")
+        .filter_map(|it| it.value)
+        .for_each(|ring| attached.hear(&ring));
+    launch.keep(attached.clone());
+    launch.attach(InLoop(attached));
+}
 
+impl Attachment for InLoop {
     /// The mode or the certificate of this node has changed, and so has who may be an owner.
-    pub(crate) fn note_trust(&self) {
+    fn note_trust(&mut self) {
         self.0.pass_on(Arrival::Members);
     }
 
-    pub(crate) fn note(&self, event: &Event) {
+    fn note(&mut self, event: &Event, _: NodeId) {
         match event {
             Event::Key { keyspace, value: Some(ring), .. } if **keyspace == *RINGS => {
                 self.0.hear(ring);
@@ -67,17 +74,27 @@ impl Attachment {
             _ => {}
         }
     }
+
+    /// Waits for the end of the store.
+    fn released(&self) -> Option<Closing> {
+        let attached = self.0.clone();
+        Some(Box::pin(async move { attached.released().await }))
+    }
 }
 
-impl Drop for Attachment {
+impl Drop for InLoop {
     fn drop(&mut self) {
         self.0.inbox.close();
     }
 }
 
 impl Attached {
+    pub(crate) fn of(node: &Shared) -> &Arc<Attached> {
+        node.state()
+    }
+
     /// Waits for the end of the store, after the loop has ended.
-    pub(crate) async fn released(&self) {
+    async fn released(&self) {
         let ended = locked(&self.ended).take();
         if let Some(ended) = ended {
             let _ = ended.await; // nothing is ever sent

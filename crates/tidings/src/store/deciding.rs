@@ -11,6 +11,7 @@ use tidings_store::slot::Partition;
 use tokio::sync::mpsc;
 
 use super::{Attached, RingError};
+use crate::consensus::Rings;
 
 pub(super) struct Decider {
     pub(super) consensus: Consensus,
@@ -98,17 +99,13 @@ impl Decider {
     }
 }
 
-impl Attached {
-    pub(crate) fn decided_ring(&self) -> Option<DecidedRing> {
+impl Rings for Attached {
+    fn decided_ring(&self) -> Option<DecidedRing> {
         self.ring().as_deref().map(for_the_log)
     }
 
     /// What [`Decider::decide`] proposes as the next step of a change, if the log has this ring.
-    pub(crate) fn next_step(
-        &self,
-        in_log: Option<&DecidedRing>,
-        recoveries: usize,
-    ) -> Option<DecidedRing> {
+    fn next_step(&self, in_log: Option<&DecidedRing>, recoveries: usize) -> Option<DecidedRing> {
         let later = self.ring().filter(|known| in_log.is_none_or(|it| it.epoch < known.epoch));
         let (base, skip) = match later {
             Some(known) => (known, skipped(recoveries)),

@@ -21,11 +21,11 @@ use super::files::{self, Commits, Opened, Thread};
 use super::gossip::Gossip;
 use super::inbox::{Arrival, Replier};
 use super::links::{Links, Network};
+use crate::consensus;
+use crate::driver::Handle;
 use crate::driver::WeakHandle;
-use crate::host::Host;
 use crate::host::clock::Clock;
 use crate::mutex::locked;
-use crate::node::Node;
 
 /// What the store needs of its node. It holds no handle, so it does not keep the node running.
 pub(super) struct Parts {
@@ -67,20 +67,16 @@ pub(super) struct Driver {
 }
 
 impl Parts {
-    pub(super) fn new(node: &Node, offer: Option<(PathBuf, u64)>) -> Parts {
+    pub(super) fn new(node: &Handle, offer: Option<(PathBuf, u64)>) -> Parts {
         let shared = node.shared();
         Parts {
             name: shared.name.clone(),
             offer,
-            attached: shared.store.clone(),
-            consensus: node.consensus().clone(),
-            link: WeakHandle(shared.driver_requests.downgrade()),
+            attached: Attached::of(shared).clone(),
+            consensus: consensus::of(node).clone(),
+            link: shared.downgrade(),
             network: Network::new(shared),
-            gate: match &shared.host {
-                Host::Real { .. } => None,
-                #[cfg(feature = "testing")]
-                Host::Virtual(machine) => Some(machine.gate()),
-            },
+            gate: shared.host.gate(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidings_consensus::Consensus;
 use tidings_proto::View;
-use tidings_proto::io::{Alarm, Command, CommandError, Member};
+use tidings_proto::io::{Alarm, CommandError, Member};
 use tidings_store::io::{Overstep, Room, Trouble};
 use tidings_store::ring::{self, Ring, StoreId};
 use tokio::time::sleep;
@@ -45,20 +45,13 @@ impl Gossip {
 
     pub(super) fn offer(&self, id: StoreId) {
         let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
-        let set = vec![(STORE_TAG.to_owned(), format!("{id} {weight}"))];
-        let command = Command::SetTags { set, unset: Vec::new() };
         self.tasks.spawn(async move {
-            while let Ok(result) = link.submit(command.clone()).await {
-                let pause = match result.await {
+            loop {
+                match link.announce(STORE_TAG, Some(format!("{id} {weight}"))).await {
                     Ok(()) | Err(Error::Stopped) => return,
-                    // The node is storing a new identity.
-                    Err(Error::Refused(CommandError::NotSynced)) => RENEWAL_PAUSE,
-                    Err(error) => {
-                        tracing::warn!("this node cannot offer its store: {error}");
-                        REFUSAL_PAUSE
-                    }
-                };
-                sleep(pause).await;
+                    Err(error) => tracing::warn!("this node cannot offer its store: {error}"),
+                }
+                sleep(REFUSAL_PAUSE).await;
             }
         });
     }
@@ -149,7 +142,6 @@ async fn follow_round_trips(link: WeakHandle, attached: Arc<Attached>) {
     }
 }
 
-const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 const SPREADING_TIME: Duration = Duration::from_secs(10);
 const ROUND_TRIP_PAUSE: Duration = Duration::from_secs(10);

@@ -9,16 +9,17 @@ use tidings_store::io::{self, Command, Done, Level, Lifetime, Operation, Reply};
 use tidings_store::record::{self, Edit};
 use tidings_store::slot::Position;
 
+use super::Attached;
 use super::{Entry, Error, Pending, Value, Written, start};
+use crate::driver::Handle;
 use crate::mutex::locked;
-use crate::node::Node;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///
 /// A key has at most 4 KiB, and a value at most 512 KiB. A request ends within 3 s.
 #[derive(Clone)]
 pub struct Store {
-    node: Node,
+    node: Handle,
     level: Level,
 }
 
@@ -30,15 +31,11 @@ pub struct Scan {
     next: Position,
 }
 
-impl Node {
-    /// The keys that are partitioned over the nodes; see [`store`](crate::store). This works on
-    /// every node, also without [`Builder::store`](crate::Builder::store).
-    pub fn store(&self) -> Store {
-        Store { node: self.clone(), level: Level::default() }
-    }
-}
-
 impl Store {
+    pub(crate) fn new(node: Handle) -> Store {
+        Store { node, level: Level::default() }
+    }
+
     /// A handle whose reads need so many owners: R, from 1 to the number of copies.
     #[must_use]
     pub fn read_quorum(&self, owners: usize) -> Store {
@@ -218,7 +215,7 @@ impl Store {
     /// Submits the command before it returns, so calls keep their order.
     pub fn send(&self, command: Command) -> Pending {
         start::running(&self.node);
-        self.node.shared().store.inbox.submit(command)
+        Attached::of(self.node.shared()).inbox.submit(command)
     }
 
     /// The store's own thread. Its tasks are dropped when the node stops.
@@ -228,12 +225,12 @@ impl Store {
 
     /// `None` while the store does not run.
     pub fn stats(&self) -> Option<io::Stats> {
-        locked(&self.node.shared().store.shown).as_ref().map(|(stats, _)| *stats)
+        locked(&Attached::of(self.node.shared()).shown).as_ref().map(|(stats, _)| *stats)
     }
 
     /// `None` while the store does not run. It may be 100 ms old.
     pub fn report(&self) -> Option<io::Report> {
-        locked(&self.node.shared().store.shown).as_ref().map(|(_, report)| report.clone())
+        locked(&Attached::of(self.node.shared()).shown).as_ref().map(|(_, report)| report.clone())
     }
 }
 

@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Attached;
 use super::inbox::Arrival;
 use crate::consensus::Rejections;
+use crate::driver::Shared;
 use crate::driver::mirror::Mirror;
-use crate::node::Shared;
 use crate::signatures::Role;
 use crate::transport::lasting::{Protocol, Receiver, Sender, StreamPeer, Streams};
 
@@ -172,12 +172,13 @@ impl Link {
 
 impl Network {
     pub(super) fn new(node: &Shared) -> Network {
-        let _clock = node.store.node_runtime.enter();
+        let attached = Attached::of(node);
+        let _clock = attached.node_runtime.enter();
         Network {
             streams: node.streams.clone(),
-            rejections: Arc::new(Rejections::new(node, node.store.node_runtime.clone())),
+            rejections: Arc::new(Rejections::new(node, attached.node_runtime.clone())),
             mirror: node.mirror.clone(),
-            attached: node.store.clone(),
+            attached: attached.clone(),
             room: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
             links_made: AtomicU64::new(0),
             met_by: Instant::now() + MEETING_TIME,

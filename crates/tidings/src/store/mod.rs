@@ -58,7 +58,7 @@ mod keeper;
 mod links;
 mod start;
 
-pub(crate) use self::attachment::{Attached, Attachment};
+pub(crate) use self::attachment::{Attached, attach};
 pub use self::error::{Error, RingError};
 #[doc(hidden)]
 pub use self::inbox::Pending;

@@ -9,23 +9,22 @@ use tidings_store::slot::Partition;
 
 use super::deciding::Decider;
 use super::gossip::offer_of;
-use super::{Change, Error, Plan, RingError, Status, start};
-use crate::node::Node;
+use super::{Attached, Change, Error, Plan, RingError, Status, Store, start};
+use crate::consensus;
+use crate::driver::Handle;
+use crate::errors::Stopped;
 
 /// The layout of the store: a handle that is cheap to clone, and keeps its node running.
 #[derive(Clone)]
 pub struct Ring {
-    node: Node,
-}
-
-impl Node {
-    /// Who owns the keys of the [`store`](crate::store), and changes of that.
-    pub fn ring(&self) -> Ring {
-        Ring { node: self.clone() }
-    }
+    node: Handle,
 }
 
 impl Ring {
+    pub(crate) fn new(node: Handle) -> Ring {
+        Ring { node }
+    }
+
     /// The names of the nodes that own a key, as far as this node knows. During a change, these are
     /// the owners that serve reads. This does not wait, so a program can shard its own work by it.
     ///
@@ -57,7 +56,11 @@ impl Ring {
         if !shared.host.is_real() {
             return work();
         }
-        shared.store.node_runtime.spawn_blocking(work).await.map_err(|error| unavailable(&error))?
+        Attached::of(shared)
+            .node_runtime
+            .spawn_blocking(work)
+            .await
+            .map_err(|error| unavailable(&error))?
     }
 
     /// Has the Raft log decide a plan, and returns the epoch of the ring. The members then move the
@@ -65,7 +68,7 @@ impl Ring {
     ///
     /// The plan replaces a change that is still copying. An empty one commits nothing.
     pub async fn commit(&self, plan: &Plan) -> Result<u64, RingError> {
-        self.node.consensus().may_change_ring()?;
+        consensus::of(&self.node).may_change_ring()?;
         if self.current().map_or(0, |ring| ring.epoch) != plan.epoch {
             return Err(RingError::Changed);
         }
@@ -74,7 +77,7 @@ impl Ring {
             start::running(&self.node);
         }
         let (consensus, attached) =
-            (self.node.consensus().clone(), self.node.shared().store.clone());
+            (consensus::of(&self.node).clone(), Attached::of(self.node.shared()).clone());
         Decider { consensus, attached }.decide(next).await
     }
 
@@ -87,12 +90,12 @@ impl Ring {
     /// The latest ring that this node knows. This exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub fn current(&self) -> Option<Arc<tidings_store::ring::Ring>> {
-        self.node.shared().store.ring()
+        Attached::of(self.node.shared()).ring()
     }
 
     /// The stores that live nodes offer. This exists for the agent too.
     #[doc(hidden)]
-    pub async fn offers(&self) -> Result<Vec<tidings_store::ring::Member>, crate::Stopped> {
+    pub async fn offers(&self) -> Result<Vec<tidings_store::ring::Member>, Stopped> {
         self.node
             .query(|view, _| view.members().filter_map(|it| offer_of(view, &it)).collect())
             .await
@@ -112,7 +115,7 @@ impl Ring {
     }
 
     async fn survey(&self) -> Result<Survey, Error> {
-        match self.node.store().send(Command::Survey).await? {
+        match Store::new(self.node.clone()).send(Command::Survey).await? {
             Reply::Survey(survey) => Ok(survey),
             other => unreachable!("a survey is not answered by {other:?}"),
         }

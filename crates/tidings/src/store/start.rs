@@ -5,26 +5,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidings_store::Config;
-use tokio::runtime::{self, Handle};
+use tokio::runtime;
 use tokio::sync::oneshot;
 
 use super::driver::{Driver, Parts};
 use super::inbox::Arrival;
 use super::links::PROTOCOL;
 use super::{Attached, Options};
+use crate::driver::Handle;
 use crate::errors::{DataDirFault, StartError};
 use crate::mutex::locked;
-use crate::node::Node;
 use crate::transport::lasting::{Handler, Protocol};
 
 impl Options {
     /// Returns the protocol that the node has to serve, if it keeps keys.
     pub(crate) async fn start(
         &self,
-        node: &Node,
+        node: &Handle,
         dir: Option<&Path>,
     ) -> Result<Option<(Protocol, Handler)>, StartError> {
-        let (attached, mut config) = (node.shared().store.clone(), Config::default());
+        let (attached, mut config) = (Attached::of(node.shared()).clone(), Config::default());
         self.tunings.iter().for_each(|tune| tune(&mut config));
         attached.config.get_or_init(|| config);
         let Some(dir) = dir.filter(|_| self.keeps_keys) else {
@@ -47,17 +47,20 @@ impl Options {
 }
 
 /// Starts a store without a disk, unless one runs. Returns its runtime.
-pub(super) fn running(node: &Node) -> &Handle {
-    node.shared().store.runtime.get().unwrap_or_else(|| launch(node, None, oneshot::channel().0))
+pub(super) fn running(node: &Handle) -> &runtime::Handle {
+    Attached::of(node.shared())
+        .runtime
+        .get()
+        .unwrap_or_else(|| launch(node, None, oneshot::channel().0))
 }
 
 /// `offer` has the data directory and the weight.
 fn launch(
-    node: &Node,
+    node: &Handle,
     offer: Option<(PathBuf, u64)>,
     report: oneshot::Sender<io::Result<()>>,
-) -> &Handle {
-    let (attached, mut is_first) = (&node.shared().store, None);
+) -> &runtime::Handle {
+    let (attached, mut is_first) = (Attached::of(node.shared()), None);
     let runtime = attached.runtime.get_or_init(|| {
         let (held, released) = oneshot::channel();
         is_first = Some(held);
@@ -86,7 +89,7 @@ fn launch(
 }
 
 /// A runtime that runs until the sender of `released` is dropped.
-fn own_thread(attached: &Attached, released: oneshot::Receiver<()>) -> io::Result<Handle> {
+fn own_thread(attached: &Attached, released: oneshot::Receiver<()>) -> io::Result<runtime::Handle> {
     let ((give, given), (ending, ended)) = (std::sync::mpsc::channel(), oneshot::channel::<()>());
     std::thread::Builder::new().name("tidings-store".into()).spawn(move || {
         match runtime::Builder::new_current_thread().enable_all().build() {

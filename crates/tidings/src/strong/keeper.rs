@@ -35,7 +35,7 @@ pub(super) fn start(
     state::check(&write).map_err(Error::of)?;
     let ((release, releases), (answer, answered)) = (mpsc::channel(1), oneshot::channel());
     let caller = Caller { releases, leaving: strong.node.leaving() };
-    strong.node.consensus().spawn(Keeper { wish, caller, answer: Some(answer) }.run());
+    strong.consensus().spawn(Keeper { wish, caller, answer: Some(answer) }.run());
     Ok((release, answered))
 }
 
@@ -255,7 +255,7 @@ impl Wish {
     }
 
     fn consensus(&self) -> &Consensus {
-        self.strong.node.consensus()
+        self.strong.consensus()
     }
 }
 

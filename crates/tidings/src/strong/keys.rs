@@ -76,7 +76,7 @@ impl Strong {
     }
 
     async fn read(&self, scope: Scope) -> Result<Vec<Entry>, Error> {
-        let listing = self.node.consensus().read(scope, Consistency::Linearizable, None).await;
+        let listing = self.consensus().read(scope, Consistency::Linearizable, None).await;
         Ok(listing.map_err(Error::of)?.entries.iter().map(|entry| Entry::of(entry)).collect())
     }
 }

@@ -48,6 +48,8 @@ mod watch;
 use std::fmt;
 use std::time::Duration;
 
+use tidings_consensus::Consensus;
+
 pub use self::election::{Election, Leader, LeaderWatch};
 pub use self::error::Error;
 pub use self::keys::Entry;
@@ -55,19 +57,22 @@ pub use self::lock::{Lock, Locking};
 pub use self::operating::{Prefix, Role, Status, Voter};
 pub use self::transaction::{Committed, Transaction};
 pub use self::watch::{KeyWatch, PrefixWatch};
-use crate::node::Node;
+use crate::driver::Handle;
 
 /// The strong keys and locks of the cluster: a handle that is cheap to clone, and keeps its node
 /// running.
 #[derive(Clone)]
 pub struct Strong {
-    node: Node,
+    node: Handle,
 }
 
-impl Node {
-    /// Locks, leader election, compare-and-set and transactions; see [`strong`](crate::strong).
-    pub fn strong(&self) -> Strong {
-        Strong { node: self.clone() }
+impl Strong {
+    pub(crate) fn new(node: Handle) -> Strong {
+        Strong { node }
+    }
+
+    fn consensus(&self) -> &Consensus {
+        crate::consensus::of(&self.node)
     }
 }
 

@@ -84,7 +84,7 @@ impl Follower {
         }
         loop {
             let wait = self.last.as_ref().map(|last| Wait { index: last.index, limit: WAIT });
-            let consensus = self.strong.node.consensus();
+            let consensus = self.strong.consensus();
             let read = consensus.read(self.scope.clone(), Consistency::Linearizable, wait).await;
             let before = self.last.take();
             self.has_failed = read.is_err();

@@ -16,8 +16,9 @@ pub(super) use self::format::identity;
 use self::format::{Part, encode_check, prefix, split_check};
 pub(super) use self::reader::Externals;
 use super::record::{CHECKS_MAX, Check, ID_BYTES_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX, Service};
+use crate::driver::Handle;
 use crate::errors::Error;
-use crate::node::Node;
+use crate::kv::Keyspace;
 
 /// The keyspace that holds external services. It is an ordinary one, so older releases replicate it
 /// and snapshots contain it.
@@ -43,7 +44,7 @@ pub const EXTERNAL_KEYSPACE: &str = tidings_proto::base::policy::EXTERNALS;
 /// ```
 #[derive(Clone, Debug)]
 pub struct ExternalServices {
-    node: Node,
+    node: Handle,
 }
 
 /// An external node, with a service and checks to add to it or to replace.
@@ -158,7 +159,7 @@ impl Registration {
 }
 
 impl ExternalServices {
-    pub(super) fn new(node: Node) -> ExternalServices {
+    pub(super) fn new(node: Handle) -> ExternalServices {
         ExternalServices { node }
     }
 
@@ -222,7 +223,7 @@ impl ExternalServices {
             member.name.eq_ignore_ascii_case(node)
                 && !matches!(member.status, Status::Left | Status::Leaving)
         };
-        if self.node.catalog().external_host(node).is_some()
+        if super::catalog(self.node.shared()).external_host(node).is_some()
             || !self.node.members().iter().any(is_named)
         {
             return Ok(());
@@ -231,21 +232,25 @@ impl ExternalServices {
         Err(Error::External { node: node.to_owned(), expected: expected.to_owned() })
     }
 
+    fn keyspace(&self) -> Keyspace {
+        Keyspace::new(self.node.clone(), EXTERNAL_KEYSPACE.to_owned())
+    }
+
     /// Fails before this node has the state of its cluster.
     async fn read<R: Send + 'static>(
         &self,
         read: impl FnOnce(&View<'_>) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        self.node.keyspace(EXTERNAL_KEYSPACE).read(move |view, _| Ok(read(view))).await
+        self.keyspace().read(move |view, _| Ok(read(view))).await
     }
 
     /// Waits until the catalog shows the writes.
     async fn write(&self, writes: Writes) -> Result<(), Error> {
-        let keyspace = self.node.keyspace(EXTERNAL_KEYSPACE).patient(PATIENCE);
+        let keyspace = self.keyspace().patient(PATIENCE);
         for group in writes.chunks(WRITES_PER_COMMAND_MAX) {
             keyspace.write(group.to_vec()).await?;
         }
-        let mut is_behind = self.node.catalog().is_behind.subscribe();
+        let mut is_behind = super::catalog(self.node.shared()).is_behind.subscribe();
         is_behind.wait_for(|behind| !behind).await.map(drop).map_err(|_| Error::Stopped)
     }
 }

@@ -243,7 +243,7 @@ mod keys {
         }
         assert_eq!(is_encrypted(&a), [false, false, true]);
         // Its process runs on, so only `a` can have closed the streams.
-        plain.command(tidings_proto::io::Command::Leave).await.unwrap();
+        plain.handle.command(tidings_proto::io::Command::Leave).await.unwrap();
         sleep(Duration::from_secs(10)).await;
         for (stream, lasts) in streams.iter_mut().zip([false, false, true]) {
             assert_eq!(echoes(stream).await, lasts);

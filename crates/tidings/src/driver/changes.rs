@@ -12,13 +12,13 @@ use tidings_proto::io::{Alarm, Event, Output};
 use tidings_proto::node::EntryView;
 use tokio::sync::Notify;
 
+use super::Handle;
 use crate::errors::Stopped;
 use crate::mutex::locked;
-use crate::node::Node;
 
 /// The reader's side. This exists for the agent, so any release may change it.
 #[derive(Debug)]
-pub struct KeyChanges(Node);
+pub struct KeyChanges(pub(crate) Handle);
 
 /// What has changed since the reader looked last.
 #[derive(Debug, Default)]
@@ -39,11 +39,6 @@ pub(crate) struct ChangeQueue {
 }
 
 impl KeyChanges {
-    /// A node can have only one reader.
-    pub fn new(node: Node) -> KeyChanges {
-        KeyChanges(node)
-    }
-
     /// Begins with all keys.
     pub async fn start(&self) -> Result<(), Stopped> {
         let mirror = Arc::clone(&self.0.shared().mirror);

@@ -1,0 +1,253 @@
+//! Starts a node: checks the settings, binds the sockets, opens the data directory, and then runs
+//! the core. With a data directory, a node has started when its reserved numbers are on disk.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use tidings_proto::base::policy::is_reserved;
+use tidings_proto::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX};
+use tidings_proto::trust::Trust;
+use tidings_proto::{Config, Identity, NodeId};
+
+use super::advertised::{Advertised, advertised};
+use super::{Builder, random};
+use crate::driver::addresses::OwnAddress;
+use crate::driver::seeds::{self, Seeds};
+use crate::driver::storage::{Starting, Storage};
+use crate::driver::{Launch, Parts};
+use crate::errors::StartError;
+use crate::host::disk::{Disk, LastKey, Recovered};
+use crate::host::{Bound, Host};
+use crate::node::{Node, Options, check_tag_name};
+use crate::transport::allowed::AllowList;
+use crate::transport::secure;
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::keyring::Keyring;
+
+impl Builder {
+    /// Starts the node on the current tokio runtime, which needs time and I/O enabled. The node
+    /// then looks for its cluster; [`Node::joined`] waits for that.
+    pub async fn start(self) -> Result<Node, StartError> {
+        let (node, starting, known) = self.launch().await?;
+        let ready = self.ready(&node, starting, known).await;
+        if ready.is_err() {
+            node.stop().await;
+        }
+        ready.map(|()| node)
+    }
+
+    /// Starts the node's task. Also returns what the data directory knows about the Raft log.
+    async fn launch(&self) -> Result<(Node, Starting, Option<Vec<u8>>), StartError> {
+        let (host, prepared) = self.prepare().await?;
+        let Prepared { config, keyring, allowed, trust, bound, seeds, address } = prepared;
+        let fresh_id = self.draw_id(&host)?;
+        let (mut disk, mut recovered) = self.open_data_dir(&host, &keyring, fresh_id).await?;
+        let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
+        let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
+        let Recovered { pairs, last_key, known, .. } = recovered;
+        let seed = random(&host)?;
+        let (storage, starting) = Storage::new(disk);
+        let parts = Parts {
+            config,
+            identity,
+            pairs,
+            seed,
+            keyring,
+            allowed,
+            trust,
+            last_key,
+            host,
+            bound,
+            address,
+            seeds,
+            storage,
+        };
+        let mut launch = Launch::new(parts).map_err(|refused| self.refused(refused))?;
+        let publisher = self.attach_subsystems(&mut launch, &seed);
+        launch.join(self.keyspaces.clone());
+        publisher.start(&mut launch, before);
+        let keyring = self.keyring.clone().map(|file| (file, self.cluster_name().to_owned()));
+        launch.keep(Options { watch_buffer: self.watch_buffer, keyring });
+        Ok((Node { handle: launch.spawn() }, starting, known))
+    }
+
+    /// Waits until the disk has the first reserved numbers, and starts what needs them.
+    async fn ready(
+        &self,
+        node: &Node,
+        starting: Starting,
+        known: Option<Vec<u8>>,
+    ) -> Result<(), StartError> {
+        if let (Ok(Err(reason)), Some(path)) = (starting.await, &self.data_dir) {
+            return Err(StartError::DataDir { path: path.clone(), reason });
+        }
+        self.start_subsystems(&node.handle, known).await
+    }
+
+    /// Checks the settings and binds the sockets. A refusal leaves the data directory as it is.
+    async fn prepare(&self) -> Result<(Host, Prepared), StartError> {
+        let (config, bind, advertise) = self.checked()?;
+        let allowed = AllowList::parse(&self.allowed)?;
+        let (keyring, host) = (self.read_keyring(bind, &config.cluster)?, self.host(bind)?);
+        let trust = self.read_trust(&host, &keyring, &config)?;
+        let (bound, seeds) = (host.bind(bind)?, self.find_seeds(&host).await);
+        let address = advertised(&host, advertise, bound.addr, &seeds);
+        allowed.check_own(address.get())?;
+        Ok((host, Prepared { config, keyring, allowed, trust, bound, seeds, address }))
+    }
+
+    /// How this node introduces itself to the others.
+    fn identity(
+        &self,
+        host: &Host,
+        keyring: &Keyring,
+        addr: SocketAddr,
+        recovered: &Recovered,
+        fresh_id: NodeId,
+    ) -> Result<Identity, StartError> {
+        let (id, replaces, name) = (recovered.id, recovered.replaces, self.name.clone());
+        let mut tags = self.tags.clone();
+        tags.extend(secure::announced(keyring).map(|ids| (secure::KEYS_TAG.to_owned(), ids)));
+        let boot = u64::from_le_bytes(random(host)?);
+        Ok(Identity { id, name, addr, tags, boot, replaces, fresh: id == fresh_id })
+    }
+
+    fn cluster_name(&self) -> &str {
+        self.cluster.as_ref().unwrap_or(&self.config.cluster)
+    }
+
+    /// The machine on which the node will run.
+    fn host(&self, bind: SocketAddr) -> Result<Host, StartError> {
+        #[cfg(feature = "testing")]
+        if let Some(network) = &self.network {
+            return Ok(Host::Virtual(network.machine(&self.name)));
+        }
+        Host::real(bind.ip())
+    }
+
+    async fn find_seeds(&self, host: &Host) -> Seeds {
+        #[cfg(feature = "testing")]
+        if let (true, Host::Virtual(machine)) = (self.seeds.is_empty(), host) {
+            return Seeds::fixed(machine.neighbours());
+        }
+        Seeds::resolve(host, self.seeds.clone()).await
+    }
+
+    /// Without a keyring, other hosts may reach this node only if `plaintext` is set.
+    fn read_keyring(&self, bind: SocketAddr, cluster: &str) -> Result<Keyring, StartError> {
+        match &self.keyring {
+            Some(path) => Keyring::read(path, cluster)
+                .map_err(|fault| StartError::Keyring { path: path.clone(), fault }),
+            None if self.plaintext || bind.ip().to_canonical().is_loopback() => Ok(Keyring::none()),
+            None => Err(StartError::Exposed { addr: bind }),
+        }
+    }
+
+    async fn open_data_dir(
+        &self,
+        host: &Host,
+        keyring: &Keyring,
+        fresh_id: NodeId,
+    ) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
+        let cluster = self.cluster_name();
+        let (disk, recovered) = open_disk(host, self.data_dir.clone(), cluster, fresh_id).await?;
+        let checked = self.check_last_key(keyring, recovered.last_key);
+        match (checked.and_then(|()| self.check_unsigned(&recovered)), disk) {
+            (Ok(()), disk) => Ok((disk, recovered)),
+            (Err(refused), disk) => {
+                if let Some(disk) = disk {
+                    disk.close().await; // the next start finds the directory free
+                }
+                Err(refused)
+            }
+        }
+    }
+
+    /// A node that has encrypted goes back to plaintext only if `plaintext` is set instead of a
+    /// keyring.
+    fn check_last_key(&self, ring: &Keyring, last: Option<LastKey>) -> Result<(), StartError> {
+        let (Some(LastKey(last)), Some(dir)) = (last, &self.data_dir) else { return Ok(()) };
+        if self.keyring.is_none() && !self.plaintext {
+            return Err(StartError::Encrypted { path: dir.clone() });
+        }
+        if let Some((last, file)) = last.zip(self.keyring.as_ref())
+            && ring.find(last).is_none()
+        {
+            tracing::warn!(
+                "keyring {}: it lacks the key {last}, which this node used last: if no member can be \
+                 reached, copy the keyring of a member",
+                file.display()
+            );
+        }
+        Ok(())
+    }
+
+    fn checked(&self) -> Result<(Config, SocketAddr, Option<Advertised>), StartError> {
+        let mut config = self.config.clone();
+        if let Some(cluster) = &self.cluster {
+            config.cluster.clone_from(cluster);
+        }
+        config.durable = self.data_dir.is_some();
+        config.check()?;
+        #[cfg(feature = "consensus")]
+        self.consensus.check(config.durable)?;
+        #[cfg(feature = "store")]
+        self.store.check(config.durable)?;
+        if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {
+            let expected = "1 to 128 bytes";
+            return Err(StartError::Address { what: "name", value: self.name.clone(), expected });
+        }
+        let bind = self.bind.parse().map_err(|_| StartError::Address {
+            what: "bind address",
+            value: self.bind.clone(),
+            expected: "IP:PORT, such as 0.0.0.0:7946",
+        })?;
+        let mut names = self.tags.iter().map(|(name, _)| name);
+        names.try_for_each(|name| check_tag_name(name)).map_err(StartError::Refused)?;
+        let advertise = self.advertise.as_deref().map(Advertised::parse).transpose()?;
+        self.seeds.iter().try_for_each(|seed| seeds::check(seed))?;
+        self.keyspaces.iter().try_for_each(|(name, _)| check_keyspace(name))?;
+        for (keyspace, (rule, samples)) in &self.merges {
+            crate::merge::check(|a, b| rule(a, b), samples)
+                .map_err(|broken| StartError::Merge { keyspace: keyspace.clone(), broken })?;
+        }
+        Ok((config, bind, advertise))
+    }
+}
+
+/// What a node has before it opens its data directory.
+struct Prepared {
+    config: Config,
+    keyring: Keyring,
+    allowed: AllowList,
+    trust: Option<(Trust, ExchangeKey)>,
+    bound: Bound,
+    seeds: Seeds,
+    address: OwnAddress,
+}
+
+fn check_keyspace(name: &str) -> Result<(), StartError> {
+    if name.is_empty() || name.len() > KEYSPACE_BYTES_MAX || is_reserved(name) {
+        let expected = "1 to 64 bytes without a leading dot";
+        return Err(StartError::Address { what: "keyspace", value: name.to_owned(), expected });
+    }
+    Ok(())
+}
+
+async fn open_disk(
+    host: &Host,
+    dir: Option<PathBuf>,
+    cluster: &str,
+    fresh_id: NodeId,
+) -> Result<(Option<Box<dyn Disk>>, Recovered), StartError> {
+    match dir {
+        Some(dir) => host
+            .open_disk(dir, cluster, fresh_id)
+            .await
+            .map(|(disk, recovered)| (Some(disk), recovered)),
+        None => {
+            let (replaces, pairs, last_key, known) = (None, Vec::new(), None, None);
+            Ok((None, Recovered { id: fresh_id, replaces, pairs, last_key, known }))
+        }
+    }
+}

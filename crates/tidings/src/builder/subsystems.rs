@@ -1,0 +1,56 @@
+//! The list of subsystems: the order in which they attach to the loop, and in which they start.
+
+use super::Builder;
+#[cfg(feature = "consensus")]
+use crate::consensus;
+use crate::driver::{Handle, Launch};
+use crate::errors::StartError;
+use crate::kv::Hooks;
+use crate::services::Publisher;
+#[cfg(feature = "store")]
+use crate::store;
+use crate::{queries, questions};
+
+impl Builder {
+    /// Runs before the core gets its first input. `seed` is that of the core.
+    #[cfg_attr(not(feature = "consensus"), allow(unused_variables))]
+    pub(super) fn attach_subsystems(&self, launch: &mut Launch, seed: &[u8; 32]) -> Publisher {
+        launch.keep(self.hooks());
+        let publisher = Publisher::attach(launch);
+        questions::attach(launch);
+        launch.keep(queries::State::default());
+        #[cfg(feature = "consensus")]
+        consensus::attach(launch, seed);
+        #[cfg(feature = "store")]
+        store::attach(launch, seed);
+        publisher
+    }
+
+    /// Runs once the loop does. The node then serves the protocols that the subsystems return.
+    #[cfg_attr(not(feature = "consensus"), allow(unused_variables))]
+    pub(super) async fn start_subsystems(
+        &self,
+        node: &Handle,
+        known: Option<Vec<u8>>,
+    ) -> Result<(), StartError> {
+        let dir = self.data_dir.as_deref();
+        #[cfg(feature = "store")]
+        let rings = Some(store::Attached::of(node.shared()).clone() as _);
+        #[cfg(all(feature = "consensus", not(feature = "store")))]
+        let rings = None;
+        let protocols = [
+            Some(node.shared().state::<queries::State>().served()),
+            #[cfg(feature = "consensus")]
+            Some(self.consensus.start(node, &self.config, dir, known, rings).await?),
+            #[cfg(feature = "store")]
+            self.store.start(node, dir).await?,
+        ];
+        node.shared().streams.start(protocols.into_iter().flatten());
+        Ok(())
+    }
+
+    fn hooks(&self) -> Hooks {
+        let rules = self.merges.iter().map(|(name, (rule, _))| (name.clone(), rule.clone()));
+        Hooks::new(rules.collect())
+    }
+}

@@ -1,0 +1,212 @@
+//! The loop's work for handles: it takes their requests, and replies to their commands.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tidings_proto::View;
+use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, Reply, Stats};
+use tidings_proto::limits::SEEDS_MAX;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::Driver;
+use super::keys::KeyRequest;
+use super::seeds::Seeds;
+use super::signing::SigningRequest;
+use crate::host::disk::Remember;
+use crate::transport::allowed::AllowList;
+
+/// Requests of handles to the loop.
+pub(crate) enum DriverRequest {
+    Command {
+        command: Command,
+        reply: oneshot::Sender<Result<Reply, CommandError>>,
+    },
+    /// A command that runs only if the condition holds at that moment. If it does not, the reply is
+    /// [`Reply::Done`].
+    CommandIf {
+        condition: Box<dyn for<'a> FnOnce(&View<'a>) -> bool + Send>,
+        command: Command,
+        reply: oneshot::Sender<Result<Reply, CommandError>>,
+    },
+    Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
+    /// Reports an alarm from outside the core.
+    Report(Alarm),
+    Keys(KeyRequest),
+    Signing(SigningRequest),
+    #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
+    Remember(Remember),
+    /// Replaces the allow list of networks.
+    Allow {
+        list: AllowList,
+        reply: oneshot::Sender<()>,
+    },
+    /// Replaces the seeds.
+    Seeds(Box<Seeds>),
+    /// Sends a request that an attachment of another node claims. Without an answer, `reply` is dropped.
+    Ask {
+        to: (String, SocketAddr),
+        message: Vec<u8>,
+        limit: Duration,
+        reply: oneshot::Sender<Vec<u8>>,
+    },
+    Stop,
+}
+
+/// What the handles have asked for.
+pub(super) struct Callers {
+    pub(super) requests: mpsc::Receiver<DriverRequest>,
+    /// The users have used up their time, so the sockets come first.
+    pub(super) overran: bool,
+    pub(super) replies: BTreeMap<CommandId, Waiting>,
+    /// Declarations of keyspaces, which a core with a new identity needs too.
+    pub(super) expected: Vec<Command>,
+    /// The result of leaving. A node that has left sends nothing.
+    pub(super) left: Option<Result<Reply, CommandError>>,
+}
+
+pub(super) struct Waiting {
+    pub(super) leaving: bool,
+    pub(super) reply: oneshot::Sender<Result<Reply, CommandError>>,
+}
+
+impl Callers {
+    pub(super) fn new() -> (Callers, mpsc::Sender<DriverRequest>) {
+        let (sender, requests) = mpsc::channel(REQUESTS_WAITING_MAX);
+        let callers = Callers {
+            requests,
+            overran: false,
+            replies: BTreeMap::new(),
+            expected: Vec::new(),
+            left: None,
+        };
+        (callers, sender)
+    }
+}
+
+impl Driver {
+    pub(super) fn poll_driver_requests(&mut self, cx: &mut Context<'_>) -> bool {
+        let (mut busy, mut began) = (false, None);
+        for _ in 0..REQUESTS_PER_TURN {
+            if began.is_some_and(|began: Instant| began.elapsed() > REQUEST_TIME_PER_TURN) {
+                self.callers.overran = true;
+                break;
+            }
+            let Poll::Ready(request) = self.callers.requests.poll_recv(cx) else { break };
+            began.get_or_insert_with(Instant::now);
+            busy = true;
+            match request {
+                Some(
+                    DriverRequest::Command { reply, .. } | DriverRequest::CommandIf { reply, .. },
+                ) if self.renewal.is_storing() => {
+                    let _ = reply.send(Err(CommandError::NotSynced));
+                }
+                Some(DriverRequest::Command { command, reply }) => {
+                    self.submit(command, Some(reply));
+                }
+                Some(DriverRequest::CommandIf { condition, command, reply }) => {
+                    match condition(&self.core.view()) {
+                        true => self.submit(command, Some(reply)),
+                        false => drop(reply.send(Ok(Reply::Done))),
+                    }
+                }
+                Some(DriverRequest::Query(question)) => self.answer(question),
+                Some(DriverRequest::Report(alarm)) => {
+                    let now = self.clock.now();
+                    self.publish(Event::Alarm(alarm), now);
+                }
+                Some(DriverRequest::Keys(request)) => self.answer_keys(request),
+                Some(DriverRequest::Signing(request)) => self.answer_signing(request),
+                Some(DriverRequest::Allow { list, reply }) => {
+                    self.allow(list);
+                    let _ = reply.send(()); // nobody waits
+                }
+                Some(DriverRequest::Remember(remember)) => match &mut self.storage.disk {
+                    Some(disk) => disk.remember(remember),
+                    None => remember.store(|_| Ok(())),
+                },
+                Some(DriverRequest::Seeds(seeds)) => {
+                    let before = std::mem::replace(&mut self.seeds, *seeds);
+                    // Otherwise the next core gets them.
+                    if !self.renewal.is_storing() {
+                        self.on_seeds_resolved(&before.found);
+                    }
+                }
+                Some(DriverRequest::Ask { to, message, limit, reply }) => {
+                    self.ask(to, message, limit, reply);
+                }
+                Some(DriverRequest::Stop) | None => {
+                    self.commit();
+                    self.end(None);
+                    break;
+                }
+            }
+        }
+        busy
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        command: Command,
+        reply: Option<oneshot::Sender<Result<Reply, CommandError>>>,
+    ) {
+        let allowed =
+            if self.callers.replies.len() < REPLIES_MAX { Ok(()) } else { Err(CommandError::Busy) };
+        let allowed =
+            allowed.and_then(|()| self.attachments.iter().try_for_each(|it| it.check(&command)));
+        if let Err(refused) = allowed {
+            if let Some(reply) = reply {
+                let _ = reply.send(Err(refused));
+            }
+            return;
+        }
+        match &command {
+            Command::SetSeeds { addrs } if addrs.len() <= SEEDS_MAX => {
+                self.seeds = Seeds::fixed(addrs.clone());
+                self.core.set_unresolved_seeds(0);
+            }
+            Command::Join { addrs, retry: false } => {
+                addrs.iter().take(SEEDS_MAX).for_each(|&to| self.find_address_for(to));
+            }
+            Command::Expect { .. } => self.callers.expected.push(command.clone()),
+            _ => {}
+        }
+        let (id, leaving) = (CommandId(self.number()), command == Command::Leave);
+        if let Some(reply) = reply {
+            self.callers.replies.insert(id, Waiting { leaving, reply });
+        }
+        // All calls to leave get the result of the first one.
+        match &self.callers.left {
+            Some(result) if leaving => self.reply(id, result.clone()),
+            None if leaving && self.core.view().is_leaving() => {}
+            _ => self.feed(Input::Command { id, command }),
+        }
+    }
+
+    pub(super) fn reply(&mut self, command: CommandId, result: Result<Reply, CommandError>) {
+        let Some(waiting) = self.callers.replies.remove(&command) else { return };
+        if waiting.leaving && self.core.view().left() {
+            self.callers.left = Some(result.clone());
+            for (_, other) in self.callers.replies.extract_if(.., |_, other| other.leaving) {
+                let _ = other.reply.send(result.clone()); // nobody waits: the caller gave up
+            }
+        }
+        let _ = waiting.reply.send(result); // nobody waits: the caller gave up
+    }
+
+    fn answer(&self, question: Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>) {
+        let mut stats = self.core.stats().clone();
+        self.losses.add_to(&mut stats);
+        question(&self.core.view(), &stats);
+    }
+}
+
+/// Commands and queries that wait for the loop. If the queue is full, callers wait.
+const REQUESTS_WAITING_MAX: usize = 256;
+const REQUESTS_PER_TURN: usize = 32;
+/// Time for work of users in one turn, however many of them wait.
+const REQUEST_TIME_PER_TURN: Duration = Duration::from_millis(5);
+/// Commands without a reply. If there are more, new ones are refused as busy.
+pub(super) const REPLIES_MAX: usize = 8192;

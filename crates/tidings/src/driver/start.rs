@@ -1,0 +1,183 @@
+//! Puts the loop together, lets subsystems attach, and spawns it.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use tidings_proto::base::policy::Policy;
+use tidings_proto::io::{Command, CommandError, Input, Outbox};
+use tidings_proto::membership::facts::FactStore;
+use tidings_proto::node::renewal::Renewal;
+use tidings_proto::trust::Trust;
+use tidings_proto::{Config, Identity, Snapshot, Tuner, View};
+use tokio::sync::{mpsc, watch};
+
+use super::addresses::OwnAddress;
+use super::departure::Departure;
+use super::keys::KeyWatch;
+use super::readers::Readers;
+use super::requests::Callers;
+use super::seeds::Seeds;
+use super::senders::Senders;
+use super::storage::Storage;
+use super::streams::Exchanges;
+use super::{Attachment, Driver, DriverRequest, Ended, Handle, Shared};
+use crate::host::clock::Clock;
+use crate::host::disk::LastKey;
+use crate::host::udp::DATAGRAM_BYTES_MAX;
+use crate::host::{Bound, Host};
+use crate::transport::allowed::AllowList;
+use crate::transport::lasting::Streams;
+use crate::transport::secure::Security;
+use crate::transport::secure::curve::ExchangeKey;
+use crate::transport::secure::keyring::Keyring;
+use crate::watch::Registry;
+
+/// Everything that the loop needs to run.
+pub(crate) struct Parts {
+    pub(crate) config: Config,
+    pub(crate) identity: Identity,
+    pub(crate) pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) seed: [u8; 32],
+    pub(crate) keyring: Keyring,
+    pub(crate) allowed: AllowList,
+    /// `None` if signatures are off.
+    pub(crate) trust: Option<(Trust, ExchangeKey)>,
+    /// The key that encrypted before a restart.
+    pub(crate) last_key: Option<LastKey>,
+    pub(crate) host: Host,
+    pub(crate) bound: Bound,
+    pub(crate) address: OwnAddress,
+    pub(crate) seeds: Seeds,
+    pub(crate) storage: Storage,
+}
+
+/// A node whose loop does not run yet.
+pub(crate) struct Launch {
+    driver: Driver,
+    shared: Shared,
+    ended: watch::Sender<Option<Ended>>,
+}
+
+impl Launch {
+    pub(crate) fn new(parts: Parts) -> Result<Launch, CommandError> {
+        let (callers, requests) = Callers::new();
+        let (readers, registry) = Readers::new(parts.identity.id);
+        let driver = Driver::new(parts, callers, readers)?;
+        let (ended, has_ended) = watch::channel(None);
+        let shared = driver.share(requests, registry, has_ended);
+        Ok(Launch { driver, shared, ended })
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
+        self.driver.core.view()
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
+    /// Adds the loop's side of a subsystem. Call it before [`Launch::join`].
+    pub(crate) fn attach(&mut self, attachment: impl Attachment + 'static) {
+        self.driver.attachments.push(Box::new(attachment));
+    }
+
+    /// Keeps the handles' side of a subsystem for [`Shared::state`], until the last one is dropped.
+    pub(crate) fn keep(&mut self, state: impl Any + Send + Sync) {
+        self.shared.states.push(Box::new(state));
+    }
+
+    /// Gives the core its first inputs. It declares these keyspaces once it is synced, unless they
+    /// are declared already.
+    pub(crate) fn join(&mut self, keyspaces: Vec<(String, Policy)>) {
+        let driver = &mut self.driver;
+        driver.readers.mirror.restart(&driver.core.view(), &mut driver.attachments);
+        driver.feed(Input::Tick);
+        driver.restart_attachments();
+        for (keyspace, policy) in keyspaces {
+            driver.submit(Command::Expect { keyspace, policy }, None);
+        }
+        driver.join();
+    }
+
+    /// Spawns the task of the node.
+    pub(crate) fn spawn(self) -> Handle {
+        let task = tokio::spawn(self.driver.run(self.ended)).abort_handle();
+        let handles = self.shared.driver_requests.downgrade();
+        self.shared.host.runs(task, move || handles.strong_count() == 0);
+        Handle::new(self.shared)
+    }
+}
+
+impl Driver {
+    fn new(parts: Parts, callers: Callers, readers: Readers) -> Result<Driver, CommandError> {
+        let Parts { host, bound, identity, last_key, .. } = parts;
+        let clock = Clock::new(host.clone());
+        let (trust, exchange) = parts.trust.unzip();
+        let core = tidings_proto::Node::with_trust(
+            parts.config,
+            identity.clone(),
+            parts.seed,
+            Snapshot { pairs: parts.pairs, members: None },
+            FactStore::default(),
+            clock.now(),
+            trust,
+        )?;
+        let view = core.view();
+        let (cluster, me) = (&view.settings().cluster, view.me());
+        let mut security = Security::new(parts.keyring, cluster, me.id, me.incarnation, last_key);
+        let senders = exchange.and_then(|exchange| Senders::new(exchange, &view));
+        security.streams.gate = senders.as_ref().map(|senders| senders.gate.clone());
+        security.streams.allowed = parts.allowed;
+        let lasting = Streams::new(host.clone(), &me.name, cluster, security.streams.clone());
+        Ok(Driver {
+            host,
+            core,
+            tuner: Tuner::default(),
+            renewal: Renewal::default(),
+            clock,
+            outbox: Outbox::default(),
+            identity,
+            next_number: 0,
+            security,
+            senders,
+            key_watch: KeyWatch::new(last_key),
+            datagrams: bound.datagrams,
+            buffer: vec![0; DATAGRAM_BYTES_MAX],
+            exchanges: Exchanges::new(bound.listener, Arc::new(lasting)),
+            losses: Arc::default(),
+            storage: parts.storage,
+            callers,
+            seeds: parts.seeds,
+            address: parts.address,
+            readers,
+            attachments: Vec::new(),
+            timer: bound.timer,
+            ending: None,
+        })
+    }
+
+    /// The handles' side of this loop.
+    fn share(
+        &self,
+        driver_requests: mpsc::Sender<DriverRequest>,
+        registry: Arc<Registry>,
+        ended: watch::Receiver<Option<Ended>>,
+    ) -> Shared {
+        Shared {
+            name: self.identity.name.clone(),
+            addr: self.address.shown.subscribe(),
+            host: self.host.clone(),
+            id: self.readers.id.subscribe(),
+            driver_requests,
+            mirror: self.readers.mirror.shared.clone(),
+            registry,
+            indexes: self.readers.indexes.subscribe(),
+            synced: self.readers.synced.subscribe(),
+            ended,
+            losses: self.losses.clone(),
+            leaving: Departure::default(),
+            streams: self.exchanges.lasting.0.clone(),
+            states: Vec::new(),
+        }
+    }
+}

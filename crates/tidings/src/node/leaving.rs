@@ -1,0 +1,85 @@
+//! The methods with which a node leaves or stops, and its subsystems with it.
+
+use std::time::Duration;
+
+use tidings_proto::io::Command;
+
+use super::Node;
+#[cfg(feature = "consensus")]
+use crate::consensus;
+use crate::driver::DriverRequest;
+use crate::errors::Error;
+
+/// How long a leaving node waits until its leases are released.
+const LEASES_WAIT: Duration = Duration::from_secs(2);
+/// How long the last node with data looks for another one before it leaves.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Announces that this node leaves, and stops gossiping. Releases the node's leases
+    /// first. Call [`Node::stop`] afterwards. Further calls wait for the result of the first one.
+    pub async fn leave(&self) -> Result<(), Error> {
+        // The node leaves even if a lease cannot be released.
+        let _ = tokio::time::timeout(LEASES_WAIT, self.shared().leaving.announce()).await;
+        #[cfg(feature = "consensus")]
+        {
+            self.consensus().save_quorum().await;
+            consensus::stop(&self.handle).await;
+        }
+        // It also leaves if no seed answers: then it is the last node of its cluster.
+        let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
+        self.handle.command(Command::Leave).await.map(|_| ())
+    }
+
+    /// As [`Node::leave`], for a node that will not come back. If it is a voter and there is a spare,
+    /// this first waits until the spare has caught up and taken its place. All its sessions end.
+    ///
+    /// The node leaves even if that costs a quorum. A member of the store stays in the ring.
+    pub async fn retire(&self) -> Result<(), Error> {
+        #[cfg(feature = "consensus")]
+        if let Err(error) = self.consensus().retire().await {
+            tracing::warn!("no spare has taken this voter's place: {error}");
+        }
+        self.leave().await
+    }
+
+    /// Gives the data to the seeds if this node has the last copy and no disk. That happens in a
+    /// rolling restart: the first node comes back without seeds and without data, and the others
+    /// join it one by one.
+    async fn find_successor(&self) -> Result<(), Error> {
+        let alone = self.members().healthy().count() == 1;
+        let seeds = self.query(move |view, _| {
+            let is_last = alone && view.synced() && !view.settings().durable;
+            (is_last && view.entry_counts().0 > 0).then(|| view.seeds())
+        });
+        if let Some(seeds) = seeds.await? {
+            self.join(seeds).await?;
+            self.agreement().timeout(SUCCESSOR_WAIT).await?;
+        }
+        Ok(())
+    }
+
+    /// Declares a failed member as left; `prune` retires its identity forever. If it is a voter, a
+    /// spare takes its place, and this waits up to 10 s for that.
+    pub async fn force_leave(&self, name: impl Into<String>, prune: bool) -> Result<(), Error> {
+        let name = name.into();
+        self.handle.command(Command::ForceLeave { name: name.clone(), prune }).await?;
+        #[cfg(feature = "consensus")]
+        self.consensus().replace_removed(name).await;
+        Ok(())
+    }
+
+    /// Stops the node without leaving the cluster. Afterwards, its sockets are closed, and its data
+    /// directory is free and holds what the node had received.
+    pub async fn stop(&self) {
+        #[cfg(feature = "consensus")]
+        consensus::stop(&self.handle).await;
+        let _ = self.shared().driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
+        self.stopped().await;
+    }
+
+    /// Waits until the node has stopped. Returns the reason if nobody requested it.
+    pub async fn stopped(&self) -> Option<String> {
+        self.handle.stopped().await
+    }
+}

@@ -1,0 +1,83 @@
+//! The methods that change the settings, keys, seeds and networks of a running node.
+
+use std::net::SocketAddr;
+
+use tidings_proto::Config;
+use tidings_proto::io::{Command, CommandError};
+use tidings_proto::limits::SEEDS_MAX;
+use tokio::sync::oneshot;
+
+use super::{Node, Options};
+use crate::driver::DriverRequest;
+use crate::driver::keys::KeyRequest;
+use crate::driver::seeds::Seeds;
+use crate::errors::{AllowListError, Error, RekeyError, Stopped};
+use crate::transport::allowed::AllowList;
+use crate::transport::secure::keyring::Keyring;
+use crate::transport::secure::{KeyStatus, Rekeyed};
+
+impl Node {
+    /// Applies new settings without a restart: all of them, or none and an error. Settings that
+    /// cannot change at runtime, such as the name of the cluster, must be the same.
+    pub async fn reconfigure(&self, mut config: Config) -> Result<(), Error> {
+        config.durable = self.query(|view, _| view.settings().durable).await?;
+        self.handle.command(Command::Configure { config: Box::new(config) }).await.map(|_| ())
+    }
+
+    /// Reads the keyring file again and announces its keys to the other members. Refuses a file that
+    /// has no key in common with a live member, unless `force` is set.
+    pub async fn reload_keyring(&self, force: bool) -> Result<Rekeyed, RekeyError> {
+        let (path, cluster) =
+            self.shared().state::<Options>().keyring.clone().ok_or(RekeyError::NoKeyring)?;
+        let keyring = match Keyring::read(&path, &cluster) {
+            Ok(keyring) => keyring,
+            Err(fault) => return Err(RekeyError::Keyring { path, fault }),
+        };
+        if keyring.plain && self.query(|view, _| view.trust().is_some()).await? {
+            return Err(RekeyError::Plain { path });
+        }
+        let (reply, replied) = oneshot::channel();
+        self.handle
+            .send_request(DriverRequest::Keys(KeyRequest::Replace { keyring, force, reply }))
+            .await?;
+        let replaced = replied.await.map_err(|_| Stopped)?;
+        replaced.map_err(|member| RekeyError::CutsOff { path, member })
+    }
+
+    /// The keys of this node, the newest first. If it can reach no member because it has none of
+    /// their keys, the last one is the newest key of a member.
+    pub async fn keys(&self) -> Result<Vec<KeyStatus>, Stopped> {
+        let (reply, replied) = oneshot::channel();
+        self.handle.send_request(DriverRequest::Keys(KeyRequest::Status(reply))).await?;
+        replied.await.map_err(|_| Stopped)
+    }
+
+    /// Replaces the list of seeds.
+    pub async fn set_seeds(&self, addrs: Vec<SocketAddr>) -> Result<(), Error> {
+        self.handle.command(Command::SetSeeds { addrs }).await.map(|_| ())
+    }
+
+    /// Replaces the list of seeds by these, in the form `HOST:PORT`. As with
+    /// [`Builder::join`](crate::Builder::join), names are resolved for as long as the node runs. A
+    /// seed that does not resolve is logged and tried again.
+    pub async fn set_seed_names(&self, seeds: Vec<String>) -> Result<(), Error> {
+        if seeds.len() > SEEDS_MAX {
+            return Err(Error::Refused(CommandError::Full { what: "seeds", max: SEEDS_MAX }));
+        }
+        let seeds = Seeds::resolve(&self.shared().host, seeds).await;
+        Ok(self.handle.send_request(DriverRequest::Seeds(Box::new(seeds))).await?)
+    }
+
+    /// Replaces the list of [`Builder::allow_networks`](crate::Builder::allow_networks), and closes
+    /// the streams that the new one forbids. After an error nothing has changed.
+    pub async fn set_allowed_networks(
+        &self,
+        networks: impl IntoIterator<Item = impl ToString>,
+    ) -> Result<(), AllowListError> {
+        let entries: Vec<String> = networks.into_iter().map(|it| it.to_string()).collect();
+        let (list, (reply, replied)) = (AllowList::parse(&entries)?, oneshot::channel());
+        list.check_own(self.addr())?;
+        self.handle.send_request(DriverRequest::Allow { list, reply }).await?;
+        Ok(replied.await.map_err(|_| Stopped)?)
+    }
+}

@@ -1,0 +1,139 @@
+//! The methods that lead from a node to its subsystems.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings_proto::NodeId;
+use tidings_proto::base::clocks::Run;
+use tidings_proto::io::{Awaited, Command};
+use tokio::sync::mpsc;
+
+use super::Node;
+use crate::aggregate::Aggregate;
+use crate::errors::Error;
+use crate::flags::Flags;
+use crate::kv::{Hooks, KeyChanges, Keyspace};
+use crate::queries::Queries;
+use crate::questions::{self, Question};
+use crate::receipt::{Receipt, Receipted, Waiting, receipted};
+use crate::services::{self, Catalog, Discovery, Services};
+#[cfg(feature = "store")]
+use crate::store::{Ring, Store};
+#[cfg(feature = "consensus")]
+use crate::strong::Strong;
+
+impl Node {
+    /// A named group of replicated keys. The first write creates it.
+    pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
+        Keyspace::new(self.handle.clone(), name.into())
+    }
+
+    /// The services that this node offers to the cluster.
+    pub fn services(&self) -> Services {
+        Services::new(self.handle.clone())
+    }
+
+    /// Finds the instances of a service on all nodes.
+    pub fn discover(&self, service: impl Into<String>) -> Discovery {
+        Discovery::new(self.catalog(), service.into())
+    }
+
+    /// All services of the cluster.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        services::catalog(self.shared()).clone()
+    }
+
+    /// A number that is computed over all members.
+    pub fn aggregate(&self, name: impl Into<String>) -> Aggregate {
+        Aggregate::new(self.handle.clone(), name.into())
+    }
+
+    /// Typed settings of the whole cluster.
+    pub fn flags(&self) -> Flags {
+        Flags::new(self.handle.clone())
+    }
+
+    /// How often the program's own merge function failed: it panicked, or returned a value that is
+    /// too large. Each failure is reported as [`Alarm::MergeHook`](crate::watch::Alarm::MergeHook).
+    pub fn merges_failed(&self) -> u64 {
+        self.shared().state::<Hooks>().failed()
+    }
+
+    /// Waits until this many members have applied these writes of any node.
+    pub fn receipt(&self, writes: impl Into<Run>, receipt: Receipt) -> Waiting {
+        Waiting::new(&self.handle, Awaited::Writes(writes.into()), receipt)
+    }
+
+    /// Waits until all live members know the same members and have the same state as this node.
+    pub fn agreement(&self) -> Waiting {
+        Waiting::new(&self.handle, Awaited::Agreement, Receipt::All)
+    }
+
+    /// Asks all members how they received the latest write of a key. Returns the answers that
+    /// arrive in time.
+    pub async fn trace(
+        &self,
+        keyspace: impl Into<String>,
+        key: impl AsRef<[u8]>,
+        timeout: Option<Duration>,
+    ) -> Result<Receipted, Error> {
+        let (keyspace, key) = (keyspace.into(), key.as_ref().to_vec());
+        receipted(self.handle.command(Command::Trace { keyspace, key, timeout }).await?)
+    }
+
+    /// Asks the program on another node and waits for its answer, for `limit` but at most for 10 s.
+    pub async fn ask(
+        &self,
+        member: NodeId,
+        text: Vec<u8>,
+        limit: Duration,
+    ) -> Result<Vec<u8>, Error> {
+        questions::ask(&self.handle, member, text, limit).await
+    }
+
+    /// The questions that other nodes ask this program. Only the first call returns them.
+    pub fn questions(&self) -> Option<mpsc::Receiver<Question>> {
+        questions::take(&self.handle)
+    }
+
+    /// Asks the programs on many members at once, or answers their queries.
+    pub fn queries(&self) -> Queries {
+        Queries::new(self.handle.clone())
+    }
+}
+
+#[cfg(feature = "consensus")]
+impl Node {
+    /// Locks, leader election, compare-and-set and transactions; see [`strong`](crate::strong).
+    pub fn strong(&self) -> Strong {
+        Strong::new(self.handle.clone())
+    }
+
+    /// Sessions, strong keys and the operations on the Raft log. This exists for the agent, so any
+    /// release may change it.
+    #[doc(hidden)]
+    pub fn consensus(&self) -> &tidings_consensus::Consensus {
+        crate::consensus::of(&self.handle)
+    }
+}
+
+#[cfg(feature = "store")]
+impl Node {
+    /// The keys that are partitioned over the nodes; see [`store`](crate::store). This works on
+    /// every node, also without [`Builder::store`](crate::Builder::store).
+    pub fn store(&self) -> Store {
+        Store::new(self.handle.clone())
+    }
+
+    /// Who owns the keys of the [`store`](crate::store), and changes of that.
+    pub fn ring(&self) -> Ring {
+        Ring::new(self.handle.clone())
+    }
+}
+
+impl KeyChanges {
+    /// A node can have only one reader.
+    pub fn new(node: Node) -> KeyChanges {
+        KeyChanges(node.handle)
+    }
+}
