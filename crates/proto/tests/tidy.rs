@@ -7,32 +7,22 @@ use std::path::{Path, PathBuf};
 
 const FUNCTION_LINES_MAX: usize = 70;
 
-/// The layers of `proto`, lowest first. A lower layer must not name a higher one.
-const LAYERS: [&str; 15] = [
-    "base",
-    "wire",
-    "trust",
-    "membership",
-    "peers",
-    "detection",
-    "dissemination",
-    "state",
-    "signed",
-    "anti_entropy",
-    "aggregation",
-    "convergence",
-    "node",
-    "tuner",
-    "deprecated",
-];
-
-/// Modules beside `base`, with those that each may name. All layers from `wire` up may name these
-/// modules.
-const BESIDE: [(&str, &[&str]); 4] = [
-    ("limits", &[]),
-    ("config", &["base", "limits"]),
-    ("flow", &["base", "limits", "config"]),
-    ("io", &["base", "limits", "config"]),
+/// The sources of each crate, with its top modules in layers, lowest first. A module may name only
+/// those of lower layers, so no imports form a circle. `lib` stands for all that the root of the
+/// crate defines or exports again; a module whose layer is not above it must use the real path.
+const LAYERS: &[(&str, &str)] = &[
+    (
+        "crates/proto/src",
+        "base limits < config < flow io < wire < trust < membership < peers < detection \
+         < dissemination < state < signed < anti_entropy < aggregation < convergence < node \
+         < tuner < lib < deprecated",
+    ),
+    (
+        "crates/tidings/src",
+        "mutex members merge < errors watch < host < transport < driver \
+         < aggregate questions receipt < kv < flags services session signatures \
+         < consensus queries < store strong < node < builder < targets testing < lib < deprecated",
+    ),
 ];
 
 /// The state machines and the simulated world. The same inputs must give the same results there.
@@ -196,21 +186,10 @@ fn report(rule: &str, findings: Vec<String>) {
 #[test]
 fn lower_layers_never_name_higher_ones() {
     let mut findings = Vec::new();
-    for source in sources("crates/proto/src") {
-        let place = source.path.trim_start_matches("crates/proto/src/");
-        let layer = place.split(['/', '.']).next().expect("a name");
-        if layer == "lib" {
-            continue;
-        }
-        let allowed = may_name(layer);
-        let allowed = allowed.unwrap_or_else(|| panic!("{place}: {layer} is not a known layer"));
-        for (n, line) in source.code() {
-            for named in named_modules(line) {
-                if named != layer && !allowed.contains(&named) {
-                    findings.push(source.at(n, &format!("`{layer}` names `{named}`")));
-                }
-            }
-        }
+    for (folder, layers) in LAYERS {
+        let sources = sources(folder);
+        assert!(!sources.is_empty(), "{folder} has moved");
+        findings.extend(sources.iter().flat_map(|source| upward_names(source, folder, layers)));
     }
     report("imports run from higher layers to lower ones", findings);
 }
@@ -236,27 +215,57 @@ fn every_file_of_tests_belongs_to_a_program() {
     report("every file with tests is compiled", findings);
 }
 
-fn may_name(layer: &str) -> Option<Vec<&'static str>> {
-    if let Some((_, allowed)) = BESIDE.iter().find(|(name, _)| *name == layer) {
-        return Some(allowed.to_vec());
+/// Where a file of the crate in `folder` names a module that is not below its own.
+fn upward_names(source: &Source, folder: &str, layers: &str) -> Vec<String> {
+    let rank = |name| layers.split('<').position(|it| it.split_whitespace().any(|it| it == name));
+    let place = &source.path[folder.len() + 1..];
+    if ["lib.rs", "main.rs"].contains(&place) || place.ends_with("tests.rs") {
+        return Vec::new();
     }
-    let rank = LAYERS.iter().position(|&l| l == layer)?;
-    let beside = BESIDE.iter().map(|&(name, _)| name).filter(|_| rank > 0);
-    Some(LAYERS[..rank].iter().copied().chain(beside).collect())
+    let module = first_word(place);
+    let Some(own) = rank(module) else {
+        return vec![source.at(1, &format!("`{module}` is in no layer"))];
+    };
+    let mut lines: Vec<&str> = source.code().map(|(_, line)| line).collect();
+    let starts_tests = |it: &[&str]| it[0].starts_with("#[cfg(all(test") && it[1].ends_with('{');
+    lines.truncate(lines.windows(2).position(starts_tests).unwrap_or(lines.len()));
+    for at in 1..lines.len() {
+        if lines[at - 1] == "#[cfg(doc)]" {
+            lines[at] = ""; // it only serves the links in the documentation
+        }
+    }
+    let code = lines.join("\n");
+    let to_root = "super::".repeat(place.trim_end_matches("/mod.rs").split('/').count());
+    let mut findings = Vec::new();
+    for (at, start) in code.match_indices("crate::").chain(code.match_indices(&to_root)) {
+        for named in first_segments(&code[at + start.len()..]) {
+            if named != module && rank(named).or(rank("lib")).is_none_or(|named| named >= own) {
+                let line = code[..at].matches('\n').count() + 1;
+                findings.push(source.at(line, &format!("`{module}` names `{named}`")));
+            }
+        }
+    }
+    findings
 }
 
-/// Modules of this crate that a line names after `crate::`, including lists.
-fn named_modules(line: &str) -> Vec<&str> {
-    let after = line.split("crate::").skip(1);
-    after
-        .flat_map(|rest| match rest.strip_prefix('{') {
-            Some(list) => list.split(", ").map(first_word).collect(),
-            // An exported macro is at the root of the crate, whichever module defines it.
-            None if rest[first_word(rest).len()..].starts_with('!') => Vec::new(),
-            None => vec![first_word(rest)],
-        })
-        .filter(|name| name.starts_with(|c: char| c.is_ascii_lowercase()))
-        .collect()
+/// The first segment of the path at the start of `text`, or of each path in a list.
+fn first_segments(text: &str) -> Vec<&str> {
+    if !text.starts_with('{') {
+        // An exported macro is at the root of the crate, whichever module defines it.
+        let is_macro = text[first_word(text).len()..].starts_with('!');
+        return if is_macro { Vec::new() } else { vec![first_word(text)] };
+    }
+    let (mut depth, mut found) = (0, Vec::new());
+    for (at, mark) in text.match_indices(['{', ',', '}']) {
+        depth += i32::from(mark == "{") - i32::from(mark == "}");
+        let next = text[at + 1..].trim_start();
+        match depth {
+            0 => break,
+            1 if mark != "}" && !next.starts_with('}') => found.push(first_word(next)),
+            _ => {}
+        }
+    }
+    found
 }
 
 fn first_word(text: &str) -> &str {
@@ -448,14 +457,38 @@ fn a_type_name_has_one_meaning_in_its_crate() {
 }
 
 #[test]
+fn the_check_of_layers_finds_every_way_up() {
+    let found = |place: &str, text: &str| {
+        let source = Source { path: format!("src/{place}"), text: text.to_owned() };
+        upward_names(&source, "src", "low < own beside < high < lib").join("; ")
+    };
+    for (place, text, finding) in [
+        ("own.rs", "use crate::high::Thing;", "1: `own` names `high`"),
+        ("own.rs", "use crate::beside;", "1: `own` names `beside`"),
+        ("own.rs", "use crate::Exported;", "1: `own` names `Exported`"),
+        ("own.rs", "\nf(crate::low::a(), crate::high::b())", "2: `own` names `high`"),
+        ("own.rs", "use crate::{\n    low::{a, b},\n    high::c,\n};", "1: `own` names `high`"),
+        ("own/mod.rs", "use super::high;", "1: `own` names `high`"),
+        ("own/part.rs", "use super::super::high;", "1: `own` names `high`"),
+        ("new.rs", "", "1: `new` is in no layer"),
+    ] {
+        assert_eq!(found(place, text), format!("src/{place}:{finding}"));
+    }
+    for text in [
+        "use crate::{low::{high, b}, own::c};",
+        "use super::high;",
+        "$crate::wire_record!(a);",
+        "/// [`crate::high`]",
+        "#[cfg(doc)]\nuse crate::Exported;",
+        "#[cfg(test)]\nmod tests {\n    use crate::high;",
+        "#[cfg(all(test, unix))]\nmod tests {\n    use crate::high;",
+    ] {
+        assert_eq!(found("own/part.rs", text), "", "{text}");
+    }
+}
+
+#[test]
 fn this_test_finds_what_it_looks_for() {
-    assert_eq!(named_modules("use crate::base::id::NodeId;"), ["base"]);
-    assert_eq!(named_modules("use crate::{config::Config, node::Node};"), ["config", "node"]);
-    assert_eq!(named_modules("    crate::state::store::Store, crate::io::Stats"), ["state", "io"]);
-    assert!(named_modules("$crate::wire_record!(a);").is_empty());
-    assert_eq!(may_name("wire"), Some(vec!["base", "limits", "config", "flow", "io"]));
-    assert_eq!(may_name("io"), Some(vec!["base", "limits", "config"]));
-    assert_eq!(may_name("misc"), None);
     for line in ["fn a() {", "pub(super) fn a(", "pub async fn a() {", "const fn a() {"] {
         assert!(is_function(line), "{line}");
     }
