@@ -222,7 +222,7 @@ impl Host {
         }
     }
 
-    /// A test ends this task when it crashes the machine, or once all handles of the node are dropped.
+    /// A test ends this task when it crashes the machine, or once all handles are dropped.
     pub(crate) fn runs(&self, _node: AbortHandle, _is_dropped: impl Fn() -> bool + Send + 'static) {
         match self {
             Host::Real { .. } => {}

@@ -45,7 +45,7 @@ pub(crate) enum DriverRequest {
     },
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
-    /// Sends a request that an attachment of another node claims. Without an answer, `reply` is dropped.
+    /// Sends a request for an attachment of another node. Without an answer, `reply` is dropped.
     Ask {
         to: (String, SocketAddr),
         message: Vec<u8>,
