@@ -31,10 +31,9 @@ mod window;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tidings::Node;
-use tidings::errors::CommandError;
 use tidings_server::config::tokens::Tokens;
 use tidings_server::connections::Connections;
 use tokio::net::TcpListener;
@@ -46,7 +45,6 @@ use self::session::{Server, Session};
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
 const CONNECTIONS_MAX: usize = 10_000;
-const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves the port until the node stops. `files_max` is how many files its connections may take.
 pub async fn start(
@@ -56,7 +54,10 @@ pub async fn start(
     files_max: usize,
 ) -> Result<(), Box<dyn Error>> {
     let addr = listener.local_addr()?;
-    announce(&node, addr).await?;
+    let failed = |error: tidings::Error| {
+        tracing::warn!("redis: other agents cannot send clients to this port: {error}")
+    };
+    node.announce(cluster::TAG, addr.to_string(), failed).await?;
     let store = node.store();
     let runtime = store.runtime();
     let listener = {
@@ -67,29 +68,6 @@ pub async fn start(
     let server = Server { node, store, tokens, budget, reads_ahead, started: Instant::now() };
     runtime.spawn(accept(listener, Arc::new(server), CONNECTIONS_MAX.min(files_max)));
     tracing::info!(redis = %addr, "answering the Redis protocol");
-    Ok(())
-}
-
-/// Puts the address into a tag. A node takes no commands while it stores a new identity, which can
-/// last as long as its disk fails. So the start does not wait for that.
-async fn announce(node: &Node, addr: SocketAddr) -> Result<(), tidings::Error> {
-    let is_renewing = |result: &Result<(), tidings::Error>| {
-        matches!(result, Err(tidings::Error::Refused(CommandError::NotSynced)))
-    };
-    let mut result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
-    if !is_renewing(&result) {
-        return result;
-    }
-    let node = node.clone();
-    tokio::spawn(async move {
-        while is_renewing(&result) {
-            tokio::time::sleep(RENEWAL_PAUSE).await;
-            result = node.set_reserved_tag(cluster::TAG, addr.to_string()).await;
-        }
-        if let Err(error) = result {
-            tracing::warn!("redis: other agents cannot send clients to this port: {error}");
-        }
-    });
     Ok(())
 }
 
