@@ -68,7 +68,7 @@ mod system {
     use tokio::io::Interest;
     use tokio::net::UdpSocket;
 
-    use super::Sender;
+    use crate::socket::Sender;
 
     /// It names no interface, so that the routes choose the way back.
     #[derive(Clone, Copy)]
@@ -145,7 +145,7 @@ mod system {
 
     use tokio::net::UdpSocket;
 
-    pub(super) use super::receive_plainly as receive;
+    pub(super) use crate::socket::receive_plainly as receive;
 
     #[derive(Clone, Copy)]
     pub(super) enum Destination {}

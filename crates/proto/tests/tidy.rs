@@ -23,6 +23,23 @@ const LAYERS: &[(&str, &str)] = &[
          < aggregate questions receipt < kv < flags services session signatures \
          < consensus queries < store strong < node < builder < targets testing < lib < deprecated",
     ),
+    (
+        "crates/server/src",
+        "children connections failure journal log os outbound text < api config < backup \
+         launcher < checks < handlers",
+    ),
+    ("crates/http/src", "server < kv ui < consul native"),
+    (
+        "crates/dns/src",
+        "clients names reply socket < addresses recursors < directory records < zone < \
+         responder < server",
+    ),
+    (
+        "crates/redis/src",
+        "budget errors glob inline replies < arguments refusals requests shape < keys session \
+         < cluster table window < scan several < pipeline < connection",
+    ),
+    ("crates/agent/src", "name_service open_files < daemon < cli"),
 ];
 
 /// The state machines and the simulated world. The same inputs must give the same results there.
