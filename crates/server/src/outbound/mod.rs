@@ -77,7 +77,7 @@ pub async fn send(
 const WITHOUT_TLS: &str = "this agent was built without TLS: expected the feature `tls`";
 
 #[cfg(not(feature = "tls"))]
-pub(crate) fn check_authorities(_: &str) -> io::Result<()> {
+pub fn check_authorities(_: &str) -> io::Result<()> {
     Err(io::Error::other(WITHOUT_TLS))
 }
 
