@@ -107,8 +107,10 @@ fn commits_resume_after_a_full_disk_and_reads_go_on_meanwhile() {
 #[ignore = "needs the right to mount a tmpfs"]
 fn a_low_disk_can_be_emptied_even_if_another_program_fills_it() {
     let Some(disk) = mounted("a_low_disk_can_be_emptied", TMPFS) else { return };
-    let (mut reader, mut writer) = open(&disk.join("disk/store")).unwrap();
+    let path = disk.join("disk/store");
     for is_filled in [false, true] {
+        // A used store could still be compacting, and so be low again after a few records.
+        let (mut reader, mut writer) = open(&path).unwrap();
         let (mut model, mut count) = (Model::new(), 0);
         while !writer.look().unwrap().is_low {
             write(&mut writer, &mut model, count..count + 50, 1000);
@@ -119,6 +121,9 @@ fn a_low_disk_can_be_emptied_even_if_another_program_fills_it() {
         write(&mut writer, &mut model, 0..count, 8);
         wait_until("the room is back", || !writer.look().unwrap().is_low);
         assert!(model.iter().all(|(key, value)| reader.get(key).unwrap().as_ref() == Some(value)));
+        writer.close();
+        drop(reader);
+        fs::remove_dir_all(&path).unwrap();
     }
 }
 
