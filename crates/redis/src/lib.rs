@@ -55,7 +55,7 @@ pub async fn start(
 ) -> Result<(), Box<dyn Error>> {
     let addr = listener.local_addr()?;
     let failed = |error: tidings::Error| {
-        tracing::warn!("redis: other agents cannot send clients to this port: {error}")
+        tracing::warn!("redis: other agents cannot send clients to this port: {error}");
     };
     node.announce(cluster::TAG, addr.to_string(), failed).await?;
     let store = node.store();

@@ -18,7 +18,7 @@ pub fn die_with_parent(parent: u32) -> bool {
 
 /// Other systems have no such signal, so a thread watches the parent.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn die_with_parent(parent: u32) -> bool {
+pub fn die_with_parent(parent: u32) -> bool {
     let is_there = move || std::os::unix::process::parent_id() == parent;
     let watch = move || {
         while is_there() {
