@@ -44,10 +44,15 @@ impl Survey {
                 continue;
             }
             let awaited = owners.filter(|it| !self.ring.has_abandoned(it.id));
-            let absent: Vec<_> = awaited.clone().filter(|it| !self.has_answered(it.id)).collect();
+            let mut absent: Vec<_> =
+                awaited.clone().filter(|it| !self.has_answered(it.id)).collect();
             let is_short = whole + absent.len() < layout.cover();
             let broken: Vec<_> =
                 awaited.filter(|it| is_short && self.is_damaged(it.id, partition)).collect();
+            let is_unheard = |it: &&Member| {
+                self.ring.is_new_owner(it.id, partition) && !self.has_answered(it.id)
+            };
+            absent.extend(self.ring.layout.owners(partition).filter(is_unheard));
             partitions += usize::from(!absent.is_empty() || !broken.is_empty());
             silent.extend(absent.into_iter().map(|it| (&it.name, it)));
             damaged.extend(broken.into_iter().map(|it| (&it.name, it)));

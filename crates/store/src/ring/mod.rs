@@ -101,6 +101,11 @@ impl Ring {
         self.write_layouts().any(|layout| layout.owns(id, partition))
     }
 
+    /// Whether this member gets the writes of the partition, but no reads yet.
+    pub fn is_new_owner(&self, id: StoreId, partition: Partition) -> bool {
+        self.layout.owns(id, partition) && !self.read_layout().owns(id, partition)
+    }
+
     /// The members of the newest layout, and then those that leave.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.layout.members().iter().chain(self.leaving())

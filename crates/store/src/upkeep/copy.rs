@@ -1,18 +1,19 @@
 //! Copies whole partitions: those that a change gives to this node, and those that it has lost.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
 
 use super::pull::Source;
 use super::review::review;
-use super::sources::{Answers, Progress, verdict};
+use super::sources::{Answers, Heard, Progress, Verdict, is_covered, verdict};
 use super::{INTERVAL, is_down, ready};
 use crate::config::Fault;
-use crate::io::Trouble;
+use crate::io::{Refusal, Trouble};
 use crate::node::{Node, Task};
-use crate::ring::Ring;
+use crate::ring::{Member, Ring};
 use crate::slot::Partition;
 
 /// So many partitions are copied from all of their owners before the next ones.
@@ -59,24 +60,31 @@ fn is_current(node: &Node, ring: &Ring) -> bool {
 /// Pulls from every owner that answers, and not only from as many as are needed: one of them may have
 /// a write that asked for fewer copies.
 async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Progress) {
-    let (layout, own) = (ring.read_layout(), task.node().id);
     let secrets: Vec<_> = group.iter().map(|&it| task.node().standing(it).secret).collect();
-    let mut sources = BTreeMap::<Partition, Answers>::new();
-    for member in layout.members().iter().filter(|member| member.id != own) {
+    let mut sources: BTreeMap<_, _> = group.iter().map(|&it| (it, Answers::default())).collect();
+    for member in ring.read_layout().members() {
         let is_wanted = |it: &Partition| {
-            let has_one = sources.get(it).is_some_and(|it| !it.heard.is_empty());
+            let has_one = !sources[it].heard.is_empty();
             let has_enough = task.node().config.has(Fault::CopiesFromOne) && has_one;
-            layout.owns(member.id, *it) && !has_enough
+            ring.read_layout().owns(member.id, *it) && !has_enough
+        };
+        let partitions = group.iter().copied().filter(is_wanted).collect();
+        for (partition, outcome) in pull(task, ring, member, partitions).await {
+            sources.entry(partition).or_default().add(member.id, outcome);
+        }
+    }
+    // Writes during a change reach the new owners too, so one of them may have a last copy.
+    let mut unheard = BTreeMap::<_, Vec<_>>::new();
+    for member in ring.layout.members().iter().filter(|it| it.id != task.node().id) {
+        let is_wanted = |it: &Partition| {
+            ring.is_new_owner(member.id, *it) && !is_covered(&task.node(), ring, *it, &sources[it])
         };
         let partitions: Vec<_> = group.iter().copied().filter(is_wanted).collect();
-        if partitions.is_empty() || is_down(&task.node(), member) {
-            continue;
-        }
-        // What fails is tried again, and `tidings ring status` shows that it is left.
-        let outcomes = Source { task, member, epoch: ring.epoch }.pull(&partitions).await;
-        let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); partitions.len()]);
-        for (partition, outcome) in partitions.into_iter().zip(outcomes) {
-            sources.entry(partition).or_default().add(member.id, outcome);
+        let outcomes = pull(task, ring, member, partitions.clone()).await;
+        for partition in partitions {
+            if !outcomes.get(&partition).is_some_and(Result::is_ok) {
+                unheard.entry(partition).or_default().push(Arc::clone(&member.name));
+            }
         }
     }
     let mut node = task.node();
@@ -84,10 +92,12 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
         let standing = node.standing(partition);
         let is_intact = standing.secret == secret && !standing.stored.is_outdated;
         let sources = sources.remove(&partition).unwrap_or_default();
-        if is_intact
-            && node.epoch() == ring.epoch
-            && progress.accepts(partition, verdict(&node, ring, partition, &sources))
+        let verdict = match (verdict(&node, ring, partition, &sources), unheard.remove(&partition))
         {
+            (Verdict::Enough | Verdict::Forced, Some(owners)) => Verdict::Waits(owners),
+            (verdict, _) => verdict,
+        };
+        if is_intact && node.epoch() == ring.epoch && progress.accepts(partition, verdict) {
             let vouched = sources.heard.iter().map(|it| it.vouched).max().unwrap_or_default();
             node.to_copy.remove(&partition);
             node.change(partition, |stored| {
@@ -97,6 +107,21 @@ async fn copy(task: &Task, ring: &Ring, group: &[Partition], progress: &mut Prog
             });
         }
     }
+}
+
+/// What fails is tried again, and `tidings ring status` shows that it is left.
+async fn pull(
+    task: &Task,
+    ring: &Ring,
+    member: &Member,
+    partitions: Vec<Partition>,
+) -> BTreeMap<Partition, Result<Heard, Refusal>> {
+    if partitions.is_empty() || member.id == task.node().id || is_down(&task.node(), member) {
+        return BTreeMap::new();
+    }
+    let outcomes = Source { task, member, epoch: ring.epoch }.pull(&partitions).await;
+    let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); partitions.len()]);
+    partitions.into_iter().zip(outcomes).collect()
 }
 
 fn report_losses(node: &mut Node, progress: &mut Progress) {

@@ -57,6 +57,18 @@ impl Heard {
         }
     }
 
+    /// What this node would say, if it is an owner from which the ring reads.
+    fn own(node: &Node, ring: &Ring, partition: Partition) -> Option<Heard> {
+        let stored = node.standing(partition).stored;
+        ring.read_layout().owns(node.id, partition).then(|| Heard {
+            id: node.id,
+            trust: node.trust(partition),
+            promised: stored.fence.promised,
+            vouched: stored.vouched,
+            is_damaged: stored.is_damaged,
+        })
+    }
+
     pub(super) fn is_whole(&self) -> bool {
         self.trust != Trust::Lacking
     }
@@ -98,22 +110,22 @@ impl Progress {
     }
 }
 
-/// N - W + 1 whole owners have every acknowledged write. With fewer, some writes may be lost, but
-/// nothing more can be had once all have answered. A damaged owner may still have more in its files.
+/// N - W + 1 whole owners have every acknowledged write.
+pub(super) fn is_covered(node: &Node, ring: &Ring, partition: Partition, others: &Answers) -> bool {
+    let own = Heard::own(node, ring, partition);
+    let needed = if node.config.has(Fault::CopiesFromOne) { 1 } else { ring.read_layout().cover() };
+    others.heard.iter().chain(&own).filter(|it| it.is_whole()).count() >= needed
+}
+
+/// With too few whole owners, some writes may be lost, but nothing more can be had once all have
+/// answered. A damaged owner may still have more in its files.
 pub(super) fn verdict(node: &Node, ring: &Ring, partition: Partition, others: &Answers) -> Verdict {
-    let (layout, stored) = (ring.read_layout(), node.standing(partition).stored);
-    let own = layout.owns(node.id, partition).then(|| Heard {
-        id: node.id,
-        trust: node.trust(partition),
-        promised: stored.fence.promised,
-        vouched: stored.vouched,
-        is_damaged: stored.is_damaged,
-    });
-    let all = || others.heard.iter().chain(&own);
-    let needed = if node.config.has(Fault::CopiesFromOne) { 1 } else { layout.cover() };
-    if all().filter(|it| it.is_whole()).count() >= needed {
+    if is_covered(node, ring, partition, others) {
         return Verdict::Enough;
     }
+    let layout = ring.read_layout();
+    let own = Heard::own(node, ring, partition);
+    let all = || others.heard.iter().chain(&own);
     let heard = |owner: &Member| all().find(|it| it.id == owner.id);
     let is_intact = |it: &Heard| !it.is_damaged || node.config.has(Fault::TrustsDamaged);
     let open: Vec<_> =

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use tidings_proto::Time;
 use tidings_proto::base::rng::Rng;
-use tidings_store::io::{Operation, Trouble, notes};
+use tidings_store::io::{Command, Operation, Reply, Trouble, notes};
 use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
 
@@ -324,6 +324,31 @@ fn hosts_that_are_rolled_back_to_before_a_move_move_their_keys_again() {
     snapshots.into_iter().enumerate().rev().for_each(|(node, it)| world.roll_back(node, it));
     world.run(ms(10_000));
     assert_eq!(world.get(6, "{a}kept"), Ok(text("value")));
+}
+
+#[test]
+fn a_repair_waits_for_a_new_owner_that_has_the_last_copy() {
+    let mut world = cluster(None, 4);
+    let snapshots = [0, 1, 2].map(|node| world.snapshot(node));
+    world.change_to(&[0, 1, 3], 3);
+    world.run(ms(20));
+    world.set(4, "{a}late", "value").unwrap();
+    world.run(ms(10));
+    world.crash(3);
+    snapshots.into_iter().enumerate().for_each(|(node, it)| salvage(&mut world, node, it));
+    world.run(ms(1000));
+    let ring = world.ring();
+    assert_eq!(ring.step(), Some(Step::Copying));
+    world.decide(
+        ring.abandoning(ring.read_layout().members().iter().map(|it| it.id).collect()).into(),
+    );
+    world.run(ms(3000));
+    assert!(world.get(4, "{a}late").is_err());
+    let Ok(Reply::Survey(survey)) = world.command(4, Command::Survey) else { panic!("no survey") };
+    assert_eq!(Vec::from_iter(survey.impasse().silent.iter().map(|it| world.node_of(it))), [3]);
+    world.start(3);
+    world.run(ms(3000));
+    assert_eq!(world.get(4, "{a}late"), Ok(text("value")));
 }
 
 #[test]
