@@ -64,19 +64,19 @@ test-simulated:
 
 test-integrations:          ## clients of Consul, a comparison with it, the dashboard in a browser, the guides in docs/, the packaging, and an upgrade
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
-	./clients/run
-	./clients/compare
-	./clients/migration
-	./clients/failover
-	./clients/page
-	./clients/monitoring
-	./clients/redis
-	./clients/haproxy.py & haproxy=$$!; ./clients/guides; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
-	./clients/kubernetes
+	./tests/consul/run clients
+	./tests/consul/run compare
+	./tests/consul/run migration
+	./tests/locks/run
+	./tests/dashboard/run
+	./tests/monitoring/run
+	./tests/redis/run
+	./tests/guides/run instances & haproxy=$$!; ./tests/guides/run; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
+	./tests/kubernetes/run
 	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
 	./packaging/test-names
 	./packaging/test-build
-	./clients/restoring & restoring=$$!; ./release/upgrade; upgrade=$$?; wait $$restoring && exit $$upgrade # the first mostly waits
+	./tests/store/run restoring & restoring=$$!; ./tests/upgrade/run; upgrade=$$?; wait $$restoring && exit $$upgrade # the first mostly waits
 
 test-clients: test-integrations
 
@@ -181,11 +181,11 @@ soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 10
 
 .PHONY: soak-consensus
 soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/replacing
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/failover nomad opentofu
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run replacing
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run nomad opentofu
 
 soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five agents with a store (needs root); SECONDS=60 for less
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./clients/store-faults $(if $(SECONDS),--seconds $(SECONDS))
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/store/run faults $(if $(SECONDS),--seconds $(SECONDS))
 
 results-store:              ## what hints, read repair and Merkle repair each contribute
 	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page

@@ -17,10 +17,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "clients"))
+sys.path.append(str(HERE.parent))
 from recording import cluster  # noqa: E402
 from recording.agent import Agent  # noqa: E402
-from support import request, wait  # noqa: E402
+
+from tests.harness.support import request, wait  # noqa: E402
 
 
 def fill(a: Agent, b: Agent) -> None:

@@ -14,9 +14,10 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple, TypeVar
 
-import real_consul
 import trials
 from voters import ETCD_VERSION, Cluster, Consul, Etcd, Tidings
+
+from tests.harness import real_consul
 
 T = TypeVar("T")
 BEGAN = time.monotonic()

@@ -8,8 +8,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from support import CHECKOUT, wait
 from voters import Cluster, Server
+
+from tests.harness.support import CHECKOUT, wait
 
 CLIENTS = 32
 LOAD = str(CHECKOUT / "target/bench-consensus")

@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import real_consul
-from support import INSTALLED, TIDINGS, Process, call, free_port, once, request, wait
+from tests.harness import real_consul
+from tests.harness.support import INSTALLED, TIDINGS, Process, call, free_port, once, request, wait
 
 ETCD_VERSION = "3.4.16"
 

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from support import TIDINGS, request
+from tests.harness.support import TIDINGS, request
 
 PATIENCE = 300  # seconds
 ZONES = ["eu-1", "eu-2", "us-1", "us-2", "asia-1"]

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from crowd import CONFLICTS, EARLY_MEMBERS, FLAGS, LOCKS, TRACED_KEY, Crowd, key, report
-from dashboard import browser
-from dashboard.tab import Tab
+
+from tests.dashboard import browser
+from tests.dashboard.tab import Tab
 
 LOADS, VIEWERS = 3, 10
 LOAD_MS_MAX, CPU_PERCENT_MAX = 1000, 2

@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-import real_consul
-from support import once, program, unpack, wait
 from systems import Agent, cluster
+
+from tests.harness import real_consul
+from tests.harness.support import once, program, unpack, wait
 
 INSTANCES = 21
 CONNECTIONS = 32

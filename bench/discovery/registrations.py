@@ -3,8 +3,9 @@
 import statistics
 import time
 
-from support import wait
 from systems import Agent, cluster
+
+from tests.harness.support import wait
 
 FEW, MANY = 200, 2000
 TARGET = 15

@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-import real_consul
-from support import TIDINGS, Process, free_port, wait
+from tests.harness import real_consul
+from tests.harness.support import TIDINGS, Process, free_port, wait
 
 
 class Agent:

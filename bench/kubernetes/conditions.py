@@ -9,8 +9,8 @@ import sys
 import time
 from pathlib import Path
 
-from reporter.apiserver import VERSION, ApiServer, wait
-from reporter.cluster import LOGS, VOTERS, Cluster, isolated
+from tests.kubernetes.reporter.apiserver import VERSION, ApiServer, wait
+from tests.kubernetes.reporter.cluster import LOGS, VOTERS, Cluster, isolated
 
 NODES = 20
 TARGET = 5

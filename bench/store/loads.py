@@ -9,9 +9,10 @@ from pathlib import Path
 from statistics import mean
 from typing import NamedTuple
 
-from support import CHECKOUT
 from trials import cpu_seconds
 from voters import Server
+
+from tests.harness.support import CHECKOUT
 
 CLIENTS = 50
 LOAD = str(CHECKOUT / "target/bench-store")

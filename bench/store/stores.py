@@ -7,8 +7,9 @@ from pathlib import Path
 from subprocess import DEVNULL
 from typing import Any
 
-from support import INSTALLED, TIDINGS, call, free_port, once, wait
 from voters import Server
+
+from tests.harness.support import INSTALLED, TIDINGS, call, free_port, once, wait
 
 VALKEY_VERSION = "9.1.0"
 

@@ -4,7 +4,7 @@ import contextlib
 import subprocess
 from pathlib import Path
 
-from support import free_port, request
+from tests.harness.support import free_port, request
 
 # The agent that opens the directory looks for its old peer. No test listens on this address.
 HOST = "127.77.0.1"

@@ -11,7 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from locking.hosts import require, wait
+from tests.harness.hosts import require, wait
 
 from .agent import Agent
 

@@ -1,4 +1,4 @@
-//! The reporter with real agents and a mock of the API. clients/kubernetes has a real API server.
+//! The reporter with real agents and a mock of the API. tests/kubernetes has a real API server.
 
 mod mock;
 

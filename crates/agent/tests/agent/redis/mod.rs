@@ -1,4 +1,4 @@
-//! The Redis port: pipelines, refusals, quorums, tokens and bad input. `clients/redis` compares
+//! The Redis port: pipelines, refusals, quorums, tokens and bad input. `tests/redis/run` compares
 //! the commands with Valkey.
 
 mod client;

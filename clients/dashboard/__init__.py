@@ -1,1 +1,0 @@
-"""The parts of clients/page: a browser, clusters for it to look at, and what it must see there."""

@@ -1,0 +1,1 @@
+"""The integration tests, with real agents and the programs of others."""

@@ -1,0 +1,1 @@
+"""Clients of Consul, a comparison with it, and a migration from it."""

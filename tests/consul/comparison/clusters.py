@@ -1,0 +1,152 @@
+"""Two agents of Consul or of Tidings, with the same names, addresses and metadata."""
+
+import json
+import re
+import signal
+import tomllib
+from abc import ABC, abstractmethod
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from tests.harness import real_consul
+from tests.harness.support import TIDINGS, Process, free_port, request, wait
+
+NODES = {"n1": ("127.0.0.11", "r1"), "n2": ("127.0.0.12", "r2")}  # address and rack
+
+
+@dataclass
+class Node:
+    name: str
+    address: str
+    rack: str
+    directory: Path
+    http: int = field(default_factory=free_port)
+    dns: int = field(default_factory=free_port)
+    gossip: int = field(default_factory=free_port)
+    id: str = ""
+
+    @property
+    def services(self) -> Path:
+        return self.directory / "services"
+
+    def get(self, path: str) -> Any:
+        """The JSON at a path, or None if the agent has none."""
+        try:
+            status, text = request(f"127.0.0.1:{self.http}", "GET", path)
+        except OSError:
+            return None
+        return json.loads(text) if status == 200 else None
+
+
+class Cluster(ABC):
+    system: str
+
+    def __init__(self, directory: Path, settings: str) -> None:
+        self.settings = settings
+        self.nodes = {name: Node(name, *NODES[name], directory / name) for name in NODES}
+        self.processes: dict[str, Any] = {}
+        self.written: set[str] = set()  # nodes whose writes the other one may still lack
+
+    @abstractmethod
+    def command(self, node: Node) -> list[str]: ...
+
+    def start(self, topic: str) -> None:
+        for node in self.nodes.values():
+            node.services.mkdir(parents=True)
+            log = f"compare-{topic}-{self.system}-{node.name}"
+            self.processes[node.name] = Process(log, self.command(node))
+            wait(f"{log} lists its node", lambda node=node: node.name in self.catalog(node))
+        for node in self.nodes.values():
+            wait(f"{self.system} has both nodes", lambda node=node: len(self.catalog(node)) == 2)
+            node.id = self.catalog(node)[node.name]
+            started = self.processes[node.name]
+            if started.process.poll() is not None:  # so another program has answered on its port
+                raise SystemExit(f"FAILED: an agent has ended: see {started.log}")
+
+    @staticmethod
+    def catalog(node: Node) -> dict[str, str]:
+        """The IDs of the nodes that are alive and have published their metadata."""
+        checks = node.get("/v1/health/state/passing") or []
+        alive = {check["Node"] for check in checks if check["CheckID"] == "serfHealth"}
+        nodes = node.get("/v1/catalog/nodes") or []
+        ready = [one for one in nodes if one["Node"] in alive and "rack" in (one["Meta"] or {})]
+        return {one["Node"]: one["ID"] for one in ready}
+
+    def settle(self, reader: Node) -> None:
+        """Waits until a node has what the other one has written."""
+        if self.written - {reader.name} and len(self.processes) == 2:
+            first, second = self.nodes.values()
+            wait(f"the agents of {self.system} agree", lambda: view(first) == view(second))
+            self.written.clear()
+
+    def kill(self, name: str) -> None:
+        self.processes.pop(name).stop(signal.SIGKILL)
+
+    def stop(self) -> None:
+        for name in list(self.processes):
+            self.kill(name)
+
+
+class Consul(Cluster):
+    """The first agent is the server."""
+
+    system = "consul"
+
+    def command(self, node: Node) -> list[str]:
+        ports = {"http": node.http, "dns": node.dns, "serf_lan": node.gossip}
+        first = self.nodes["n1"]
+        join = [] if node is first else [f"{first.address}:{first.gossip}"]
+        settings = {
+            "node_name": node.name,
+            # A random ID could start with a name that a case expects to be unknown, such as "bad".
+            "node_id": f"0000000{node.name[1]}-0000-0000-0000-000000000000",
+            "node_meta": {"rack": node.rack},
+            "bind_addr": node.address,
+            "ports": {**ports, "server": free_port(), "serf_wan": free_port()},
+            "server": node is first,
+            "bootstrap": node is first,
+            "retry_join": join,
+            "retry_interval": "1s",
+            **tomllib.loads(self.settings),
+        }
+        return [*real_consul.command(node.directory, settings), "-config-dir", str(node.services)]
+
+
+class Tidings(Cluster):
+    system = "tidings"
+
+    def start(self, topic: str) -> None:
+        """If the agents can be voters, the first one keeps the log."""
+        super().start(topic)
+        if tomllib.loads(self.settings).get("voter"):
+            first, second = self.nodes.values()
+            address, voters = f"127.0.0.1:{first.http}", {"voters": [first.name]}
+            init = "/v1/tidings/consensus/init"
+            wait("the log is founded", lambda: request(address, "PUT", init, voters)[0] != 500)
+            wait("both agents reach the log", lambda: second.get("/v1/session/list") == [])
+
+    def command(self, node: Node) -> list[str]:
+        file = node.directory / "agent.toml"
+        file.write_text(self.settings)
+        first = self.nodes["n1"]
+        flags = {
+            "config": file,
+            "name": node.name,
+            "tag": f"rack={node.rack}",
+            "bind": f"{node.address}:{node.gossip}",
+            "http": f"127.0.0.1:{node.http}",
+            "dns": f"127.0.0.1:{node.dns}",
+            "services": node.services,
+            "data-dir": node.directory / "data",
+        }
+        join = [] if node is first else [f"--join={first.address}:{first.gossip}"]
+        return [str(TIDINGS), "agent", *(f"--{k}={v}" for k, v in flags.items()), *join]
+
+
+def view(node: Node) -> str:
+    """The replicated data of a node, without indexes and outputs, which are its own."""
+    names = [one["Node"] for one in node.get("/v1/catalog/nodes") or []]
+    paths = ["kv/?recurse", "health/state/any", *(f"catalog/node/{name}" for name in names)]
+    text = json.dumps([node.get(f"/v1/{path}") for path in paths], sort_keys=True)
+    return re.sub(r'Index": \d+|"Output": "(\\.|[^"\\])*"', "", text)

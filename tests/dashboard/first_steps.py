@@ -1,0 +1,83 @@
+"""The page of a new agent says what to try, follows the cluster, and notices a lost agent."""
+
+import signal
+
+from tests.harness.support import Agent
+
+from .tab import Tab
+from .user import ROW, User, go_to
+
+EMPTY = {
+    "Services": "No service is registered.",
+    "Keys": "There are no keys here.",
+    "Flags": "There are no flags.",
+    "Locks": "Locks need a Raft log",
+}
+
+
+def test(user: User) -> None:
+    first = user.agent("n1")
+    tab = user.visit(first.http)
+    tab.sees("One node is alive.", within="h1")
+    user.look(tab, "new")
+    for view, text in EMPTY.items():
+        go_to(tab, view)
+        tab.sees(text)
+    tab.open("/#/nowhere")
+    tab.sees("There is no such view.")
+    tab.click("main a", "Go to the overview.")
+    try_step(user, tab, "Register a service:")
+    tab.sees("1 of 1 service is not healthy.", within="h1")
+    try_step(user, tab, "See why web is not healthy:")
+    first.put("/v1/agent/service/deregister/web")
+    second = user.agent("n2", join=first)
+    tab.sees("All 2 nodes are alive.", within="h1")
+    second.stop(signal.SIGKILL)
+    tab.sees("1 of 2 nodes has failed.", within="h1")
+    tab.sees("tidings why n2", within="#steps")
+    try_step(user, tab, "See why n2 is considered failed:")
+    tab.finish()
+    lose_the_agent(user, first)
+
+
+def try_step(user: User, tab: Tab, text: str) -> None:
+    def steps() -> list[str]:
+        return [it.removeprefix(text) for it in tab.texts("#steps li") if it.startswith(text)]
+
+    [command] = tab.until(f"the page suggests {text!r}", steps)
+    succeeded, printed = user.shell(command)
+    tab.require(succeeded, f"`{command}` fails: {printed}")
+
+
+def lose_the_agent(user: User, agent: Agent) -> None:
+    """A stopped agent leaves requests open, and a killed one refuses them."""
+    tab = user.visit(agent.http, "/#/keys")
+    tab.sees("live · version", within="#live")
+    agent.process.process.send_signal(signal.SIGSTOP)
+    is_lost(tab)
+    user.look(tab, "lost")
+    agent.process.process.send_signal(signal.SIGCONT)
+    is_back(tab, agent, "after-the-stop")
+    agent.stop(signal.SIGKILL)
+    is_lost(tab)
+    go_to(tab, "Nodes")
+    tab.sees("The agent does not answer.", within="main", without="alive 127")
+    go_to(tab, "Keys")
+    agent.start()
+    is_back(tab, agent, "after-the-kill")
+    tab.finish("net::ERR_(CONNECTION_|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)")
+
+
+def is_lost(tab: Tab) -> None:
+    tab.sees("This page has lost its agent.", within="h1")
+    tab.sees("not live", within="#live")
+    tab.sees("What you see is from … and may be wrong by now.", within="[role=alert]")
+    opacity = tab.ask("getComputedStyle(document.querySelector('main')).opacity")
+    tab.require(float(opacity) < 1, "old data looks like current data")
+
+
+def is_back(tab: Tab, agent: Agent, key: str) -> None:
+    agent.put(f"/v1/kv/{key}", "back")
+    tab.sees(key, within=ROW)
+    tab.sees("live · version", without="may be wrong")
+    tab.sees("node", within="h1")

@@ -1,0 +1,26 @@
+"""The view of the ring follows the store from its first layout through a failure."""
+
+from tests.harness.hosts import wait
+
+from .user import ROW, User, go_to
+
+
+def test(user: User) -> None:
+    first = user.agent("s1", "--voter", "--store")
+    here = f"--http-addr {first.http}"
+    tab = user.visit(first.http)
+    tab.sees("Locks", without="Ring", within=".top")
+    wait("the log begins", lambda: user.shell(f"tidings consensus init s1 {here}")[0])
+    wait("the ring begins", lambda: user.shell(f"tidings ring commit {here}")[0])
+    go_to(tab, "Ring")
+    tab.sees("Every partition has a quorum.", "Each key has one copy", "1,024 partitions")
+    second = user.agent("s2", "--store", join=first)
+    tab.sees("Nodes that can join", "s2")
+    wait("s2 joins", lambda: user.shell(f"tidings ring commit {here}")[0])
+    tab.sees("Each key has 2 copies", without="Nodes that can join")
+    second.stop(9)
+    tab.sees("1,024 of 1,024 partitions have no quorum.", "s2 does not answer")
+    user.look(tab, "ring")
+    tab.fill("#search", "S2")
+    tab.until("the search finds s2", lambda: tab.texts(f"{ROW} .name") == ["s2"])
+    tab.finish()

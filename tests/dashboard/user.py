@@ -1,0 +1,141 @@
+"""What a user does in any view, and what must hold in all of them."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Self
+
+from tests.harness.support import TIDINGS, Agent
+
+from .browser import Browser
+from .tab import Tab
+
+READ_TOKEN, WRITE_TOKEN = "r-3f9c0b7a51e2", "w-81d6e4c09b3a"
+PHONE, TABLET, DESKTOP = 360, 800, 1280
+ROW = "main li.row"
+# The commands of the visible cards, each with the names of the rows above it.
+COMMANDS = """[...document.querySelectorAll("main section > footer .command")].map((line) => [
+  line.textContent,
+  [...line.closest("section").querySelectorAll(".row > .name")].map((it) => it.textContent),
+])"""
+# Cards hide what overflows them, so a page that does not scroll can still cut off its content.
+TOO_WIDE = """[...document.querySelectorAll("#page *:not(.clipped *, .chart *)")]
+  .filter((it) => it.getBoundingClientRect().right > (it.parentElement.closest("section")
+    ?.getBoundingClientRect().right ?? WIDTH) + 1)
+  .map((it) => it.outerHTML.slice(0, 200))
+  .concat(document.documentElement.scrollWidth > WIDTH ? ["the page"] : [])"""
+
+
+def write_tokens(path: Path) -> None:
+    path.touch(0o600)
+    path.write_text(f"read {READ_TOKEN}\nwrite {WRITE_TOKEN}\n")
+
+
+def sign_in(tab: Tab, token: str) -> None:
+    tab.fill("#token", token)
+    tab.click("button", "Continue")
+
+
+def go_to(tab: Tab, view: str) -> None:
+    tab.click(".top nav a", view)
+    tab.sees(view, within=".top a[aria-current]")
+
+
+def follow(tab: Tab, name: str) -> None:
+    """Opens the row with this name."""
+    tab.click("main a.name", name)
+
+
+def fit(tab: Tab, width: int) -> None:
+    tab.resize(width)
+    wider = TOO_WIDE.replace("WIDTH", str(width))
+    tab.until(lambda: f"these fit into {width} px: {tab.ask(wider)}", lambda: not tab.ask(wider))
+
+
+def create(tab: Tab, key: str, value: str) -> None:
+    """Fills in the form for a new key, which is about to appear."""
+    tab.until("the name has the focus", lambda: tab.helper("isFocused", "#name", None))
+    tab.type(key)
+    tab.fill("#value", value)
+    tab.click("button", "Create")
+
+
+class User:
+    """Has a browser, a shell, and agents on loopback that end with the test."""
+
+    def __init__(self, browser: Browser, pictures: Path | None) -> None:
+        self.browser, self.pictures = browser, pictures
+        self.agents: list[Agent] = []
+        self.temporary = tempfile.TemporaryDirectory()
+        self.directory = Path(self.temporary.name)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for agent in self.agents:
+            agent.stop(9)
+        self.temporary.cleanup()
+
+    def agent(self, name: str, *flags: str, join: Agent | None = None) -> Agent:
+        self.agents.append(Agent(name, join, flags))
+        return self.agents[-1]
+
+    def visit(self, address: str, path: str = "/", token: str = "") -> Tab:
+        tab = Tab(self.browser, f"http://{address}")
+        tab.open(path)
+        if token:
+            sign_in(tab, token)
+        return tab
+
+    def shell(self, command: str) -> tuple[bool, str]:
+        """Whether a pasted command has succeeded, and what it has printed."""
+        env = {"PATH": os.defpath, "TIDINGS_TOKEN": WRITE_TOKEN, "LANG": "C.UTF-8"}
+        script = f'tidings() {{ "$0" "$@"; }}\n{command}'
+        done = subprocess.run(
+            ["bash", "-c", script, Path(TIDINGS).resolve()],
+            check=False,
+            cwd=self.directory,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=60,
+        )
+        return done.returncode == 0, done.stdout.decode(errors="replace")
+
+    def run_commands(self, tab: Tab, prints: Sequence[str] = (), omits: str = "") -> None:
+        """Each command prints the rows of its card, and together they print `prints`."""
+        faults: list[str] = []
+
+        def agree() -> bool:
+            cards = tab.ask(COMMANDS)
+            results = {line: self.shell(line) for line in {line for line, _ in cards}}
+            faults[:] = [] if cards else ["there is no command"]
+            for line, names in cards:
+                succeeded, printed = results[line]
+                # A terminal and the page write control characters differently.
+                lacking = [name for name in names if "\\u{" not in name and name not in printed]
+                if lacking or not succeeded or omits and omits in printed:
+                    faults.append(f"`{line}` lacks {lacking}, fails or is not filtered:\n{printed}")
+            whole = "".join(printed for _, printed in results.values())
+            if lacking := [text for text in prints if text not in whole]:
+                faults.append(f"{list(results)} lack {lacking}:\n{whole}")
+            return not faults
+
+        tab.until(lambda: f"the commands print the same: {' '.join(faults)}", agree, pause=0.5)
+
+    def look(self, tab: Tab, name: str) -> None:
+        """The view fits into each width, and has made no markup of any text."""
+        tab.sees(without="Loading…")
+        tab.require(
+            tab.ask("!document.querySelector('img, b') && !window.broken"), "text is markup"
+        )
+        for width in [PHONE, TABLET, DESKTOP]:
+            fit(tab, width)
+            if self.pictures and width != TABLET:
+                self.pictures.mkdir(parents=True, exist_ok=True)
+                for theme in ["dark", "light"]:
+                    tab.picture(self.pictures / f"{name}-{width}-{theme}.png", theme)

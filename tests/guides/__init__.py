@@ -1,0 +1,1 @@
+"""The guides for proxies and scrapers."""

@@ -1,0 +1,1 @@
+"""The manifests in packaging/kubernetes, and the reporter."""

@@ -1,0 +1,85 @@
+"""Six hosts with an agent each: three for the clients, and three for the first voters."""
+
+import json
+import signal
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from tests.harness.hosts import Host, add_switches, wait
+from tests.harness.support import Process, call
+
+from .guide import AGENT_SETTINGS
+
+# What docs/start/installing.md leaves in the settings.
+INSTALLED_SETTINGS = {
+    "data_dir": "/var/lib/tidings",
+    "cluster": "production",
+    "bind": "0.0.0.0:7946",
+    "join": ["10.0.0.1", "10.0.0.2", "10.0.0.3"],
+    "seed_majority": True,
+}
+
+
+def toml(settings: dict[str, Any], table: str = "") -> str:
+    return "".join(
+        toml(it, f"{key}.") if isinstance(it, dict) else f"{table}{key} = {json.dumps(it)}\n"
+        for key, it in settings.items()
+    )
+
+
+class Cluster:
+    def __init__(self, additions: list[dict[str, Any]]) -> None:
+        add_switches()
+        call(["tidings", "keygen", "keyring"], stdout=subprocess.DEVNULL)
+        self.hosts = [Host(name, f"10.0.0.{n}") for n, name in enumerate("abcxyz", 1)]
+        self.users, self.voters = self.hosts[:3], self.hosts[3:]
+        self.agents: dict[Host, Process] = {}
+        settings = {**INSTALLED_SETTINGS, "keyring": str(Path("keyring").resolve())}
+        for addition in additions:
+            settings |= addition
+        settings["strong"] = sorted({p for block in additions for p in block.get("strong", [])})
+        for host in self.hosts:
+            # Host a has a plain agent. Those of b and c are spares until they become voters.
+            host.write(AGENT_SETTINGS, toml({**settings, "voter": host.name != "a"}))
+        self.start(self.hosts)
+        self.order("init", self.voters)
+
+    def start(self, hosts: list[Host]) -> None:
+        # The clients of all hosts share this machine, and their starts must not stall an agent.
+        command = ["nice", "-n", "-5", "tidings", "agent", "--config", AGENT_SETTINGS]
+        for host in hosts:
+            self.agents[host] = host.start("agent", command)
+        self.wait_until_whole()
+
+    def kill(self, hosts: list[Host]) -> None:
+        for host in hosts:
+            self.agents[host].stop(signal.SIGKILL)
+
+    def wait_until_whole(self) -> None:
+        def sees_all(host: Host) -> bool:
+            members = host.ask_agent("/v1/agent/members") or []
+            return sum(member["Status"] == 1 for member in members) == len(self.hosts)
+
+        wait("all agents see each other", lambda: all(map(sees_all, self.hosts)))
+
+    def order(self, verb: str, voters: list[Host]) -> None:
+        """Names the voters. A command that an election has interrupted can be repeated."""
+        command = f"tidings consensus {verb} {' '.join(host.name for host in voters)}"
+        wait(command, lambda: self.users[0].attempt(command)[0], pause=1)
+        self.voters = voters
+        self.leader()
+
+    def leader(self) -> Host:
+        """Waits until the voters that run agree on one."""
+        running = {h.name: h for h in self.voters if self.agents[h].process.poll() is None}
+        named: set[str] = set()
+
+        def agree() -> bool:
+            answers = [host.ask_agent("/v1/tidings/consensus") for host in running.values()]
+            named.clear()
+            named.update(answer and answer["leader"] for answer in answers)
+            return len(named) == 1 and named <= running.keys()
+
+        wait("the voters have a leader", agree)
+        return running[named.pop()]

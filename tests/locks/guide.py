@@ -1,0 +1,42 @@
+"""The settings, files and commands that a guide shows."""
+
+import re
+import tomllib
+from typing import Any
+
+from tests.harness.hosts import Host, require, wait
+from tests.harness.support import steps
+
+AGENT_SETTINGS = "/etc/tidings/agent.toml"
+
+
+class Guide:
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.steps = [(first, second) for _, first, second in steps(f"guides/{name}")]
+
+    def settings(self) -> list[dict[str, Any]]:
+        """Each block of settings for the agent."""
+        return [tomllib.loads(text) for path, text in self.steps if path == AGENT_SETTINGS]
+
+    def file(self, path: str, host: Host) -> str:
+        """The guide shows the file of host a. Others have their own name and address in it."""
+        text: str = dict(self.steps)[path].replace("10.0.0.1", host.address)
+        return text.replace("name: a\n", f"name: {host.name}\n")
+
+    def command(self, words: str) -> tuple[str, str]:
+        """The only command with these words, and its output."""
+        found = [step for step in self.steps if words in step[0]]
+        require(len(found) == 1, f"the guide {self.name} has `{words}` {len(found)} times")
+        return found[0]
+
+    def run(self, words: str, host: Host) -> None:
+        """Repeats a command until it prints what the guide shows. An ellipsis is any text."""
+        command, expected = self.command(words)
+        pattern = re.escape(expected or "…").replace("…", ".*")
+
+        def works() -> bool:
+            succeeded, printed = host.attempt(command)
+            return succeeded and bool(re.fullmatch(pattern, printed, re.DOTALL))
+
+        wait(f"`{command}` prints what the guide shows", works, pause=1)

@@ -1,0 +1,330 @@
+"""Tests the files in monitoring/ with a real Prometheus that scrapes two clusters of real agents.
+
+The clusters are healthy at first, then restarted, then broken in several ways. Each time, exactly
+the expected alerts must fire. The minutes of the rules are seconds here. At the end, every panel
+must have shown data, and every series that a rule or its unit test names must have existed.
+"""
+
+import contextlib
+import json
+import math
+import re
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from typing import Any
+
+from tests.harness.support import (
+    CHECKOUT,
+    INSTALLED,
+    PATIENCE,
+    TIDINGS,
+    Agent,
+    Process,
+    call,
+    free_port,
+    request,
+    steps,
+    wait,
+)
+from tests.monitoring.real_prometheus import Prometheus, installed, promtool
+
+FILES = CHECKOUT / "monitoring"
+RULES = (FILES / "alerts.yml").read_text()
+RULE_TESTS = (FILES / "alerts.test.yml").read_text()
+DASHBOARD = json.loads((FILES / "grafana.json").read_text())
+PANELS = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
+TOKEN = "only-for-this-test"
+MAIN, PLAIN = "tidings", "tidings-plain"
+# Alarms that no rule selects by name: other rules cover their causes, they need no action, or only
+# programs that use the library raise them.
+ALARMS_WITHOUT_RULE = {
+    *["no_seed", "too_few_seeds", "alone", "started_alone", "disk_failed", "store_full"],
+    *["consensus_no_quorum", "consensus_voter_silent", "certificate_expires"],
+    *["disk_recovered", "streams_restored", "bit_rot_mended", "identity_taken", "paused"],
+    "merge_hook",
+}
+
+
+def main() -> None:
+    installed("prometheus")
+    with contextlib.ExitStack() as stack:
+        scene = Scene(stack)
+        check_files()  # Prometheus needs five seconds to begin with its targets
+        scene.healthy()
+        scene.rolling_restart()
+        scene.faults_of_services_and_hosts()
+        scene.crashes()
+        check_rules(scene.prometheus)
+        check_series(scene.prometheus)
+        check_panels(scene.prometheus, scene.started)
+    print("the alert rules and the dashboard work")
+
+
+class Scene:
+    """The cluster MAIN has certificates, three voters, and an agent that needs a token. PLAIN has
+    two agents."""
+
+    def __init__(self, stack: contextlib.ExitStack) -> None:
+        self.stack, self.started = stack, time.time()
+        tokens = INSTALLED / "monitoring.tokens"
+        tokens.parent.mkdir(parents=True, exist_ok=True)
+        tokens.touch(0o600)
+        tokens.write_text(f"read {TOKEN}\n")
+        own = signing_flags("abcd")
+        strong = ["--strong", "locks/"]
+        self.a = self.agent("a", None, "--voter", *strong, *own["a"])
+        self.b = self.agent("b", self.a, "--voter", *strong, *own["b"])
+        self.c = self.agent("c", self.a, "--voter", "--store", *strong, *own["c"])
+        self.d = self.agent("d", self.a, "--http-tokens", str(tokens), *strong, *own["d"])
+        self.e = self.agent("e", None)
+        self.f = self.agent("f", self.e)
+        wait("all have joined", lambda: 'members{status="alive"} 4' in self.a.get("/metrics")[1])
+        init = [TIDINGS, "--http-addr", self.a.http, "consensus", "init", "a", "b", "c"]
+        call(init, stdout=subprocess.DEVNULL)
+        for agent, service in [(self.a, "web"), (self.b, "web"), (self.a, "db")]:
+            check = {"TTL": "1h", "Status": "passing"}
+            agent.put("/v1/agent/service/register", {"Name": service, "Check": check})
+        require(self.d.get("/metrics")[0] == 403, "d refuses a scrape without the token")
+        main = job(MAIN, self.a, self.b, self.c, self.d) | {"authorization": {"credentials": TOKEN}}
+        self.prometheus = Prometheus([main, job(PLAIN, self.e, self.f)], shortened(RULES))
+        stack.callback(self.prometheus.stop)
+
+    def agent(self, name: str, join: Agent | None, *flags: str) -> Agent:
+        agent = Agent(name, join, flags)
+        self.stack.callback(agent.stop, signal.SIGKILL)
+        return agent
+
+    def healthy(self) -> None:
+        self.prometheus.wait_until_ready()
+
+        def writes_are_seen() -> bool:
+            self.a.put("/v1/kv/greeting", "hello")
+            is_stored = request(self.b.http, "PUT", "/v1/kv/locks/owner", "b")[0] == 200
+            time.sleep(0.2)
+            arrivals = 'tidings_convergence_seconds_count{topic="kv/kv", path="gossip"}'
+            return is_stored and bool(self.prometheus.query(f"rate({arrivals}[5s]) > 0"))
+
+        wait("Prometheus sees writes arrive", writes_are_seen)
+        self.expect_silence("healthy")
+
+    def rolling_restart(self) -> None:
+        for agent in [self.d, self.c, self.b, self.a, self.f, self.e]:
+            agent.stop()
+            agent.start()
+        self.expect_silence("after a rolling restart")
+        # On a busy machine, a restart or an election outlasts the shortened waits of other rules.
+        names = "Tidings(MembersFailed|Alarm|DiskFailed|ServiceUnavailable|ChecksFailing)"
+        alerts = f'ALERTS{{alertstate="firing", alertname=~"{names}"}}'
+        fired = self.prometheus.query(f"last_over_time({alerts}[1h])")
+        require(not fired, f"a rolling restart fires nothing: {fired}")
+
+    def faults_of_services_and_hosts(self) -> None:
+        self.a.put("/v1/agent/check/fail/service:web")
+        self.a.put("/v1/agent/check/fail/service:db")
+        self.f.stop()
+        shutil.rmtree(self.f.data)
+        self.f.join, self.f.flags = None, ["--cluster", "other"]
+        self.f.start()
+        self.expect(
+            "checks fail, and an agent forms its own cluster",
+            {MAIN: ["ChecksFailing", "ServiceUnavailable"], PLAIN: ["ClusterSplit"]},
+            "A service is unavailable",
+        )
+        promtool("check", "metrics", text=self.a.get("/metrics")[1])
+        self.a.put("/v1/agent/check/pass/service:web")
+        self.a.put("/v1/agent/check/pass/service:db")
+        self.intruder("x", "--cluster", "other", alarm="foreign_cluster")
+        self.intruder("e", alarm="name_conflict")
+        shutil.rmtree(self.e.data)
+        self.f.stop()
+        self.c.stop(signal.SIGKILL)
+        self.expect(
+            "a voter is killed; a name conflict, a lost disk and a stopped agent",
+            {
+                MAIN: ["MembersFailed", "VoterSilent"],
+                PLAIN: ["Alarm", "DiskFailed", "AgentsUnreachable"],
+            },
+            "Members have failed",
+        )
+
+    def intruder(self, name: str, *flags: str, alarm: str) -> None:
+        """Lets a wrongly configured agent try to join PLAIN, until that has raised the alarm."""
+        http, gossip, dns = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        command = [TIDINGS, "agent", "--name", name, "--join", self.e.gossip, "--profile", "local"]
+        command += ["--http", http, "--bind", gossip, "--dns", dns, *flags]
+        process = Process("monitoring-intruder", command)
+        try:
+            wait(f"e raises {alarm}", lambda: f'alarm="{alarm}"' in self.e.get("/metrics")[1])
+        finally:
+            process.stop(signal.SIGKILL)
+
+    def crashes(self) -> None:
+        self.b.stop(signal.SIGKILL)
+        self.e.stop(signal.SIGKILL)
+        self.expect(
+            "a second voter is killed, and the last agent of the other cluster",
+            {MAIN: ["MembersFailed", "NoQuorum"], PLAIN: ["ClusterDown"]},
+            "Consensus has no quorum",
+        )
+        require(self.verdict(PLAIN) == "No agent answers", "the verdict on a dead cluster")
+
+    def expect_silence(self, what: str) -> None:
+        """No alert is even pending for three seconds, in which all agents answered."""
+        silent = "count(min_over_time(up[3s]) == 1) == 6 unless on () count_over_time(ALERTS[3s])"
+        self.until(what, lambda: bool(self.prometheus.query(silent)), True)
+        for cluster in [MAIN, PLAIN]:
+            self.until(None, lambda it=cluster: self.verdict(it), "The cluster is healthy")
+
+    def expect(self, what: str, alerts: dict[str, list[str]], verdict: str) -> None:
+        expected = sorted((job, f"Tidings{name}") for job in alerts for name in alerts[job])
+        self.until(what, lambda: (self.firing(), self.verdict(MAIN)), (expected, verdict))
+
+    def until(self, what: str | None, look: Callable[..., object], expected: object) -> None:
+        deadline = time.monotonic() + 2 * PATIENCE
+        while (seen := look()) != expected:
+            if time.monotonic() > deadline:
+                alerts = self.prometheus.get("alerts")
+                raise SystemExit(f"FAILED: {what}: {seen} instead of {expected}\n{alerts}")
+            time.sleep(0.2)
+        if what:
+            print(f"{time.time() - self.started:5.1f} s  {what}", flush=True)
+
+    def firing(self) -> list[tuple[str, str]]:
+        alerts = [it for it in self.prometheus.get("alerts")["alerts"] if it["state"] == "firing"]
+        for alert in alerts:
+            summary = alert["annotations"]["summary"]
+            require(alert["labels"]["job"] in summary, f"the summary names the job: {summary}")
+        return sorted((it["labels"]["job"], it["labels"]["alertname"]) for it in alerts)
+
+    def verdict(self, cluster: str) -> str:
+        [sample] = self.prometheus.query(filled(PANELS[0]["targets"][0]["expr"], cluster))
+        texts = PANELS[0]["fieldConfig"]["defaults"]["mappings"][0]["options"]
+        return str(texts[sample["value"][1]]["text"])
+
+
+def signing_flags(names: str) -> dict[str, list[str]]:
+    """Issues a certificate for each of these letters, and returns the flags of its agent."""
+    folder = INSTALLED / "monitoring.certificates"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    roles = ["--role", "voter", "--role", "store"]
+    issues = [["authority", "issue", it, *roles, "--service", "*"] for it in names]
+    for command in [["keygen", "keyring"], ["authority", "init"], *issues]:
+        call([TIDINGS, *command], cwd=folder, stdout=subprocess.DEVNULL)
+    flags = ["--signatures", "warn", "--keyring", f"{folder}/keyring"]
+    flags += ["--authorities", f"{folder}/authorities.txt"]
+    return {it: [*flags, "--certificate", f"{folder}/{it}.cert"] for it in names}
+
+
+def check_files() -> None:
+    """What can be checked without agents."""
+    promtool("check", "rules", FILES / "alerts.yml")
+    promtool("test", "rules", FILES / "alerts.test.yml")
+    [(_, _, example)] = steps("operating/monitoring")
+    (INSTALLED / "monitoring.yml").write_text(example)
+    promtool("check", "config", "--syntax-only", INSTALLED / "monitoring.yml")
+    alerts = set(re.findall(r"- alert: (\w+)", RULES))
+    tested = set(re.findall(r"labels: '\{alertname=\"(\w+)\"", RULE_TESTS))
+    require(alerts == tested, f"each rule has a test in which it fires: {alerts ^ tested}")
+    listed = first_column("operating/monitoring")
+    require(alerts == listed, f"the manual lists each rule: {alerts ^ listed}")
+    selected = "|".join(re.findall(r'alarm=~"(.*?)"', RULES))
+    others = {it for it in first_column("reference/alarms") if not re.fullmatch(selected, it)}
+    require(others == ALARMS_WITHOUT_RULE, f"alarms and rules: {others ^ ALARMS_WITHOUT_RULE}")
+    for command in set(re.findall(r"`tidings ([a-z -]*[a-z])", RULES + json.dumps(DASHBOARD))):
+        call([TIDINGS, *command.split(), "--help"], stdout=subprocess.DEVNULL)
+    ids = [panel["id"] for panel in DASHBOARD["panels"]]
+    require(len(ids) == len(set(ids)), "the ids of the panels differ")
+    for panel in PANELS:
+        has_all = panel["description"] and panel["fieldConfig"]["defaults"]["unit"]
+        require(has_all and panel["datasource"]["uid"] == "${datasource}", panel["title"])
+
+
+def check_rules(prometheus: Prometheus) -> None:
+    for rule in prometheus.rules():
+        require(rule["health"] == "ok", f"Prometheus evaluates {rule}")
+        require(rule["labels"]["severity"] in ["warning", "critical"], f"severity of {rule}")
+        require("`tidings " in rule["annotations"]["action"], f"a command in {rule}")
+    require("rule manager" not in warnings(prometheus), f"no rule failed: {warnings(prometheus)}")
+
+
+def warnings(prometheus: Prometheus) -> str:
+    return "\n".join(re.findall(r".*level=(?:warn|error).*", prometheus.process.log.read_text()))
+
+
+def check_series(prometheus: Prometheus) -> None:
+    """A misspelt name selects nothing, so it would silence a rule or a verdict without an error."""
+    texts = [rule["query"] for rule in prometheus.rules()]
+    texts += re.findall(r"series: '(.*?)'", RULE_TESTS)
+    texts += [target["expr"] for panel in PANELS for target in panel["targets"]]
+    found = re.findall(r"\b((?:tidings|process)_\w+|up|ALERTS)\b(?:\{(.*?)\})?", "\n".join(texts))
+    selectors = set()
+    alarms = {f'alarm="{it}"' for it in first_column("reference/alarms")}
+    for name, labels in found:
+        # check_files compares the patterns for alarms with the list of all alarms.
+        kept = [it for it in re.split(r", ?", labels) if not re.match("job|instance|alarm=~", it)]
+        # The tests of the rules also name alarms that no agent raises here.
+        kept = [it for it in kept if it not in alarms]
+        selectors.add(f"{name}{{{','.join(kept)}}}")
+    for selector in sorted(selectors):
+        require(prometheus.query(f"last_over_time({selector}[1h])"), f"agents have {selector}")
+    print(f"agents have all {len(selectors)} series that the files name")
+
+
+def check_panels(prometheus: Prometheus, started: float) -> None:
+    queries = 0
+    for panel in PANELS:
+        for target in panel["targets"]:
+            span = {"start": started, "end": time.time(), "step": 1}
+            results = [
+                prometheus.get("query_range", query=filled(target["expr"], it), **span)["result"]
+                for it in [MAIN, PLAIN]
+            ]
+            # Only PLAIN is sure to have raised an alarm.
+            lines = results["alarm_age" in target["expr"]]
+            what = f"panel {panel['title']!r}, query {target['refId']}"
+            numbers = [float(value) for line in lines for _, value in line["values"]]
+            require(any(map(math.isfinite, numbers)), f"{what} has data")
+            for label in re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", "")):
+                require(all(label in line["metric"] for line in lines), f"{what} has {label}")
+            queries += 1
+    variables = {it["name"]: it["query"] for it in DASHBOARD["templating"]["list"]}
+    for name, count in [("job", 2), ("instance", 4)]:
+        [(selector, label)] = re.findall(r"label_values\((.*), (\w+)\)", variables[name])
+        values = prometheus.get(f"label/{label}/values", **{"match[]": filled(selector, MAIN)})
+        require(len(values) == count, f"the variable {name} has {count} values: {values}")
+    print(f"all {queries} queries of {len(PANELS)} panels have data")
+
+
+def job(name: str, *agents: Agent) -> dict[str, Any]:
+    return {"job_name": name, "static_configs": [{"targets": [agent.http for agent in agents]}]}
+
+
+def shortened(rules: str) -> str:
+    """Turns minutes into seconds, in waits, ranges and ages. TidingsAlarm keeps its age, so that it
+    cannot end before slower alerts begin."""
+    return re.sub(r"\b(\d+)m\b", r"\1s", rules).replace("< 5 * 60", "< 5")
+
+
+def filled(expression: str, cluster: str) -> str:
+    """Replaces the variables, as Grafana does."""
+    values = {"job": cluster, "instance": ".*", "__rate_interval": "5s", "__range": "1h"}
+    return re.sub(r"\$(\w+)", lambda variable: values[variable[1]], expression)
+
+
+def first_column(page: str) -> set[str]:
+    """The names in the first column of the tables of a page."""
+    text = (CHECKOUT / "docs" / f"{page}.md").read_text()
+    cells = re.findall(r"^\| (`.*?) \|", text, re.MULTILINE)
+    return set(re.findall(r"`(\w+)`", " ".join(cells)))
+
+
+def require(holds: object, what: str) -> None:
+    if not holds:
+        raise SystemExit(f"FAILED: {what}")
+
+
+main()

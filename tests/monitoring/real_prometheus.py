@@ -1,0 +1,84 @@
+"""Unpacks Debian's Prometheus into target/clients, and runs it on loopback."""
+
+import json
+import shutil
+import subprocess
+import urllib.parse
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from tests.harness.support import (
+    INSTALLED,
+    Process,
+    free_port,
+    once,
+    program,
+    request,
+    unpack,
+    wait,
+)
+
+
+def installed(name: str) -> str:
+    """The path of `prometheus` or `promtool`. The package of conda-forge lacks the second."""
+    if not shutil.which(name):
+        once("prometheus", lambda to: unpack("prometheus", to))
+    return str(program("prometheus", f"usr/bin/{name}")[0])
+
+
+def promtool(*arguments: object, text: str = "") -> None:
+    command = [installed("promtool"), *map(str, arguments)]
+    done = subprocess.run(
+        command, input=text, text=True, capture_output=True, timeout=120, check=False
+    )
+    if done.returncode:
+        raise SystemExit(f"FAILED: {' '.join(command)}\n{done.stdout}{done.stderr}")
+
+
+class Prometheus:
+    """Scrapes and evaluates its rules once a second."""
+
+    def __init__(self, jobs: Sequence[Mapping[str, object]], rules: str) -> None:
+        self.addr = f"127.0.0.1:{free_port()}"
+        directory = INSTALLED / "prometheus.run"
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir()
+        (directory / "rules.yml").write_text(rules)
+        settings = {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": ["rules.yml"],
+            "scrape_configs": jobs,
+        }
+        (directory / "prometheus.yml").write_text(json.dumps(settings))  # JSON is YAML
+        command = [
+            installed("prometheus"),
+            f"--web.listen-address={self.addr}",
+            f"--config.file={directory / 'prometheus.yml'}",
+            f"--storage.tsdb.path={directory / 'data'}",
+        ]
+        self.process = Process("prometheus", command)
+
+    def stop(self) -> None:
+        self.process.stop()
+
+    def wait_until_ready(self) -> None:
+        def is_ready() -> bool:
+            try:
+                return bool(request(self.addr, "GET", "/-/ready")[0] == 200)
+            except OSError:
+                return False
+
+        wait(f"Prometheus is ready (see {self.process.log})", is_ready)
+
+    def get(self, path: str, **parameters: object) -> Any:
+        url = f"/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
+        status, text = request(self.addr, "GET", url)
+        if status != 200:
+            raise SystemExit(f"FAILED: {path} {parameters}: {status} {text}")
+        return json.loads(text)["data"]
+
+    def query(self, expression: str) -> list[Any]:
+        return list(self.get("query", query=expression)["result"])
+
+    def rules(self) -> list[Any]:
+        return [rule for group in self.get("rules")["groups"] for rule in group["rules"]]

@@ -1,0 +1,219 @@
+"""Checks the promises of the store with five real agents, under faults and changes of the ring.
+
+Clients write and read at every agent, with strict quorums. Agents are killed, paused and cut off,
+one loses its disk, one joins and one is removed. Then come the trials of storing/trials.py:
+restored snapshots, damaged files, full disks, few open files, wrong clocks and expiry. It needs
+root for the hosts' namespaces. The logs and the history stay in target/clients/failover/store.
+"""
+
+import argparse
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from collections import Counter
+from pathlib import Path
+
+from tests.harness.hosts import logs, require, wait
+from tests.harness.support import INSTALLED, TIDINGS
+from tests.store import planted
+from tests.store.agents import FAULTS, Agents, entrance
+from tests.store.excuses import excuse
+from tests.store.history import Read, Write, violations
+from tests.store.trials import TRIALS, Trials, install_faketime
+from tests.store.workload import Workload
+
+COPIES = 3
+FULL_SECONDS = 900  # a run of this length goes on until every trial has had its turn
+CHANGES_SHARE = 0.3  # of the time, for the changes of the ring
+SETTLE_SECONDS = 240  # tombstones go in rounds of 30 s
+
+
+class Run:
+    def __init__(self, seconds: int, seed: int) -> None:
+        self.seconds, self.chance = seconds, random.Random(seed)
+        self.agents = Agents()
+        self.load = Workload([entrance(host) for host in self.agents.hosts], seed)
+        self.trials = Trials(self.agents, self.load, self.chance, self.report)
+        self.faults: list[str] = []
+
+    def report(self, text: str) -> None:
+        print(f"{self.load.now():5.1f} s  {text}", flush=True)
+
+    def disturb(self) -> None:
+        """Each kind of fault comes once in three. Some take the quorum of many keys away."""
+        self.faults = self.faults or self.chance.sample(FAULTS, len(FAULTS))
+        fault, running = self.faults.pop(), list(self.agents.running)
+        count = self.chance.choice([1, 1, 2, 2, len(running) if fault == "SIGKILL" else 2])
+        hosts, seconds = self.chance.sample(running, count), self.chance.uniform(0.5, 8)
+        self.report(f"{fault} of {hosts} for {seconds:.1f} s")
+        with self.agents.suffering(fault, hosts):
+            time.sleep(seconds)
+        time.sleep(self.chance.uniform(0.5, 4))
+        self.load.raise_failures()
+
+    def disturb_until(self, share: float) -> None:
+        self.disturb()
+        while self.load.now() < share * CHANGES_SHARE * self.seconds:
+            self.disturb()
+
+    def commit_during_fault(self, *flags: str) -> None:
+        fault, voter = self.chance.choice(FAULTS), self.chance.choice(self.agents.hosts[1:3])
+        self.report(f"{' '.join(['ring commit', *flags])} during a {fault} of {voter}")
+        with self.agents.suffering(fault, [voter]):
+            self.agents.commit(*flags)
+            time.sleep(2)
+
+    def go_through_faults(self) -> None:
+        wiped, removed, joining = self.agents.hosts[3:]
+        self.disturb_until(0.2)
+        self.agents.wait_for_move()
+        self.report(f"{wiped} loses its disk, and replaces itself")
+        self.agents.wipe(wiped)
+        self.agents.commit()
+        self.disturb_until(0.45)
+        self.agents.wait_for_move()
+        self.report(f"{joining} joins")
+        self.agents.start(joining)
+        self.agents.wait_for_plan(6)
+        self.commit_during_fault()
+        self.disturb_until(0.7)
+        self.agents.wait_for_move()
+        self.commit_during_fault("--remove", removed.name)
+        self.disturb_until(0.85)
+        self.agents.wait_for_move()
+        self.report(f"{removed} has left the ring, and ends")
+        self.agents.kill(removed)
+        self.disturb_until(1)
+
+    def go_through_trials(self, names: list[str]) -> None:
+        for name in names:
+            self.report(f"trial: {name}")
+            self.trials.run(name)
+
+    def go_through_all(self) -> None:
+        self.go_through_faults()
+        names = self.chance.sample(TRIALS, len(TRIALS))
+        if self.seconds >= FULL_SECONDS:
+            self.go_through_trials(names)
+        done = 0
+        while self.load.now() < self.seconds:
+            self.go_through_trials([names[done % len(names)]])
+            self.disturb()
+            done += 1
+        if self.seconds < FULL_SECONDS and names[done:]:
+            self.report(f"no time was left for {', '.join(names[done:])}")
+
+    def settle(self) -> None:
+        """Waits until nothing is left to repair or remove."""
+        deadline, shown = time.monotonic() + SETTLE_SECONDS, ""
+        while True:
+            self.agents.require_running()
+            succeeded, text = self.agents.hosts[0].attempt(f"{TIDINGS} ring status --json")
+            if succeeded and self.agents.is_ready(status := json.loads(text)):
+                reports = [member["report"] for member in status["members"]]
+                kinds = ["hints", "strays", "to_copy", "tombstones"]
+                left = {kind: sum(report[kind] for report in reports) for kind in kinds}
+                if not any(left.values()):
+                    return
+                if shown != (shown := str(left)):
+                    self.report(f"waiting for {left}")
+            require(time.monotonic() < deadline, f"not settled after {SETTLE_SECONDS} s: {text}")
+            time.sleep(2)
+
+    def records(self) -> int:
+        members = self.agents.status().get("members", [])
+        return sum(member["report"]["keys"] for member in members if member["report"])
+
+    def check_history(self, writes: list[Write], reads: list[Read]) -> None:
+        found = list(violations(writes, reads))
+        for rule, cell, read in found[:5]:
+            print(f"{rule.value}, in the cell {cell!r} of {read}. The writes of that cell:")
+            own = (it for it in writes if it.key == read.key and it.cell in (cell, None))
+            print(*sorted(own, key=lambda it: it.began), sep="\n")
+        require(not found, f"{dict(Counter(it.rule.value for it in found))}")
+        excused = list(violations(self.load.writes, reads))
+        keys = {it.read.key for it in excused}
+        self.report(f"excused by destroyed quorums: {len(excused)} results, in {len(keys)} keys")
+
+    def check(self) -> None:
+        writes, reads = excuse(self.load.writes, self.trials.destructions), self.load.reads
+        (logs() / "history.txt").write_text("".join(f"{it}\n" for it in [*writes, *reads]))
+        outcomes = dict(Counter(write.outcome.value for write in writes))
+        self.report(f"{len(reads)} reads, and writes: {outcomes}")
+        exposed = sum(write.destroyed < self.load.now() for write in writes)
+        self.report(f"the faults may have destroyed the quorum of {exposed} acknowledged writes")
+        self.check_history(writes, reads)
+        self.settle()
+        # At R = 1 an owner answers from its own copy, and repairs nothing.
+        entrances = map(entrance, self.agents.running)
+        finals = [read for it in entrances for read in self.load.final_reads(it, 1)]
+        self.check_history(writes, finals)
+        values = {read.key: read.cells for read in finals}
+        unequal = [(it, values[it.key]) for it in finals if it.cells != values[it.key]]
+        require(not unequal, f"the owners differ: {unequal[:5]}")
+        keys = sum(map(bool, values.values()))
+        self.report(f"the members have {self.records()} records for {keys} keys")
+        # An expired key counts until it has become a tombstone.
+        wait(f"each key has {COPIES} records", lambda: self.records() == COPIES * keys, pause=2)
+        for log in logs().glob("agent-*"):
+            require("panicked" not in log.read_text(errors="replace"), f"a panic in {log}")
+        self.report(f"all rules hold; {keys} keys have equal owners, and no hints or tombstones")
+        for rule, count in planted.check(writes, reads + finals).items():
+            self.report(f"planted and found {count} times: {rule.value}")
+
+
+def isolated(seconds: int, seed: int, trials: list[str]) -> None:
+    """Ends without waiting for threads. All processes end with the namespace."""
+    try:
+        planted.check_excuses()
+        run = Run(seconds, seed)
+        if trials:
+            run.go_through_trials(trials)
+        else:
+            run.go_through_all()
+        run.load.stop()
+        run.check()
+    finally:
+        if failure := sys.exception():
+            traceback.print_exception(failure)
+        sys.stdout.flush()
+        os._exit(bool(failure))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=FULL_SECONDS, help="under faults, at least")
+    parser.add_argument("--trial", action="append", choices=TRIALS, default=[], help="only these")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the faults")
+    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if options.isolated:
+        isolated(options.seconds, options.seed, options.trial)
+    require(os.access(TIDINGS, os.X_OK), f"no program {TIDINGS}: build it, or set TIDINGS_BIN")
+    isolate = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    allowed = subprocess.run([*isolate, "true"], check=False, capture_output=True, text=True)
+    require(not allowed.returncode, f"the hosts need namespaces: {allowed.stderr.strip()}")
+    install_faketime()
+    kept = INSTALLED / "failover" / "store"
+    shutil.rmtree(kept, ignore_errors=True)
+    kept.mkdir(parents=True)
+    arguments = [f"--seconds={options.seconds}", f"--seed={options.seed}"]
+    arguments += [f"--trial={name}" for name in options.trial]
+    print("tests/store/run faults", *arguments, flush=True)
+    command = [*isolate, sys.executable, str(Path(__file__).resolve()), "--isolated", *arguments]
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
+        Path(directory, "store").mkdir()
+        # With a copy, a build during the run changes nothing.
+        env = {**os.environ, "TIDINGS_BIN": shutil.copy(TIDINGS, Path(directory, "tidings"))}
+        status = subprocess.call(command, cwd=Path(directory, "store"), env=env)
+    require(not status, f"the reason stands above; the logs are in {kept}")
+
+
+if __name__ == "__main__":
+    main()

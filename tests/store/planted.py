@@ -1,0 +1,67 @@
+"""Falsifies single reads of a real history, to show that the rules notice."""
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+
+from tests.harness.hosts import require
+
+from .excuses import Destruction, excuse
+from .history import Outcome, Read, Rule, Write, by_key, violations
+from .workload import STEP, cells_of
+
+
+def forgeries(writes: list[Write], read: Read) -> Iterator[tuple[Rule, Read]]:
+    """Wrong replies to a read, given the writes of its key."""
+    done = [it for it in writes if it.outcome is Outcome.ACKNOWLEDGED and it.ended < read.began]
+    if read.key.startswith("counter") and read.cells:
+        count = sum(STEP ** int(cell) for cell in read.cells)
+        again = count + STEP ** int(min(read.cells))
+        yield Rule.TWICE, replace(read, cells=cells_of(read.key, str(again)))
+    if not read.key.startswith("string") or not done:
+        return
+    last = max(done, key=lambda it: it.began)
+    deletes = [it for it in writes if it.value is None]
+    if read.is_final and last.value and all(it.certain_from < last.began for it in deletes):
+        yield Rule.LOST, replace(read, cells={})
+    for old in done:
+        if old.value and old.ended < last.began and not read.is_final:
+            if last.value is None:
+                yield Rule.RETURNED, replace(read, cells={"": old.value})
+            elif all(it.began < old.began for it in deletes):
+                yield Rule.STALE, replace(read, cells={"": old.value})
+
+
+def check(writes: list[Write], reads: list[Read]) -> dict[Rule, int]:
+    """Returns how many faults of each kind were planted. All of them must be found."""
+    grouped = by_key(writes)
+    counts = dict.fromkeys([Rule.LOST, Rule.TWICE, Rule.STALE, Rule.RETURNED], 0)
+    for read in reads:
+        own = [write.as_known_to(read) for write in grouped.get(read.key, [])]
+        for rule, forged in dict(forgeries(own, read)).items():
+            found = [violation.rule for violation in violations(own, [forged])]
+            require(found == [rule], f"planted that {rule.value}, but found {found} in {forged}")
+            counts[rule] += 1
+    for rule, count in counts.items():
+        require(count, f"the history is too thin to plant that {rule.value}")
+    return counts
+
+
+def check_excuses() -> None:
+    """A write at time 10 is lost. Only the destruction of a whole quorum excuses that."""
+    ever = -math.inf
+    cases: list[tuple[int, dict[str, float], int, bool]] = [
+        (2, {"a": ever, "b": 5}, 20, True),
+        (3, {"a": 5, "b": 5, "c": 5}, 20, True),
+        (2, {"a": ever}, 20, False),
+        (3, {"a": ever, "b": ever}, 20, False),
+        (2, {"a": ever, "d": ever}, 20, False),  # d is no owner
+        (2, {"a": ever, "b": 15}, 20, False),  # the snapshot of b has the write
+        (2, {"a": ever, "b": ever}, 8, False),  # before the write
+        (2, {"a": ever, "b": ever}, 40, False),  # after the read
+    ]
+    for copies, since, at, is_excused in cases:
+        write = Write("key", "", "value", 10, 11, Outcome.ACKNOWLEDGED, copies=copies)
+        destruction = Destruction(at, at, since, {"key": ["a", "b", "c"]})
+        found = list(violations(excuse([write], [destruction]), [Read("key", {}, 30, 31)]))
+        require(is_excused != bool(found), f"{found} for {copies} copies after {destruction}")

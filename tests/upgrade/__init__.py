@@ -1,0 +1,1 @@
+"""An upgrade from the previous release, and back."""

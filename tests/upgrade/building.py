@@ -1,0 +1,59 @@
+"""Builds the previous release from the history, with the dependencies that the tests have built."""
+
+import shutil
+import subprocess
+import tomllib
+from collections import defaultdict
+from pathlib import Path
+
+CHECKOUT = Path(__file__).resolve().parents[2]
+UNOPTIMISED = ["tidings-proto", "tidings-store"]
+FEATURES = ["consensus", "store", "encryption", "dns", "tls", "hcl"]  # all but the simulator
+
+
+def build(commit: str) -> Path:
+    folder = CHECKOUT / "target" / "previous" / commit
+    binary, source = folder / "tidings", folder / "source"
+    if binary.exists():
+        return binary
+    print(f"building the previous release ({commit[:7]}), which takes some minutes", flush=True)
+    shutil.rmtree(folder, ignore_errors=True)
+    source.mkdir(parents=True)
+    archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+    copy_dependencies(commit, source)
+    # With these targets and this profile, the dependencies are the same as those of `make test`.
+    command = ["cargo", "build", "--locked", "--target-dir", "target", "--profile", "test"]
+    command += ["--workspace", "--bin", "tidings", "--example", "membership"]
+    # Only the simulator uses indicatif, but without it other dependencies would lose features.
+    features = ["tidings/default", "indicatif/unicode-width"]
+    features += [f"tidings-agent/{it}" for it in FEATURES]
+    command += ["--no-default-features", "--features", ",".join(features)]
+    command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
+    subprocess.run(command, cwd=source, check=True)
+    (source / "target/debug/tidings").rename(binary)
+    shutil.rmtree(source)
+    return binary
+
+
+def copy_dependencies(commit: str, source: Path) -> None:
+    """A shared target folder would not do: the crates of both releases have the same names in it.
+    Cargo builds whatever is missing here, or was built in another way."""
+    packages = tomllib.loads((source / "Cargo.lock").read_text())["package"]
+    reusable = {package["name"] for package in packages if "source" in package}
+    if not subprocess.check_output(["git", "diff", commit, "--", "patches"], cwd=CHECKOUT):
+        reusable |= {folder.name for folder in source.glob("patches/*")}
+    ours, theirs = CHECKOUT / "target/debug", source / "target/debug"
+    outputs = defaultdict(list)
+    for file in ours.glob("deps/*"):
+        outputs[file.stem.rpartition("-")[2]].append(file)
+    (theirs / "deps").mkdir(parents=True)
+    for fingerprint in ours.glob(".fingerprint/*"):
+        name, _, unit = fingerprint.name.rpartition("-")
+        script = ours / "build" / fingerprint.name
+        is_library = any(file.suffix in (".rlib", ".so") for file in outputs[unit])
+        if name in reusable and (is_library or script.exists()):
+            for folder in filter(Path.exists, [fingerprint, script]):
+                shutil.copytree(folder, theirs / folder.relative_to(ours), symlinks=True)
+            for file in outputs[unit]:
+                shutil.copy2(file, theirs / "deps")
