@@ -62,21 +62,12 @@ test-simulated:
 	nice -n 19 $(TEST) --no-run
 	nice -n 19 $(TEST) --test proto --test sim --test lab -- --skip $(TIMED) > $(SIMULATED_LOG) 2>&1
 
-test-integrations:          ## clients of Consul, a comparison with it, the dashboard in a browser, the guides in docs/, the packaging, and an upgrade
+test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
-	./tests/consul/run clients
-	./tests/consul/run compare
-	./tests/consul/run migration
-	./tests/locks/run
-	./tests/dashboard/run
-	./tests/monitoring/run
-	./tests/redis/run
-	./tests/guides/run instances & haproxy=$$!; ./tests/guides/run; guides=$$?; wait $$haproxy && exit $$guides # the first mostly waits
-	./tests/kubernetes/run
+	./tests/run
 	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
 	./packaging/test-names
 	./packaging/test-build
-	./tests/store/run restoring & restoring=$$!; ./tests/upgrade/run; upgrade=$$?; wait $$restoring && exit $$upgrade # the first mostly waits
 
 test-clients: test-integrations
 
@@ -181,8 +172,7 @@ soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 10
 
 .PHONY: soak-consensus
 soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run replacing
-	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run nomad opentofu
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run replacing nomad opentofu
 
 soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five agents with a store (needs root); SECONDS=60 for less
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/store/run faults $(if $(SECONDS),--seconds $(SECONDS))

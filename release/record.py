@@ -19,15 +19,15 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
 from recording import cluster  # noqa: E402
-from recording.agent import Agent  # noqa: E402
+from recording.agent import launch  # noqa: E402
 
-from tests.harness.support import request, wait  # noqa: E402
+from tests.harness import Agent, request  # noqa: E402
 
 
 def fill(a: Agent, b: Agent) -> None:
     """Two writers store a value of every kind."""
     for agent, name in [(a, "a"), (b, "b")]:
-        wait(f"{name} is ready", agent.is_ready)
+        agent.wait_until_ready()
         agent.run(f"kv put from/{name} {name}")
         agent.run("kv update counter add 21")
         agent.run(f"kv update set insert {name}")
@@ -38,10 +38,10 @@ def fill(a: Agent, b: Agent) -> None:
     a.run("kv put --keyspace other key value")
     a.run("kv put --ttl 8760h year value")
     a.run("flag set --type integer limit 250")
-    a.ask("PUT", "/v1/kv/large", bytes(range(256)) * 400)
+    a.send("PUT", "/v1/kv/large", bytes(range(256)) * 400)
     if "--services" in a.run("agent --help"):
-        a.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80, "Tags": ["v1"]})
-    b.close()  # so that the tombstone stays
+        a.send("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80, "Tags": ["v1"]})
+    b.kill()  # so that the tombstone stays
     a.run("kv put --ttl 10s expired value")
     a.run("kv delete deleted")
 
@@ -77,10 +77,10 @@ def routes(agent: Agent, commit: str) -> Iterator[str]:
 
 def offered(agent: Agent, commit: str) -> Iterator[str]:
     yield from commands(agent)
-    yield from fields(json.loads(agent.ask("GET", "/v1/tidings/status")), "status ")
+    yield from fields(json.loads(agent.send("GET", "/v1/tidings/status")), "status ")
     yield from routes(agent, commit)
     for kind, pattern, text in [
-        ("metric", r"^# TYPE (\w+ \w+)", agent.ask("GET", "/metrics")),
+        ("metric", r"^# TYPE (\w+ \w+)", agent.send("GET", "/metrics")),
         ("setting", r"^([a-z][\w.]+) ", agent.run("config show")),
     ]:
         yield from (f"{kind} {it}" for it in re.findall(pattern, text, re.MULTILINE))
@@ -88,11 +88,11 @@ def offered(agent: Agent, commit: str) -> Iterator[str]:
 
 def offered_by_cluster(agent: Agent, commit: str) -> Iterator[str]:
     """What exists only with consensus, the store and signatures."""
-    for name in re.findall(r"^# TYPE (\w+ \w+)", agent.ask("GET", "/metrics"), re.MULTILINE):
+    for name in re.findall(r"^# TYPE (\w+ \w+)", agent.send("GET", "/metrics"), re.MULTILINE):
         yield f"metric {name}"
-    yield from fields(json.loads(agent.ask("GET", "/v1/tidings/status")), "status ")
+    yield from fields(json.loads(agent.send("GET", "/v1/tidings/status")), "status ")
     for route in ["consensus", "consensus/locks", "ring", "ring/plan", "signatures"]:
-        answer = json.loads(agent.ask("GET", f"/v1/tidings/{route}"))
+        answer = json.loads(agent.send("GET", f"/v1/tidings/{route}"))
         yield from fields(with_first_items(answer), f"field {route} ")
     yield from routes(agent, commit)
 
@@ -110,11 +110,12 @@ def main(commit: str, binary: str) -> None:
     listed = HERE / "offered.txt"
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        with (
-            contextlib.closing(Agent(binary, folder / "a")) as a,
-            contextlib.closing(Agent(binary, folder / "b", "--join", a.gossip)) as b,
-        ):
-            wait("a is ready", a.is_ready)
+        with contextlib.ExitStack() as stack:
+            a = launch(binary, folder / "a")
+            stack.callback(a.kill)
+            b = launch(binary, folder / "b", "--join", a.gossip)
+            stack.callback(b.kill)
+            a.wait_until_ready()
             lines = {*listed.read_text().splitlines(), *offered(a, commit)}
             fill(a, b)
         (folder / "written").write_text(str(int(time.time())))

@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import json
-import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 from network import CONTROL_PORT, GOSSIP_PORT, Side
+
+from tests.harness import usage
 
 # What happened (join, failed, leave, reap, update or event), and the name of the member or event.
 Report = tuple[str, str]
@@ -42,8 +43,7 @@ class Agent(ABC):
         raise RuntimeError(f"{self.name} has ended with status {self.process.returncode}")
 
     def cpu_seconds(self) -> float:
-        """The scheduler's count in nanoseconds, over all threads, including those that ended."""
-        return time.clock_gettime(~self.process.pid << 3 | 2)  # what clock_getcpuclockid returns
+        return usage.cpu_seconds(self.process.pid)
 
     @contextlib.asynccontextmanager
     async def send(self, request: bytes) -> AsyncIterator[asyncio.StreamReader]:

@@ -5,12 +5,13 @@ import random
 import signal
 from argparse import Namespace
 from collections.abc import AsyncIterator
-from pathlib import Path
 from time import monotonic
 
 import network
 from agents import Agent
 from cluster import Cluster
+
+from tests.harness import usage
 
 Values = AsyncIterator[tuple[str, float]]
 FALSE_FAILURES = "false_failed_events_count"
@@ -38,9 +39,8 @@ async def idle(cluster: Cluster, options: Namespace) -> Values:
         for rate in rates(cluster, traffic, began):
             yield rate
     for agent in agents:
-        words = Path(f"/proc/{agent.process.pid}/smaps_rollup").read_text().split()
-        yield "rss_mib", int(words[words.index("Rss:") + 1]) / 1024
-        yield "pss_mib", int(words[words.index("Pss:") + 1]) / 1024
+        yield "rss_mib", usage.memory_bytes(agent.process.pid, "Rss") / 2**20
+        yield "pss_mib", usage.memory_bytes(agent.process.pid, "Pss") / 2**20
 
 
 def cpu_ms(agent: Agent) -> float:

@@ -4,6 +4,8 @@ import json
 import subprocess
 from dataclasses import dataclass
 
+from tests.harness.isolation import UNSHARE
+
 GOSSIP_PORT = 7946
 CONTROL_PORT = 8500  # its traffic is neither counted nor dropped
 
@@ -45,9 +47,8 @@ def run(command: str, text: str | None = None) -> str:
 
 def call_isolated(command: list[str]) -> int:
     """Runs a command in new network and process namespaces, so that it leaves nothing behind."""
-    unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     # Other work on the machine should delay neither the agents nor their observer.
-    return subprocess.call(["nice", "-n", "-10", *unshare, *command])
+    return subprocess.call(["nice", "-n", "-10", *UNSHARE, *command])
 
 
 def create() -> None:

@@ -1,16 +1,14 @@
 """The single measurements that the comparison repeats."""
 
 import random
-import re
 import statistics
 import subprocess
 import time
-from pathlib import Path
 from typing import NamedTuple
 
 from voters import Cluster, Server
 
-from tests.harness.support import CHECKOUT, wait
+from tests.harness import CHECKOUT, usage, wait
 
 CLIENTS = 32
 LOAD = str(CHECKOUT / "target/bench-consensus")
@@ -27,28 +25,21 @@ def rate(cluster: Cluster, mode: str, keys: int, seconds: int) -> Rate:
     """Runs one mode of load.rs against the leader."""
     command = [LOAD, cluster.protocol, mode, cluster.settled_leader().address]
     command += map(str, (CLIENTS, keys, seconds))
-    before = sum(cpu_seconds(voter.pid) for voter in cluster.voters)
+    before = sum(usage.cpu_seconds(voter.pid) for voter in cluster.voters)
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
         assert load.stdout
         line = load.stdout.readline()
-        voters = sum(cpu_seconds(voter.pid) for voter in cluster.voters) - before
-        client = cpu_seconds(load.pid)
+        voters = sum(usage.cpu_seconds(voter.pid) for voter in cluster.voters) - before
+        client = usage.cpu_seconds(load.pid)
     if load.returncode:
         raise SystemExit(f"FAILED: {mode} at {cluster.name}")
     answers, took = map(float, line.split())
     return Rate(answers / took, voters / answers * 1e6, client / answers * 1e6)
 
 
-def cpu_seconds(pid: int) -> float:
-    """Reads the clock that clock_getcpuclockid names. It includes threads that have ended."""
-    return time.clock_gettime(~pid << 3 | 2)
-
-
 def megabytes(cluster: Cluster, field: str) -> float:
     """A field of smaps_rollup, as the mean of the voters."""
-    texts = (Path(f"/proc/{voter.pid}/smaps_rollup").read_text() for voter in cluster.voters)
-    sizes = (re.findall(rf"^{field}: +(\d+) kB", text, re.MULTILINE)[0] for text in texts)
-    return statistics.mean(map(int, sizes)) * 1024 / 1e6
+    return statistics.mean(usage.memory_bytes(voter.pid, field) for voter in cluster.voters) / 1e6
 
 
 def time_without_writes(cluster: Cluster) -> float:

@@ -11,10 +11,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from tests.harness import real_consul
-from tests.harness.support import INSTALLED, TIDINGS, Process, call, free_port, once, request, wait
+from tests.harness import TIDINGS, Process, call, free_port, peers, real_consul, request, wait
 
-ETCD_VERSION = "3.4.16"
+ETCD_VERSION = peers.version("etcd")
 
 
 class Server:
@@ -164,17 +163,11 @@ class Etcd(Cluster):
     MARK = base64.b64encode(b"bench/mark").decode()
 
     def install(self) -> Path:
-        def fetch(to: Path) -> None:
-            to.rmdir()  # micromamba makes the directory itself
-            create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", to]
-            call([*create, "--channel", "conda-forge", f"etcd={ETCD_VERSION}"], stdout=2)
-
-        once(f"etcd-{ETCD_VERSION}", fetch)
-        return Path(INSTALLED / f"etcd-{ETCD_VERSION}/bin/etcd")
+        return peers.path("etcd")
 
     def command(self, server: Server) -> list[str]:
-        peers = ",".join(f"{voter.name}=http://{voter.peer}" for voter in self.voters)
-        command = [self.program, f"--name={server.name}", f"--initial-cluster={peers}"]
+        members = ",".join(f"{voter.name}=http://{voter.peer}" for voter in self.voters)
+        command = [self.program, f"--name={server.name}", f"--initial-cluster={members}"]
         command += [f"--data-dir={server.directory / 'data'}"]
         for flag in ("listen-client", "advertise-client"):
             command.append(f"--{flag}-urls=http://{server.address}")

@@ -1,16 +1,16 @@
 """A large cluster of real agents on loopback, of which one also holds many keys."""
 
 import base64
+import functools
 import json
-import subprocess
 import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
-from tests.harness.support import TIDINGS, request
+from tests import harness
+from tests.harness import Agent, usage
 
 PATIENCE = 300  # seconds
 ZONES = ["eu-1", "eu-2", "us-1", "us-2", "asia-1"]
@@ -34,59 +34,34 @@ def report(text: str) -> None:
     print(f"{time.monotonic() - BEGAN:4.0f} s  {text}", file=sys.stderr, flush=True)
 
 
-def wait(what: str, condition: Callable[[], object], pause: float = 0.5) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"FAILED: not within {PATIENCE} s: {what}")
-        time.sleep(pause)
+wait = functools.partial(harness.wait, pause=0.5, seconds=PATIENCE)
 
 
-class Member:
+class Member(Agent):
     def __init__(self, number: int, seed: "Member | None") -> None:
-        self.number, self.name = number, f"n{number:04}"
+        self.number, name = number, f"n{number:04}"
         host = f"127.10.{number // 250}.{number % 250 + 1}"
-        self.gossip, self.http = f"{host}:7946", f"{host}:8500"
-        self.settings = Path(f"{self.name}.toml")
-        self.settings.write_text(SETTINGS.format(profile="wan" if seed else "lan"))
-        command = [str(TIDINGS), "agent", "--name", self.name, "--config", str(self.settings)]
-        command += ["--bind", self.gossip, "--http", self.http]
-        command += ["--tag", f"zone={ZONES[number % len(ZONES)]}"]
-        command += ["--join", seed.gossip] if seed else []
-        command += ["--voter", "--data-dir", self.name] if 1 <= number <= 3 else []
-        with open(f"{self.name}.log", "wb") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        self.file = Path(f"{name}.toml")
+        self.file.write_text(SETTINGS.format(profile="wan" if seed else "lan"))
+        flags = ["--name", name, "--tag", f"zone={ZONES[number % len(ZONES)]}"]
+        flags += ["--voter", "--data-dir", name] if 1 <= number <= 3 else []
+        bind, http = f"{host}:7946", f"{host}:8500"
+        super().__init__(name, seed, flags, bare=True, config=self.file, bind=bind, http=http)
+        self.launch()
 
-    def is_ready(self) -> bool:
-        if self.process.poll() is not None:
-            raise SystemExit(f"FAILED: {self.name} ended: {Path(f'{self.name}.log').read_text()}")
-        try:
-            return bool(request(self.http, "GET", "/readyz")[0] == 200)
-        except OSError:
-            return False
-
-    def ask(self, method: str, path: str, body: object = None) -> Any:
-        status, text = request(self.http, method, path, body)
-        if status != 200:
-            raise SystemExit(f"FAILED: {self.name}: {method} {path}: {status} {text}")
-        return json.loads(text or "null")
-
-    def run(self, *arguments: str, text: str = "") -> bool:
-        command = [str(TIDINGS), "--http-addr", self.http, *arguments]
-        done = subprocess.run(
-            command, check=False, input=text, text=True, stdout=subprocess.DEVNULL, timeout=PATIENCE
-        )
+    def succeeds(self, words: str, text: str = "") -> bool:
+        done = self.attempt(words, text, PATIENCE)
+        print(done.stderr, end="", file=sys.stderr)
         return done.returncode == 0
 
     def switch(self, setting: str, is_on: bool) -> None:
         line = f"{setting} = false\n"
-        rest = self.settings.read_text().replace(line, "")
-        self.settings.write_text(rest if is_on else rest + line)
+        rest = self.file.read_text().replace(line, "")
+        self.file.write_text(rest if is_on else rest + line)
         self.ask("PUT", "/v1/tidings/reload")
 
     def cpu_seconds(self) -> float:
-        """The scheduler's count in nanoseconds, over all threads, including those that ended."""
-        return time.clock_gettime(~self.process.pid << 3 | 2)  # what clock_getcpuclockid returns
+        return usage.cpu_seconds(self.process.process.pid)
 
 
 class Crowd:
@@ -95,7 +70,7 @@ class Crowd:
     def __init__(self, members: int, keys: int) -> None:
         self.watched = Member(0, None)
         self.members, self.keys = [self.watched], keys
-        wait("the first agent is ready", self.watched.is_ready, 0.05)
+        self.watched.wait_until_ready(PATIENCE)
         self.grow(min(members, EARLY_MEMBERS))
         self.add_locks()
         self.add_services()
@@ -112,7 +87,7 @@ class Crowd:
         new = [Member(len(self.members) + n, self.watched) for n in range(count)]
         self.members += new
         for member in new:
-            wait(f"{member.name} is ready", member.is_ready, 0.05)
+            member.wait_until_ready(PATIENCE)
         report(f"{len(self.members)} members")
 
     def each(self, step: Callable[[Member], object]) -> None:
@@ -120,8 +95,8 @@ class Crowd:
             list(pool.map(step, self.members))
 
     def add_locks(self) -> None:
-        voters = [member.name for member in self.members[1:4]]
-        wait("the voters begin", lambda: self.watched.run("consensus", "init", *voters), 2)
+        init = f"consensus init {' '.join(member.name for member in self.members[1:4])}"
+        wait("the voters begin", lambda: self.watched.succeeds(init), pause=2)
         for n in range(LOCKS):
             holder = {"Name": f"job-{n}", "Node": self.members[n % len(self.members)].name}
             session = self.watched.ask("PUT", "/v1/session/create", holder)["ID"]
@@ -170,13 +145,13 @@ class Crowd:
 
     def add_keys(self) -> None:
         """All members get one key. The others stay where they are, because memory is too small."""
-        put = ["kv", "put", TRACED_KEY, "2.4.1", "--receipt", "all", "--timeout", "30s"]
-        wait("all members have a key", lambda: self.members[-1].run(*put))
+        put = f"kv put {TRACED_KEY} 2.4.1 --receipt all --timeout 30s"
+        wait("all members have a key", lambda: self.members[-1].succeeds(put))
         report("all members have a key")
         self.share(False)
         value = base64.b64encode(b"0123456789" * 10).decode()
         entries = [{"key": key(n), "flags": 0, "value": value} for n in range(self.keys)]
-        if not self.watched.run("kv", "import", "-", text=json.dumps(entries)):
+        if not self.watched.succeeds("kv import -", json.dumps(entries)):
             raise SystemExit("FAILED: the keys were not imported")
         report(f"{self.keys} keys")
 

@@ -6,7 +6,6 @@ import json
 import os
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from crowd import CONFLICTS, EARLY_MEMBERS, FLAGS, LOCKS, TRACED_KEY, Crowd, key
 
 from tests.dashboard import browser
 from tests.dashboard.tab import Tab
+from tests.harness import CHECKOUT, isolation, peers
 
 LOADS, VIEWERS = 3, 10
 LOAD_MS_MAX, CPU_PERCENT_MAX = 1000, 2
@@ -159,17 +159,23 @@ and again afterwards. CPU time is the scheduler's count, over all threads.
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/dashboard/run", description=__doc__)
-    parser.add_argument("--page", type=os.path.abspath, help="also writes the results there")
+    parser.add_argument("--page", type=CHECKOUT.joinpath, help="also writes the results there")
     parser.add_argument("--members", type=int, default=1000)
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--seconds", type=int, default=20, help="how long the viewers stay")
     options = parser.parse_args()
     if options.members < 10 or options.keys < 10 or options.seconds < 2 * POLL_SECONDS:
         parser.error(f"expected at least 10 members, 10 keys and {2 * POLL_SECONDS} seconds")
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as files, contextlib.chdir(files):
-        crowd = Crowd(options.members, options.keys)
-        with browser.started() as chromium:
-            page = measure(chromium, crowd, options.seconds)
+    if not isolation.PLACE:
+        peers.install(["chromium"])
+        os.nice(-10)  # other work should not delay the agents
+    sys.exit(isolation.isolated("bench/dashboard", lambda: run(options), on_disk=True))
+
+
+def run(options: argparse.Namespace) -> None:
+    crowd = Crowd(options.members, options.keys)
+    with browser.started() as chromium:
+        page = measure(chromium, crowd, options.seconds)
     print(page, end="")
     if options.page:
         Path(options.page).write_text(page)

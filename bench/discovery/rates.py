@@ -7,20 +7,17 @@ import socket
 import statistics
 import struct
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from systems import Agent, cluster
 
-from tests.harness import real_consul
-from tests.harness.support import once, program, unpack, wait
+from tests.harness import peers, real_consul, wait
 
 INSTANCES = 21
 CONNECTIONS = 32
@@ -109,11 +106,11 @@ WORKLOADS: list[tuple[str, Callable[[list[Agent]], Load], int | None]] = [
 
 def wrk(agent: Agent, path: str, meaning: Callable[[Any], object], expected: set[Any]) -> Load:
     """Each answer must mean one of the expected things, and each of these must occur."""
-    file, env = program("wrk", "usr/bin/wrk")
-    command = [file, "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s", "--timeout", "10s"]
+    command = [*peers.command("wrk"), "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s"]
+    command += ["--timeout", "10s"]
     script = Path(__file__).with_name("answers.lua")
-    command += ["-s", script, f"http://127.0.0.1:{agent.http}{path}"]
-    output = subprocess.run(command, env=env, check=True, capture_output=True, text=True).stdout
+    command += ["-s", str(script), f"http://127.0.0.1:{agent.http}{path}"]
+    output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     bodies = re.findall(r"^answer (.*)", output, re.MULTILINE)
     seen = {body if body.startswith("status") else meaning(json.loads(body)) for body in bodies}
     requests, microseconds, failed = map(int, output.split()[-3:])
@@ -157,9 +154,7 @@ def measure(workload: Callable[[list[Agent]], Load], agents: list[Agent]) -> tup
 
 
 def main() -> None:
-    with redirect_stdout(sys.stderr):  # the standard output becomes the page
-        real_consul.install()
-        once("wrk", lambda to: unpack("wrk", to))
+    peers.install(["consul", "wrk"])
     print(f"""
 ## Rates, beside Consul
 

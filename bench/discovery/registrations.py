@@ -5,7 +5,7 @@ import time
 
 from systems import Agent, cluster
 
-from tests.harness.support import wait
+from tests.harness import wait
 
 FEW, MANY = 200, 2000
 TARGET = 15

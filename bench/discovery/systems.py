@@ -4,14 +4,13 @@ import http.client
 import json
 import signal
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.harness import real_consul
-from tests.harness.support import TIDINGS, Process, free_port, wait
+from tests import harness
+from tests.harness import Process, free_port, real_consul, usage, wait
 
 
 class Agent:
@@ -40,8 +39,7 @@ class Agent:
             self.connection.close()  # an agent may close a connection that stays idle
 
     def cpu_seconds(self) -> float:
-        """Reads the clock that clock_getcpuclockid names. It includes threads that have ended."""
-        return time.clock_gettime(~self.pid << 3 | 2)
+        return usage.cpu_seconds(self.pid)
 
 
 @contextmanager
@@ -83,7 +81,7 @@ def consul(agent: Agent, agents: list[Agent], directory: Path) -> list[str]:
 
 def tidings(agent: Agent, first: Agent, directory: Path | None) -> list[str]:
     ports = {"http": agent.http, "dns": agent.dns, "bind": agent.gossip}
-    command = [str(TIDINGS), "agent", f"--name={agent.name}"]
-    command += [f"--{flag}=127.0.0.1:{port}" for flag, port in ports.items()]
-    command += [] if agent is first else [f"--join=127.0.0.1:{first.gossip}"]
-    return command + ([f"--data-dir={directory}"] if directory else [])
+    flags = [f"--{flag}=127.0.0.1:{port}" for flag, port in ports.items()]
+    flags += [f"--name={agent.name}"]
+    flags += [] if agent is first else [f"--join=127.0.0.1:{first.gossip}"]
+    return harness.Agent(agent.name, flags=flags, bare=True, data_dir=directory).command()

@@ -1,7 +1,6 @@
 """Measures the time from the failure of an agent until its Node has the condition."""
 
 import argparse
-import json
 import os
 import random
 import statistics
@@ -9,13 +8,14 @@ import sys
 import time
 from pathlib import Path
 
-from tests.kubernetes.reporter.apiserver import VERSION, ApiServer, wait
-from tests.kubernetes.reporter.cluster import LOGS, VOTERS, Cluster, isolated
+from tests.harness import CHECKOUT, isolation, peers, wait_long
+from tests.kubernetes.reporter.apiserver import VERSION, ApiServer
+from tests.kubernetes.reporter.cluster import VOTERS, Cluster
+from tests.parts import API_SERVER
 
 NODES = 20
 TARGET = 5
 KILLED, SILENT = "`kill -9`: the port is closed", "the host is silent: its packets are dropped"
-RESULTS = LOGS / "seconds.json"
 PAGE = """# The Kubernetes reporter
 
 Written by `make bench-kubernetes`: kube-apiserver {version}, {nodes} Nodes with an agent each, and
@@ -47,29 +47,17 @@ def trial(cluster: Cluster, node: str, failure: str) -> float:
         cluster.heal()
     cluster.start(node)
     cluster.expect(node, "False")
-    wait("the agent is back", lambda: all(map(cluster.sees_all, VOTERS)))
+    wait_long("the agent is back", lambda: all(map(cluster.sees_all, VOTERS)))
     return seconds
 
 
-def measure(trials: dict[str, int]) -> None:
+def measure(trials: dict[str, int], file: Path | None) -> None:
     cluster = Cluster(ApiServer(), NODES)
     nodes = iter(cluster.nodes)
     seconds = {
         failure: [trial(cluster, next(nodes), failure) for _ in range(count)]
         for failure, count in trials.items()
     }
-    RESULTS.write_text(json.dumps(seconds))
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--page", type=Path, help="write the results to this file")
-    parser.add_argument("--quick", action="store_true", help="only try the script")
-    flags = parser.parse_args()
-    trials = {KILLED: 3, SILENT: 1} if flags.quick else {KILLED: 13, SILENT: 7}
-    if code := isolated(lambda: measure(trials)):
-        return code
-    seconds: dict[str, list[float]] = json.loads(RESULTS.read_text())
     is_met = statistics.median(seconds[KILLED]) <= TARGET
     targets = {KILLED: f"≤ {TARGET}, {'met' if is_met else 'missed'}", SILENT: "none"}
     rows = "\n".join(
@@ -79,9 +67,19 @@ def main() -> int:
     )
     page = PAGE.format(version=VERSION, nodes=NODES, cores=os.cpu_count(), rows=rows)
     print(page)
-    if flags.page:
-        flags.page.write_text(page)
-    return int(not is_met)
+    if file:
+        file.write_text(page)
+    sys.exit(not is_met)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--page", type=CHECKOUT.joinpath, help="write the results to this file")
+    parser.add_argument("--quick", action="store_true", help="only try the script")
+    flags = parser.parse_args()
+    trials = {KILLED: 3, SILENT: 1} if flags.quick else {KILLED: 13, SILENT: 7}
+    peers.install(API_SERVER.split())
+    return isolation.isolated("bench/kubernetes", lambda: measure(trials, flags.page))
 
 
 if __name__ == "__main__":

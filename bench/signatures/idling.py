@@ -5,13 +5,14 @@ import statistics
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from pathlib import Path
 from time import monotonic
 
 import network
 from cells import Targets, named, spread
 from certified import Authority, Host, alarms, expect_mode, expect_services, failures, running
 from isolation import Place, isolated
+
+from tests.harness import usage
 
 CPU_TARGET, BYTES_TARGET = 1.10, 1.25
 STARTING_SECONDS = 8
@@ -59,8 +60,7 @@ async def window(hosts: list[Host], seconds: float) -> Window:
 
 
 def pss_mib(host: Host) -> float:
-    words = Path(f"/proc/{host.process.pid}/smaps_rollup").read_text().split()
-    return int(words[words.index("Pss:") + 1]) / 1024
+    return usage.memory_bytes(host.process.pid, "Pss") / 2**20
 
 
 async def measure(place: Place, mode: str, plan: Plan, joining_at: float) -> Costs:

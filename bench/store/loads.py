@@ -1,18 +1,15 @@
 """Runs load.rs, and reads what the servers have used."""
 
 import json
-import re
 import subprocess
 import threading
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from statistics import mean
 from typing import NamedTuple
 
-from trials import cpu_seconds
 from voters import Server
 
-from tests.harness.support import CHECKOUT
+from tests.harness import CHECKOUT, usage
 
 CLIENTS = 50
 LOAD = str(CHECKOUT / "target/bench-store")
@@ -49,7 +46,7 @@ class Result(NamedTuple):
 def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | None = None) -> Result:
     clients = 12 if load.mode == "fill" else CLIENTS
     command = [LOAD, load.mode, *map(str, (clients, keys, seconds)), ",".join(load.addresses)]
-    before = sum(cpu_seconds(server.pid) for server in load.servers)
+    before = sum(usage.cpu_seconds(server.pid) for server in load.servers)
     with subprocess.Popen([*command, load.option], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
         limit = threading.Timer(seconds + GRACE_SECONDS, process.kill)
@@ -58,8 +55,8 @@ def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | Non
             if meanwhile:
                 meanwhile()
             process.stdout.readline()
-            servers = sum(cpu_seconds(server.pid) for server in load.servers) - before
-            client = cpu_seconds(process.pid)
+            servers = sum(usage.cpu_seconds(server.pid) for server in load.servers) - before
+            client = usage.cpu_seconds(process.pid)
             counts = process.stdout.read()
         except BaseException:
             process.kill()
@@ -76,6 +73,4 @@ def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | Non
 
 def pss_megabytes(servers: Sequence[Server]) -> float:
     """The mean of the servers."""
-    texts = (Path(f"/proc/{server.pid}/smaps_rollup").read_text() for server in servers)
-    sizes = (re.findall(r"^Pss: +(\d+) kB", text, re.MULTILINE)[0] for text in texts)
-    return mean(map(int, sizes)) * 1024 / 1e6
+    return mean(usage.memory_bytes(server.pid, "Pss") for server in servers) / 1e6

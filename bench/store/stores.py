@@ -9,9 +9,9 @@ from typing import Any
 
 from voters import Server
 
-from tests.harness.support import INSTALLED, TIDINGS, call, free_port, once, wait
+from tests.harness import TIDINGS, call, free_port, peers, wait
 
-VALKEY_VERSION = "9.1.0"
+VALKEY_VERSION = peers.version("valkey")
 
 
 class Node(Server):
@@ -128,7 +128,7 @@ class Valkey(Store):
     """A primary, and replicas if there are more nodes. Only then does it write to disk."""
 
     def __init__(self, count: int, root: Path, stack: ExitStack, name: str = "Valkey") -> None:
-        super().__init__(name, install_valkey(), count, root, stack)
+        super().__init__(name, peers.path("valkey-server"), count, root, stack)
         for node in self.nodes:
             self.start(node)
         self.connect()
@@ -199,13 +199,3 @@ class ValkeyCluster(Valkey):
 
     def entrances(self) -> list[Node]:
         return [node for node in self.nodes if "role:master" in node.say("INFO replication")]
-
-
-def install_valkey() -> Path:
-    def fetch(to: Path) -> None:
-        to.rmdir()  # micromamba makes the directory itself
-        create = ["micromamba", "create", "--quiet", "--yes", "--prefix", to]
-        call([*create, "--channel", "conda-forge", f"valkey-server={VALKEY_VERSION}"], stdout=2)
-
-    once(f"valkey-server-{VALKEY_VERSION}", fetch)
-    return Path(INSTALLED / f"valkey-server-{VALKEY_VERSION}/bin/valkey-server")

@@ -11,9 +11,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.harness.hosts import require, wait
+from tests.harness import LONG_PATIENCE, Agent, require, wait_long
 
-from .agent import Agent
+from .agent import launch
 
 STORE, CONSENSUS = "/v1/tidings/store", "/v1/tidings/consensus"
 ROLES = "--role voter --role store --role publisher --role administrator"
@@ -33,11 +33,11 @@ class Cluster:
     def start(self, name: str, *more: str) -> Agent:
         flags = "--voter --strong locks/ --store --keyring keyring --protect config"
         flags += f" --signatures require --certificate {name}.cert --authorities authorities.txt"
-        return Agent(self.binary, self.folder / name, *flags.split(), *more)
+        return launch(self.binary, self.folder / name, *flags.split(), *more)
 
     def fill(self) -> None:
         for agent in [self.a, self.b, self.c]:
-            wait("the agents are ready", agent.is_ready)
+            agent.wait_until_ready(LONG_PATIENCE)
         self.a.run("status --wait")
         self.a.run("consensus init a b c")
         self.a.run("ring commit")
@@ -57,17 +57,17 @@ class Cluster:
         self.a.run("publish config config")
         shutil.rmtree(source)
         self.a.run("kv put plain value")
-        self.a.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80})
+        self.a.send("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80})
         external = {"Node": "db", "Address": "192.0.2.1", "Service": {"Service": "db", "Port": 54}}
-        self.a.ask("PUT", "/v1/catalog/register", external)
+        self.a.send("PUT", "/v1/catalog/register", external)
 
     def write_strong_keys(self, age: str) -> None:
         """The early keys end up in the snapshot of the log, and the late ones in its entries."""
         endless = {"Name": age, "NodeChecks": [], "Checks": [], "LockDelay": "1s"}
-        session = json.loads(self.a.ask("PUT", "/v1/session/create", endless))["ID"]
-        acquired = self.a.ask("PUT", f"/v1/kv/locks/{age}/held?acquire={session}", "holder")
+        session = json.loads(self.a.send("PUT", "/v1/session/create", endless))["ID"]
+        acquired = self.a.send("PUT", f"/v1/kv/locks/{age}/held?acquire={session}", "holder")
         require(acquired.strip() == "true", "the lock is not granted")
-        self.a.ask("PUT", f"/v1/kv/locks/{age}/key?flags=7", "value")
+        self.a.send("PUT", f"/v1/kv/locks/{age}/key?flags=7", "value")
         self.a.run(f"kv put locks/{age}/deleted value")
         self.a.run(f"kv delete locks/{age}/deleted")
 
@@ -76,15 +76,17 @@ class Cluster:
             if all((self.folder / name / "consensus.snapshot").exists() for name in "abc"):
                 return
             with ThreadPoolExecutor(32) as pool:
-                list(pool.map(lambda _: self.a.ask("PUT", "/v1/kv/locks/filler", "x"), range(1000)))
+                list(
+                    pool.map(lambda _: self.a.send("PUT", "/v1/kv/locks/filler", "x"), range(1000))
+                )
         raise SystemExit("FAILED: the voters have made no snapshot")
 
     def write_store(self, age: str) -> None:
         """The early keys end up in tables, and the late ones in the journal."""
-        self.a.ask("PUT", f"{STORE}/{age}/bytes?w=3", bytes(range(256)))
-        self.a.ask("PUT", f"{STORE}/{age}/century?w=3&ttl={CENTURY}", "value")
-        self.a.ask("PUT", f"{STORE}/{age}/deleted?w=3", "value")
-        self.a.ask("PUT", f"{STORE}/{age}/prolonged?w=3&ttl=1h", "value")
+        self.a.send("PUT", f"{STORE}/{age}/bytes?w=3", bytes(range(256)))
+        self.a.send("PUT", f"{STORE}/{age}/century?w=3&ttl={CENTURY}", "value")
+        self.a.send("PUT", f"{STORE}/{age}/deleted?w=3", "value")
+        self.a.send("PUT", f"{STORE}/{age}/prolonged?w=3&ttl=1h", "value")
         self.change(self.b, f"{age}/prolonged", {"do": "expire", "with": CENTURY})
         for agent, name in [(self.a, "a"), (self.b, "b")]:
             self.change(agent, f"{age}/counter", {"do": "add", "with": 21})
@@ -95,21 +97,21 @@ class Cluster:
         self.change(self.a, f"{age}/hash", {"do": "remove-field", "field": "removed"})
 
     def change(self, agent: Agent, key: str, edit: dict[str, object]) -> None:
-        agent.ask("PATCH", f"{STORE}/{key}?w=3", edit)
+        agent.send("PATCH", f"{STORE}/{key}?w=3", edit)
 
     def collect_tombstone(self) -> None:
         """Only a fence then keeps the key in `outdated-store` from returning."""
-        self.a.ask("PUT", f"{STORE}/collected?w=3", "value")
+        self.a.send("PUT", f"{STORE}/collected?w=3", "value")
         self.c.stop()
         shutil.copytree(self.folder / "c/store", self.folder / "outdated-store")
         self.c = self.start("c", "--join", self.a.gossip)
-        wait("all members answer", lambda: self.tombstones() == [0, 0, 0])
-        self.a.ask("DELETE", f"{STORE}/collected")
-        wait("the tombstone is counted", lambda: 1 in self.tombstones())
-        wait("the tombstone is collected", lambda: self.tombstones() == [0, 0, 0])
+        wait_long("all members answer", lambda: self.tombstones() == [0, 0, 0])
+        self.a.send("DELETE", f"{STORE}/collected")
+        wait_long("the tombstone is counted", lambda: 1 in self.tombstones())
+        wait_long("the tombstone is collected", lambda: self.tombstones() == [0, 0, 0])
 
     def tombstones(self) -> list[int]:
-        members = json.loads(self.a.ask("GET", "/v1/tidings/ring"))["members"]
+        members = json.loads(self.a.send("GET", "/v1/tidings/ring"))["members"]
         reports = [member["report"] for member in members]
         return [report["tombstones"] for report in reports if report and report["ready"]]
 
@@ -119,20 +121,20 @@ class Cluster:
         value = random.Random(0).randbytes(30_000)
         journals = [self.folder / name / "store/records/0.jnl" for name in "abc"]
         for _ in range(5000):
-            self.a.ask("PUT", f"{STORE}/filler?w=3", value)
+            self.a.send("PUT", f"{STORE}/filler?w=3", value)
             if not any(journal.exists() for journal in journals):
                 break
         else:
             raise SystemExit("FAILED: the first journals stay")
-        self.a.ask("PUT", f"{STORE}/filler?w=3", "x")
+        self.a.send("PUT", f"{STORE}/filler?w=3", "x")
 
     def finish(self) -> None:
         """c crashes and misses two deletes, whose tombstones therefore stay."""
-        self.a.ask("PUT", f"{STORE}/expired?w=3&ttl=1s", "value")
-        self.c.close()
+        self.a.send("PUT", f"{STORE}/expired?w=3&ttl=1s", "value")
+        self.c.kill()
         for age in ["early", "late"]:
-            self.a.ask("DELETE", f"{STORE}/{age}/deleted")
-        wait("the log has a leader", lambda: '"leader":"' in self.a.ask("GET", CONSENSUS))
+            self.a.send("DELETE", f"{STORE}/{age}/deleted")
+        wait_long("the log has a leader", lambda: '"leader":"' in self.a.send("GET", CONSENSUS))
         for kind, words in [("consensus", "backup"), ("store", "backup"), ("snapshot", "save")]:
             self.a.run(f"{kind} {words} {kind}.backup")
         self.b.stop()
@@ -142,4 +144,4 @@ class Cluster:
 
     def close(self) -> None:
         for agent in [self.a, self.b, self.c]:
-            agent.close()
+            agent.kill()

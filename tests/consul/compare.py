@@ -17,8 +17,7 @@ from tests.consul.comparison.answers import differences
 from tests.consul.comparison.clusters import Consul, Tidings
 from tests.consul.comparison.script import Allowance, Step
 from tests.consul.comparison.steps import Runner
-from tests.harness import real_consul
-from tests.harness.support import CHECKOUT, DEBIAN, once, unpack
+from tests.harness import CHECKOUT, real_consul
 
 PAGE = "docs/reference/consul.md"
 
@@ -35,7 +34,7 @@ def compare(
     failures: list[str] = []
     begin = time.monotonic()
     with ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=Path.cwd())))
         runners = []
         for kind in [Consul, Tidings]:
             cluster = kind(directory / kind.system, settings.get(kind.system, ""))
@@ -84,8 +83,6 @@ def main() -> None:
     chosen = sys.argv[1:] or list(cases)
     if not set(chosen) <= set(cases):
         raise SystemExit(f"usage: tests/consul/run compare [{'|'.join(cases)}]...")
-    real_consul.install()
-    once("dig", lambda to: unpack(DEBIAN["dig"], to))
     variables = targets.start()
     everywhere = [one for step in script.read("everywhere") for one in step.allowances]
     own = {name: [one for step in cases[name] for one in step.allowances] for name in cases}

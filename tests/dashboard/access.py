@@ -2,7 +2,7 @@
 
 import json
 
-from tests.harness.support import Agent, request
+from tests.harness import Agent, request
 
 from .tab import Tab
 from .user import READ_TOKEN, WRITE_TOKEN, User, create, sign_in, write_tokens

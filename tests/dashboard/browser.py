@@ -4,14 +4,13 @@ import contextlib
 import json
 import os
 import select
-import shutil
 import subprocess
 import tempfile
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from tests.harness.support import once, program, unpack
+from tests.harness import peers
 
 FLAGS = [
     "--headless",
@@ -34,14 +33,8 @@ class Refused(Exception):
     """Chromium has answered with an error."""
 
 
-def install() -> None:
-    if not shutil.which("chromium"):
-        once("chromium", lambda to: unpack("chromium", to))
-
-
 class Browser:
     def __init__(self, profile: str) -> None:
-        path, env = program("chromium", "usr/lib/chromium/chromium")
         commands, self.commands = os.pipe()
         self.answers, answers = os.pipe()
 
@@ -49,8 +42,7 @@ class Browser:
         pipes = ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh"]
         sandbox = ["--no-sandbox"] if os.geteuid() == 0 else []  # it refuses to run as root
         self.process = subprocess.Popen(
-            [*pipes, path, *FLAGS, *sandbox, f"--user-data-dir={profile}"],
-            env={**os.environ, **env},
+            [*pipes, *peers.command("chromium"), *FLAGS, *sandbox, f"--user-data-dir={profile}"],
             stdin=commands,
             stdout=answers,
             stderr=subprocess.DEVNULL,

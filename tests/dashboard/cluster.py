@@ -7,9 +7,17 @@ import urllib.parse
 from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import Host, add_switches, require, wait
-from tests.harness.support import Process, call, request
-from tests.locks.cluster import toml
+from tests.harness import (
+    PREFERRED,
+    Agent,
+    Host,
+    add_switches,
+    call,
+    request,
+    require,
+    toml,
+    wait_long,
+)
 
 from .user import WRITE_TOKEN, write_tokens
 
@@ -39,15 +47,11 @@ class Member:
     def __init__(self, name: str, number: int) -> None:
         self.name, self.http = name, f"10.1.0.{number}:8510"
         self.host = Host(name, f"10.0.0.{number}")
-        port = f"office-{name}"
-        call(["ip", "link", "add", port, "type", "veth", "peer", "eth1", "netns", self.host.pid])
-        call(["ip", "link", "set", port, "master", "office", "up"])
-        self.host.run(f"ip link set eth1 up && ip address add 10.1.0.{number}/24 dev eth1")
+        self.host.connect(f"10.1.0.{number}", "office", "eth1")
         # No overload of the machine may cause a verdict.
         self.gossip: dict[str, object] = {"pause_tolerated": "10m"}
         self.write_settings()
-        command = ["nice", "-n", "-5", "tidings", "agent", "--config", "settings"]
-        self.agent: Process = self.host.start("agent", command)
+        self.agent = Agent(name, host=self.host, wrapper=PREFERRED, config="settings").launch()
 
     def write_settings(self) -> None:
         settings = SETTINGS.format(
@@ -64,7 +68,7 @@ class Member:
         self.put("/v1/tidings/reload")
 
     def signal(self, which: signal.Signals) -> None:
-        self.agent.process.send_signal(which)
+        self.agent.send_signal(which)
 
     def send(self, method: str, path: str, body: object = None) -> tuple[int, str]:
         try:
@@ -110,11 +114,11 @@ class Cluster:
         self.ant, self.bee, self.cat, self.dog, self.elk = self.members
         self.wait_until_alive(self.members)
         init = f"tidings --http-addr {self.ant.http} consensus init {' '.join(VOTERS)}"
-        wait(init, lambda: self.ant.attempt(init)[0], pause=1)
+        wait_long(init, lambda: self.ant.attempt(init)[0], pause=1)
 
     def wait_until_alive(self, members: list[Member]) -> None:
         def sees_all(member: Member) -> bool:
             is_ready = member.send("GET", "/readyz")[0] == 200
             return is_ready and all(member.status_of(other) == "alive" for other in members)
 
-        wait("the agents see each other", lambda: all(map(sees_all, members)))
+        wait_long("the agents see each other", lambda: all(map(sees_all, members)))

@@ -3,8 +3,7 @@
 import base64
 import json
 
-from tests.harness.hosts import wait
-from tests.harness.support import Agent, request
+from tests.harness import Agent, request, wait_long
 
 from .tab import CONTROL, Tab
 from .user import ROW, User, create, follow, go_to
@@ -15,7 +14,7 @@ TEXT = "grüße\n<b>two</b> lines "
 def test(user: User) -> None:
     agent = user.agent("editor", "--voter", "--strong", "strong/")
     init = f"tidings consensus init editor --http-addr {agent.http}"
-    wait(init, lambda: user.shell(init)[0])
+    wait_long(init, lambda: user.shell(init)[0])
     tab = user.visit(agent.http)
     go_to(tab, "Keys")
     with_a_mouse(user, tab, agent, "app/greeting")

@@ -2,7 +2,7 @@
 
 import signal
 
-from tests.harness.support import Agent
+from tests.harness import Agent
 
 from .tab import Tab
 from .user import ROW, User, go_to
@@ -53,10 +53,10 @@ def lose_the_agent(user: User, agent: Agent) -> None:
     """A stopped agent leaves requests open, and a killed one refuses them."""
     tab = user.visit(agent.http, "/#/keys")
     tab.sees("live · version", within="#live")
-    agent.process.process.send_signal(signal.SIGSTOP)
+    agent.send_signal(signal.SIGSTOP)
     is_lost(tab)
     user.look(tab, "lost")
-    agent.process.process.send_signal(signal.SIGCONT)
+    agent.send_signal(signal.SIGCONT)
     is_back(tab, agent, "after-the-stop")
     agent.stop(signal.SIGKILL)
     is_lost(tab)

@@ -5,8 +5,7 @@ import re
 import shlex
 import urllib.parse
 
-from tests.harness.hosts import wait
-from tests.harness.support import Agent, request
+from tests.harness import Agent, request, wait_long
 
 from .tab import Tab
 from .user import ROW, User, follow, go_to
@@ -66,7 +65,7 @@ def test(user: User) -> None:
 
 def fill(user: User, agent: Agent) -> None:
     init = f"tidings consensus init {shlex.quote(NODE)} --http-addr {agent.http}"
-    wait(init, lambda: user.shell(init)[0])
+    wait_long(init, lambda: user.shell(init)[0])
     agent.put("/v1/tidings/tags", {"zone": WILD, WILD: WILD})
     check = {"CheckID": "check", "Name": WILD, "TTL": "1h"}
     agent.put("/v1/agent/service/register", {"Name": WILD, "Tags": [WILD], "Check": check})

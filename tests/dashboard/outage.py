@@ -3,7 +3,7 @@
 import signal
 import time
 
-from tests.harness.hosts import wait
+from tests.harness import wait_long
 
 from . import tour
 from .cluster import Cluster, Member
@@ -77,7 +77,7 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     tab.sees("accused it at incarnation", "It is still suspected.", within=ROW)
     tab.sees("All 5 nodes are alive", within="h1")
     dog.signal(signal.SIGCONT)
-    wait("dog refutes", lambda: has_refuted(ant, dog))
+    wait_long("dog refutes", lambda: has_refuted(ant, dog))
     own = user.visit(dog.http, token=READ_TOKEN)
     own.sees("paused", "What to do: look for swapping", within=ROW)
     user.run_commands(own, ["paused", "look for swapping"])
@@ -89,11 +89,11 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
 
 def has_refuted(ant: Member, dog: Member) -> bool:
     """If an answer to a probe has ended the suspicion before the refutation, dog pauses again."""
-    wait("dog is back", lambda: ant.status_of(dog) == "alive")
+    wait_long("dog is back", lambda: ant.status_of(dog) == "alive")
     if any(it["outcome"] == "refuted" for it in ant.get("/v1/tidings/why/dog")["suspicions"]):
         return True
     dog.signal(signal.SIGSTOP)
-    wait("dog is suspected", lambda: ant.status_of(dog) == "suspect")
+    wait_long("dog is suspected", lambda: ant.status_of(dog) == "suspect")
     dog.signal(signal.SIGCONT)
     return False
 
@@ -106,11 +106,13 @@ def write_concurrently(cluster: Cluster, key: str) -> None:
         ant.put(f"/v1/kv/{key}", f"{key} of ant")
         elk.put(f"/v1/kv/{key}", f"{key} of elk")
         later = (200, f"{key} of elk")
-        wait("the later write wins", lambda: ant.send("GET", f"/v1/kv/{key}?raw") == later, 0.05)
+        wait_long(
+            "the later write wins", lambda: ant.send("GET", f"/v1/kv/{key}?raw") == later, 0.05
+        )
         return any(it["key"] == key for it in ant.get("/v1/tidings/conflicts"))
 
     ant.change(gossip=False)
-    wait("ant lists a conflict", meet_at_ant)  # unless a sync was quicker
+    wait_long("ant lists a conflict", meet_at_ant)  # unless a sync was quicker
     ant.change(gossip=True)
 
 
@@ -127,7 +129,9 @@ def break_things(tab: Tab, cluster: Cluster) -> None:
     bee.report("database", "critical", "connection refused\nport 5432")
     dog.report("web", "warning", "slow: 2.4 s")
     rest, lost = [ant, bee, dog], [cat, elk]
-    wait("the verdicts", lambda: {it.status_of(of) for it in rest for of in lost} == {"failed"})
+    wait_long(
+        "the verdicts", lambda: {it.status_of(of) for it in rest for of in lost} == {"failed"}
+    )
     for member in rest:
         member.change(pause_tolerated="10m")
     ant.put("/v1/kv/app/release", "2.4.1")

@@ -1,6 +1,6 @@
 """The view of the ring follows the store from its first layout through a failure."""
 
-from tests.harness.hosts import wait
+from tests.harness import wait_long
 
 from .user import ROW, User, go_to
 
@@ -10,13 +10,13 @@ def test(user: User) -> None:
     here = f"--http-addr {first.http}"
     tab = user.visit(first.http)
     tab.sees("Locks", without="Ring", within=".top")
-    wait("the log begins", lambda: user.shell(f"tidings consensus init s1 {here}")[0])
-    wait("the ring begins", lambda: user.shell(f"tidings ring commit {here}")[0])
+    wait_long("the log begins", lambda: user.shell(f"tidings consensus init s1 {here}")[0])
+    wait_long("the ring begins", lambda: user.shell(f"tidings ring commit {here}")[0])
     go_to(tab, "Ring")
     tab.sees("Every partition has a quorum.", "Each key has one copy", "1,024 partitions")
     second = user.agent("s2", "--store", join=first)
     tab.sees("Nodes that can join", "s2")
-    wait("s2 joins", lambda: user.shell(f"tidings ring commit {here}")[0])
+    wait_long("s2 joins", lambda: user.shell(f"tidings ring commit {here}")[0])
     tab.sees("Each key has 2 copies", without="Nodes that can join")
     second.stop(9)
     tab.sees("1,024 of 1,024 partitions have no quorum.", "s2 does not answer")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from tests.harness.support import TIDINGS, Agent
+from tests.harness import TIDINGS, Agent
 
 from .browser import Browser
 from .tab import Tab
@@ -76,12 +76,12 @@ class User:
 
     def __exit__(self, *_: object) -> None:
         for agent in self.agents:
-            agent.stop(9)
+            agent.kill()
         self.temporary.cleanup()
 
     def agent(self, name: str, *flags: str, join: Agent | None = None) -> Agent:
         self.agents.append(Agent(name, join, flags))
-        return self.agents[-1]
+        return self.agents[-1].start()
 
     def visit(self, address: str, path: str = "/", token: str = "") -> Tab:
         tab = Tab(self.browser, f"http://{address}")
@@ -95,7 +95,7 @@ class User:
         env = {"PATH": os.defpath, "TIDINGS_TOKEN": WRITE_TOKEN, "LANG": "C.UTF-8"}
         script = f'tidings() {{ "$0" "$@"; }}\n{command}'
         done = subprocess.run(
-            ["bash", "-c", script, Path(TIDINGS).resolve()],
+            ["bash", "-c", script, TIDINGS],
             check=False,
             cwd=self.directory,
             env=env,

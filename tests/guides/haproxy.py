@@ -1,7 +1,6 @@
 """Shows that HAProxy, configured as in its guide, keeps 100 healthy instances for a minute.
 
 A second HAProxy accepts only small replies, and must keep the part of the instances that it gets.
-The script mostly waits, so it can run beside other checks.
 """
 
 import contextlib
@@ -10,11 +9,10 @@ import pathlib
 import re
 import selectors
 import socket
-import tempfile
 import threading
 import time
 
-from tests.harness.support import Agent, Process, free_port, install, program, steps, wait
+from tests.harness import Agent, Process, free_port, peers, steps, wait
 
 INSTANCES = 100
 SECONDS = 60
@@ -25,8 +23,8 @@ SMALL_BYTES, SMALL_INSTANCES = 1232, 19
 class HAProxy:
     """Runs the configuration of the guide on free ports, with a socket for statistics."""
 
-    def __init__(self, name: str, dns: str, directory: pathlib.Path, size: int | None) -> None:
-        self.name, self.socket = name, directory / f"{name}.socket"
+    def __init__(self, name: str, dns: str, size: int | None) -> None:
+        self.name, self.socket = name, pathlib.Path(f"{name}.socket").resolve()
         files = {path: text for _, path, text in steps("guides/haproxy")}
         config = files["/etc/haproxy/haproxy.cfg"]
         changes = {r"127\.0\.0\.1:8600": dns, r"bind :80\b": f"bind 127.0.0.1:{free_port()}"}
@@ -35,10 +33,9 @@ class HAProxy:
         for pattern, replacement in changes.items():
             config, count = re.subn(pattern, replacement, config)
             assert count == 1, f"the guide has {pattern} {count} times"
-        file = directory / f"{name}.cfg"
+        file = pathlib.Path(f"{name}.cfg")
         file.write_text(f"global\n    stats socket {self.socket} level admin\n{config}")
-        path, env = program("haproxy", "usr/sbin/haproxy")
-        self.process = Process(f"haproxy-{name}", [path, "-db", "-f", file], env)
+        self.process = Process(f"haproxy-{name}", [*peers.command("haproxy"), "-db", "-f", file])
 
     def up(self) -> dict[str, str]:
         """The servers that are up, each with its address."""
@@ -98,25 +95,16 @@ def observe(agent: Agent, proxies: dict[HAProxy, int]) -> None:
 
 
 def main() -> None:
-    install()
     addresses = [f"127.1.0.{n + 1}" for n in range(INSTANCES)]
     port = listen(addresses)
-    with contextlib.ExitStack() as stack:
-        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        agent = Agent("haproxy")
-        stack.callback(agent.stop)
-        for address in addresses:
-            service = {"Name": "web", "ID": address, "Address": address, "Port": port}
-            agent.put("/v1/agent/service/register", service)
-        catalog = "/v1/catalog/service/web"
-        wait("all are known", lambda: agent.get(catalog)[1].count('"ServiceID"') == INSTANCES)
-        proxies = {}
-        kinds = [("whole", None, INSTANCES), ("truncated", SMALL_BYTES, SMALL_INSTANCES)]
-        for name, size, count in kinds:
-            proxy = HAProxy(name, agent.dns, directory, size)
-            stack.callback(proxy.process.stop)
-            proxies[proxy] = count
-        observe(agent, proxies)
+    agent = Agent("haproxy").start()
+    for address in addresses:
+        service = {"Name": "web", "ID": address, "Address": address, "Port": port}
+        agent.put("/v1/agent/service/register", service)
+    catalog = "/v1/catalog/service/web"
+    wait("all are known", lambda: agent.get(catalog)[1].count('"ServiceID"') == INSTANCES)
+    kinds = [("whole", None, INSTANCES), ("truncated", SMALL_BYTES, SMALL_INSTANCES)]
+    observe(agent, {HAProxy(name, agent.dns, size): count for name, size, count in kinds})
 
 
 if __name__ == "__main__":

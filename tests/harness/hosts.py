@@ -5,40 +5,44 @@ import ctypes
 import http.client
 import json
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.harness.support import INSTALLED, Process, call, request
+from .support import LOGS, Process, call, request
+from .waiting import LONG_PATIENCE, require, wait_long
 
-PATIENCE = 120  # seconds; the slowest step takes 45 on an idle machine
 LIBC = ctypes.CDLL(None, use_errno=True)
 CLONE_NEWNET = 0x4000_0000
 
 
-def wait(what: str, condition: Callable[[], object], pause: float = 0.2) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"FAILED: not within {PATIENCE} s: {what}")
-        time.sleep(pause)
-
-
-def require(condition: object, what: str) -> None:
-    if not condition:
-        raise SystemExit(f"FAILED: {what}")
+def shell(
+    command: str,
+    inside: Sequence[str] = (),
+    seconds: float = LONG_PATIENCE,
+    env: Mapping[str, str] | None = None,
+) -> tuple[bool, str]:
+    """Whether a command has succeeded, and what it has printed."""
+    # A pipe would stay open for programs in the background.
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        done = subprocess.run(
+            [*inside, "bash", "-o", "pipefail", "-c", command],
+            check=False,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            timeout=seconds,
+        )
+        output.seek(0)
+        return done.returncode == 0, output.read().strip()
 
 
 def add_switches() -> None:
     """Hosts on the island reach each other, and their packets to other hosts are lost."""
     for name in ["mainland", "island"]:
         call(["ip", "link", "add", name, "up", "type", "bridge"])
-
-
-def logs() -> Path:
-    """Where the programs of this run write their output."""
-    return Path(INSTALLED, "failover", Path.cwd().name)
 
 
 @contextlib.contextmanager
@@ -56,60 +60,63 @@ def network_of(pid: str) -> Iterator[None]:
             enter(own.fileno())
 
 
-class Host:
-    def __init__(self, name: str, address: str) -> None:
-        self.name, self.address, self.directory = name, address, Path(name).resolve()
-        self.started = 0
-        for folder in ["run", "var/lib"]:
-            (self.directory / folder).mkdir(parents=True)
-        call(["cp", "--archive", "/etc", self.directory])
-        kinds = ["--net", "--uts", "--ipc", "--mount"]
-        self.pid = str(subprocess.Popen(["unshare", *kinds, "sleep", "infinity"]).pid)
+class Sandbox:
+    """A network and a host name, and more namespaces if flags of `unshare` name them."""
+
+    def __init__(self, name: str, *more: str) -> None:
+        kinds = ["--net", "--uts", *more]
+        self.name, self.holder = name, subprocess.Popen(["unshare", *kinds, "sleep", "infinity"])
+        self.pid = str(self.holder.pid)
         command = Path(f"/proc/{self.pid}/comm")
-        wait(f"host {name} exists", lambda: command.read_text() == "sleep\n", 0.01)
+        wait_long(f"host {name} exists", lambda: command.read_text() == "sleep\n", 0.01)
         self.inside = ["nsenter", "--target", self.pid, *kinds]
-        self.inside += ["env", "--chdir", str(self.directory)]
-        self.port = f"to-{name}"
-        call(["ip", "link", "add", self.port, "type", "veth", "peer", "eth0", "netns", self.pid])
-        self.plug_into("mainland")
-        self.run(f"""set -e
-            for folder in etc run var/lib; do mount --no-mtab --bind $folder /$folder; done
-            hostname {name}
-            echo 127.0.0.1 {name} >> /etc/hosts
-            ip link set lo up
-            ip link set eth0 up
-            ip address add {address}/24 dev eth0""")
+        call([*self.inside, "sh", "-c", f"hostname {name} && ip link set lo up"])
 
     def __repr__(self) -> str:
         return self.name
 
+    def connect(self, address: str, switch: str = "mainland", device: str = "eth0") -> str:
+        """Returns the port on the switch."""
+        port = f"{device}-{self.name}"
+        peer = ["type", "veth", "peer", device, "netns", self.pid]
+        call(["ip", "link", "add", port, "master", switch, "up", *peer])
+        call([*self.inside, "ip", "link", "set", device, "up"])
+        call([*self.inside, "ip", "address", "add", f"{address}/24", "dev", device])
+        return port
+
+
+class Host(Sandbox):
+    def __init__(self, name: str, address: str) -> None:
+        super().__init__(name, "--ipc", "--mount")
+        self.address, self.directory, self.started = address, Path(name).resolve(), 0
+        for folder in ["run", "var/lib"]:
+            (self.directory / folder).mkdir(parents=True)
+        call(["cp", "--archive", "/etc", self.directory])
+        self.port = self.connect(address)
+        self.inside += ["env", "--chdir", str(self.directory)]
+        self.run(f"""set -e
+            for folder in etc run var/lib; do mount --no-mtab --bind $folder /$folder; done
+            echo 127.0.0.1 {name} >> /etc/hosts""")
+
     def plug_into(self, switch: str) -> None:
         call(["ip", "link", "set", self.port, "master", switch, "up"])
 
-    def write(self, path: str, text: str) -> None:
+    def write(self, path: str, text: str, mode: str = "w") -> None:
         file = self.directory / path.removeprefix("/")
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(text)
+        with file.open(mode) as opened:
+            opened.write(text)
 
     def start(self, name: str, command: list[str]) -> Process:
         self.started += 1
-        log = logs().relative_to(INSTALLED) / f"{name}-{self.name}-{self.started}"
+        log = f"{name}-{self.name}-{self.started}"
         return Process(log, [*self.inside, *command], stdin=subprocess.DEVNULL)
 
-    def attempt(self, command: str) -> tuple[bool, str]:
-        """Whether a command has succeeded, and what it has printed."""
-        done = subprocess.run(
-            [*self.inside, "bash", "-o", "pipefail", "-c", command],
-            check=False,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            timeout=PATIENCE,
-        )
-        with (logs() / "commands.log").open("a") as log:
-            log.write(f"{self.name}$ {command}\n{done.stdout}")
-        return done.returncode == 0, done.stdout.strip()
+    def attempt(self, command: str, seconds: float = LONG_PATIENCE) -> tuple[bool, str]:
+        succeeded, printed = shell(command, self.inside, seconds)
+        with (LOGS / "commands.log").open("a") as log:
+            log.write(f"{self.name}$ {command}\n{printed}\n")
+        return succeeded, printed
 
     def run(self, command: str) -> str:
         succeeded, printed = self.attempt(command)

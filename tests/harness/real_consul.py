@@ -1,36 +1,16 @@
-"""Installs Consul into target/clients, and runs its agents on loopback."""
+"""Runs agents of Consul on loopback."""
 
 import json
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.harness.support import INSTALLED, call, once
+from . import peers
 
-VERSION = "1.7.3"
+VERSION = peers.version("consul")
 
 
 def install() -> Path:
-    return from_conda_forge("consul", VERSION)
-
-
-def from_conda_forge(package: str, version: str, command: str | None = None) -> Path:
-    """Returns the program of a package, which is installed first if necessary."""
-    name = f"{package}-{version}"
-    program = Path(INSTALLED, name, "bin", command or package)
-
-    def fetch(to: Path) -> None:
-        if not shutil.which("micromamba"):
-            raise SystemExit(
-                f"FAILED: {package} {version} is installed from conda-forge with micromamba. "
-                f"Install micromamba, or put that version at {program}."
-            )
-        to.rmdir()  # micromamba makes the directory itself
-        create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", to]
-        call([*create, "--channel", "conda-forge", f"{package}={version}"])
-
-    once(name, fetch)
-    return program
+    return peers.path("consul")
 
 
 def command(directory: Path, settings: Mapping[str, object]) -> list[str]:

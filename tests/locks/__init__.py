@@ -1,1 +1,1 @@
-"""The parts of tests/locks/run: hosts, their agents, and the clients that hold locks."""
+"""Programs that hold locks, and the voters that keep them."""

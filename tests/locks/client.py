@@ -1,9 +1,9 @@
-"""What tests/locks/run needs of a program that holds a lock."""
+"""What failover.py needs of a program that holds a lock."""
 
 import abc
 from typing import Any
 
-from tests.harness.hosts import Host
+from tests.harness import Host
 
 from .guide import Guide
 

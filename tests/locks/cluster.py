@@ -1,13 +1,10 @@
 """Six hosts with an agent each: three for the clients, and three for the first voters."""
 
-import json
-import signal
 import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import Host, add_switches, wait
-from tests.harness.support import Process, call
+from tests.harness import PREFERRED, Agent, Host, add_switches, call, toml, wait_long
 
 from .guide import AGENT_SETTINGS
 
@@ -21,20 +18,16 @@ INSTALLED_SETTINGS = {
 }
 
 
-def toml(settings: dict[str, Any], table: str = "") -> str:
-    return "".join(
-        toml(it, f"{key}.") if isinstance(it, dict) else f"{table}{key} = {json.dumps(it)}\n"
-        for key, it in settings.items()
-    )
-
-
 class Cluster:
     def __init__(self, additions: list[dict[str, Any]]) -> None:
         add_switches()
         call(["tidings", "keygen", "keyring"], stdout=subprocess.DEVNULL)
         self.hosts = [Host(name, f"10.0.0.{n}") for n, name in enumerate("abcxyz", 1)]
         self.users, self.voters = self.hosts[:3], self.hosts[3:]
-        self.agents: dict[Host, Process] = {}
+        self.agents = {
+            host: Agent(host.name, host=host, wrapper=PREFERRED, config=AGENT_SETTINGS)
+            for host in self.hosts
+        }
         settings = {**INSTALLED_SETTINGS, "keyring": str(Path("keyring").resolve())}
         for addition in additions:
             settings |= addition
@@ -46,33 +39,31 @@ class Cluster:
         self.order("init", self.voters)
 
     def start(self, hosts: list[Host]) -> None:
-        # The clients of all hosts share this machine, and their starts must not stall an agent.
-        command = ["nice", "-n", "-5", "tidings", "agent", "--config", AGENT_SETTINGS]
         for host in hosts:
-            self.agents[host] = host.start("agent", command)
+            self.agents[host].launch()
         self.wait_until_whole()
 
     def kill(self, hosts: list[Host]) -> None:
         for host in hosts:
-            self.agents[host].stop(signal.SIGKILL)
+            self.agents[host].kill()
 
     def wait_until_whole(self) -> None:
         def sees_all(host: Host) -> bool:
             members = host.ask_agent("/v1/agent/members") or []
             return sum(member["Status"] == 1 for member in members) == len(self.hosts)
 
-        wait("all agents see each other", lambda: all(map(sees_all, self.hosts)))
+        wait_long("all agents see each other", lambda: all(map(sees_all, self.hosts)))
 
     def order(self, verb: str, voters: list[Host]) -> None:
         """Names the voters. A command that an election has interrupted can be repeated."""
         command = f"tidings consensus {verb} {' '.join(host.name for host in voters)}"
-        wait(command, lambda: self.users[0].attempt(command)[0], pause=1)
+        wait_long(command, lambda: self.users[0].attempt(command)[0], pause=1)
         self.voters = voters
         self.leader()
 
     def leader(self) -> Host:
         """Waits until the voters that run agree on one."""
-        running = {h.name: h for h in self.voters if self.agents[h].process.poll() is None}
+        running = {h.name: h for h in self.voters if self.agents[h].is_running()}
         named: set[str] = set()
 
         def agree() -> bool:
@@ -81,5 +72,5 @@ class Cluster:
             named.update(answer and answer["leader"] for answer in answers)
             return len(named) == 1 and named <= running.keys()
 
-        wait("the voters have a leader", agree)
+        wait_long("the voters have a leader", agree)
         return running[named.pop()]

@@ -3,10 +3,9 @@
 import contextlib
 import os
 import signal
-from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import Host, logs, require, wait
+from tests.harness import LOGS, Host, peers, require, wait_long
 
 from .client import Client
 from .guide import Guide
@@ -29,17 +28,15 @@ class ConsulLock(Client):
         return self.guide.settings()[:1]
 
     def start(self) -> None:
-        self.journal = logs() / f"{self.program}-journal.log"
+        self.journal = LOGS / f"{self.program}-journal.log"
         self.journal.touch()
-        script = Path("bin", self.program)
-        script.write_text(COMMAND.format(journal=self.journal))
-        script.chmod(0o755)
+        peers.add_script(self.program, COMMAND.format(journal=self.journal))
         command = self.guide.command(self.program)[0]
         # As a service manager would, this starts it again when it has lost the lock.
         loop = f"while :; do [ -e {self.program}.off ] || {command}; sleep 2; done"
         first, *others = self.hosts
         first.start(self.program, ["bash", "-c", loop])
-        wait(f"{self.name} runs on {first}", self.holders)
+        wait_long(f"{self.name} runs on {first}", self.holders)
         for host in others:
             host.start(self.program, ["bash", "-c", loop])
 
@@ -86,7 +83,7 @@ class ConsulLock(Client):
                     ended.add(pid)
             return set(running.values()) == {first}
 
-        wait(f"{self.name} returns to {first}", has_returned)
+        wait_long(f"{self.name} returns to {first}", has_returned)
         for switch in switches:
             switch.unlink()
 
@@ -100,7 +97,9 @@ class ConsulLock(Client):
         for pid in ended:
             with contextlib.suppress(ProcessLookupError):  # it has just lost its lock
                 os.kill(pid, signal.SIGTERM)
-        wait(f"{self.name} moves on", lambda: len(self.history()[-1].keys() - ended) == self.slots)
+        wait_long(
+            f"{self.name} moves on", lambda: len(self.history()[-1].keys() - ended) == self.slots
+        )
         return f"{self.terms()} commands, never more than {self.slots} at once"
 
 

@@ -4,8 +4,7 @@ import re
 import tomllib
 from typing import Any
 
-from tests.harness.hosts import Host, require, wait
-from tests.harness.support import steps
+from tests.harness import Host, require, steps, wait_long
 
 AGENT_SETTINGS = "/etc/tidings/agent.toml"
 
@@ -39,4 +38,4 @@ class Guide:
             succeeded, printed = host.attempt(command)
             return succeeded and bool(re.fullmatch(pattern, printed, re.DOTALL))
 
-        wait(f"`{command}` prints what the guide shows", works, pause=1)
+        wait_long(f"`{command}` prints what the guide shows", works, pause=1)

@@ -3,14 +3,12 @@
 import re
 from typing import Any
 
-from tests.harness.hosts import Host, require, wait
-from tests.harness.support import call
+from tests.harness import Host, call, require, wait_long
 
 from .cluster import Cluster
 from .guide import Guide
 from .probes import Probes
 
-VERSION = "1.11.3"
 CONFIG, JOB = "/etc/nomad.d/nomad.hcl", "/etc/nomad-jobs/web.nomad.hcl"
 # Nomad must ask neither for updates, nor a cloud's metadata service, nor Docker.
 ISOLATION = """
@@ -54,14 +52,16 @@ class Nomad:
             page = host.ask("127.0.0.1:8080", "GET", "/page.json")[1] or {}
             return page.get("greeting") == greeting and set(page["nodes"].split()) == self.names
 
-        wait(f"all pages show {greeting} and all nodes", lambda: all(map(shows, self.hosts)))
+        wait_long(f"all pages show {greeting} and all nodes", lambda: all(map(shows, self.hosts)))
 
     def deploy(self, tag: str) -> None:
         """The command ends when the checks of all new instances pass in Tidings."""
         first = self.hosts[0]
         first.write(JOB, self.guide.file(JOB, first).replace('"v1"', f'"{tag}"'))
         first.run(self.guide.command("nomad job run")[0])
-        wait(f"all find {tag}", lambda: all(h.finds("web", tag) == self.names for h in self.hosts))
+        wait_long(
+            f"all find {tag}", lambda: all(h.finds("web", tag) == self.names for h in self.hosts)
+        )
 
     def kill_the_leader(self) -> None:
         before = self.tasks()
@@ -69,7 +69,7 @@ class Nomad:
         hidden = Probes(self.hosts, lambda host: host.finds("web", "v1") != self.names)
         self.cluster.kill([self.cluster.leader()])
         put = "tidings kv put config/greeting again"
-        wait(put, lambda: self.hosts[1].attempt(put)[0])
+        wait_long(put, lambda: self.hosts[1].attempt(put)[0])
         self.wait_for_pages("again")
         hidden.stop()
         require(not hidden.periods, f"instances were hidden: {hidden.periods}")
@@ -89,7 +89,7 @@ def run() -> None:
     def ready() -> set[str]:
         return {node["Name"] for node in nomad.ask("nodes") if node["Status"] == "ready"}
 
-    wait("Nomad's servers and clients find each other", lambda: ready() == nomad.names)
+    wait_long("Nomad's servers and clients find each other", lambda: ready() == nomad.names)
     nomad.guide.run("tidings kv put", first)
     nomad.deploy("v1")
     nomad.guide.run("tidings services", first)
@@ -101,5 +101,5 @@ def run() -> None:
     nomad.wait_for_pages("again")
     nomad.check_warnings()
     first.run("nomad job stop web")
-    wait("the service is gone", lambda: first.ask_agent("/v1/catalog/service/web") == [])
+    wait_long("the service is gone", lambda: first.ask_agent("/v1/catalog/service/web") == [])
     print("Nomad: rolls out a second version, and removes the service with its job", flush=True)

@@ -5,13 +5,11 @@ import random
 import signal
 import time
 
-from tests.harness.hosts import Host, require, wait
-from tests.harness.support import Process
+from tests.harness import Host, Process, require, wait_long
 
 from .cluster import Cluster
 from .guide import Guide
 
-VERSION = "1.11.5"
 FOLDER, STATE = "/etc/infrastructure", "/v1/kv/tofu/production"
 TOFU = f"tofu -chdir={FOLDER}"
 STATE_BYTES = 2_000_000
@@ -46,13 +44,13 @@ class OpenTofu:
             each.write(f"{FOLDER}/payload", self.payload)
         apply = host.start("tofu", [*TOFU.split(), "apply", "-auto-approve", "-no-color"])
         waiting = host.directory / FOLDER.removeprefix("/") / "waiting"
-        wait("the apply begins", lambda: waiting.exists() or apply.process.poll() is not None)
+        wait_long("the apply begins", lambda: waiting.exists() or apply.process.poll() is not None)
         require(waiting.exists(), f"the apply has ended: {apply.log.read_text()[-2000:]}")
         return apply
 
     def finish_apply(self, host: Host, apply: Process) -> None:
         host.write(f"{FOLDER}/go", "")
-        wait("the apply ends", lambda: apply.process.poll() is not None)
+        wait_long("the apply ends", lambda: apply.process.poll() is not None)
         require(apply.process.returncode == 0, f"the apply: {apply.log.read_text()[-2000:]}")
 
     def holder(self) -> str | None:
@@ -96,7 +94,7 @@ def run() -> None:
     tofu.check_state(c)
     print("OpenTofu: keeps its lock and saves its state after the leader was killed", flush=True)
     tofu.begin_apply(b, seed=3).stop(signal.SIGKILL)
-    wait("the lock of a killed run ends", lambda: c.attempt(f"{TOFU} plan")[0], pause=3)
+    wait_long("the lock of a killed run ends", lambda: c.attempt(f"{TOFU} plan")[0], pause=3)
     tofu.finish_apply(c, tofu.begin_apply(c, seed=3))
     tofu.check_state(a)
     print("OpenTofu: takes over the lock of a killed run", flush=True)

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import Host, wait
+from tests.harness import Host, wait_long
 
 from .client import Client
 from .guide import Guide
@@ -73,7 +73,7 @@ class Patroni(Client):
     def start(self) -> None:
         first, *others = self.hosts
         self.start_on(first)
-        wait("PostgreSQL has a primary", lambda: self.ask(first, "/primary")[0] == 200)
+        wait_long("PostgreSQL has a primary", lambda: self.ask(first, "/primary")[0] == 200)
         for host in others:
             self.start_on(host)
         tables = "CREATE TABLE probes (number int); CREATE TABLE orders (number int)"
@@ -83,7 +83,7 @@ class Patroni(Client):
         self.writable = Probes(self.hosts, Writer("probes", "local").insert)
         self.orders = Writer("orders", "on")
         self.ordering = Probes(self.hosts, self.orders.insert)
-        wait("Patroni has two replicas", lambda: self.works(self.hosts, 0))
+        wait_long("Patroni has two replicas", lambda: self.works(self.hosts, 0))
         self.guide.run("list", others[0])
         self.guide.run("dig", others[0])
 
@@ -125,7 +125,7 @@ class Patroni(Client):
     def hand_over(self) -> None:
         before = self.holders()
         self.guide.run("switchover", self.hosts[0])
-        wait("another PostgreSQL is writable", lambda: self.holders() - before)
+        wait_long("another PostgreSQL is writable", lambda: self.holders() - before)
 
     def check_exclusion(self) -> None:
         self.writable.check_exclusion("writable primaries")
@@ -138,5 +138,5 @@ class Patroni(Client):
             rows = self.query(host, "SELECT string_agg(number::text, ' ') FROM orders")
             return self.orders.acknowledged <= set(map(int, rows.split()))
 
-        wait("each server has all acknowledged rows", lambda: all(map(has_all, self.hosts)))
+        wait_long("each server has all acknowledged rows", lambda: all(map(has_all, self.hosts)))
         return f"all {len(self.orders.acknowledged)} commits kept; writable: {self.writable.gaps()}"

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 
-from tests.harness.hosts import Host, require
+from tests.harness import Host, require
 
 PAUSE = 0.1
 

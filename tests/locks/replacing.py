@@ -5,10 +5,8 @@ has its own cluster on loopback. `terminate` takes seven minutes, so CI does not
 """
 
 import json
-import os
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -16,41 +14,24 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any
 
-from tests.harness.hosts import PATIENCE, require, wait
-from tests.harness.support import INSTALLED, TIDINGS, Agent, request
+from tests.harness import Cluster, request, require, wait_long
 
 HOSTS = "abcdefghi"
 LEFT_AFTER = 60  # the default of replace_left_voter_after, in seconds
 
 
-class Cluster:
-    def __init__(self, stack: ExitStack) -> None:
-        self.stack = stack
-        self.agents: dict[str, Agent] = {}
+class Voters(Cluster):
+    def found(self) -> None:
         for name in "xy" + HOSTS[:3]:
             self.start(name)
         self.run("status --wait")
         self.run("consensus init a b c")
 
     def start(self, name: str) -> None:
-        flags = ["--strong", "locks/", *(["--voter"] if name in HOSTS else [])]
-        self.agents[name] = agent = Agent(name, self.agents.get("x"), flags)
-        self.stack.callback(shutil.rmtree, agent.data, ignore_errors=True)
-        self.stack.callback(agent.stop, signal.SIGKILL)
-
-    def attempt(self, command: str, through: str = "x") -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [str(TIDINGS), *command.split()],
-            check=False,
-            env={**os.environ, "TIDINGS_HTTP_ADDR": self.agents[through].http},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=PATIENCE,
-        )
+        self.add(name, "--strong", "locks/", *(["--voter"] if name in HOSTS else []))
 
     def run(self, command: str, through: str = "x") -> None:
-        done = self.attempt(command, through)
+        done = self.agents[through].attempt(command)
         require(done.returncode == 0 and not done.stderr, f"{command}\n{done.stderr}")
 
     def ask(self, through: str, method: str, path: str, body: object = None) -> Any:
@@ -65,7 +46,7 @@ class Cluster:
             answers.append(self.ask(through, method, path, body))
             return bool(answers[-1])
 
-        wait(f"{method} {path}", succeeds)
+        wait_long(f"{method} {path}", succeeds)
         return answers[-1]
 
     def named(self, *roles: str) -> str:
@@ -75,25 +56,26 @@ class Cluster:
     def replace(self, old: str, new: str, way: str) -> float:
         """Returns the seconds from the command or the signal until the spare votes."""
         self.start(new)
-        wait(f"{new} is a spare", lambda: new in self.named("spare"))
+        wait_long(f"{new} is a spare", lambda: new in self.named("spare"))
         began = time.monotonic()
         if way == "leave":
             self.run("leave", through=old)
         self.agents[old].stop(signal.SIGKILL if way == "kill" else signal.SIGTERM)
         shutil.rmtree(self.agents[old].data)
         if way == "kill":
-            wait(f"{old} is removed", lambda: self.attempt(f"force-leave {old}").returncode == 0)
+            x, command = self.agents["x"], f"force-leave {old}"
+            wait_long(f"{old} is removed", lambda: x.attempt(command).returncode == 0)
         if way == "terminate":
             time.sleep(max(0, began + LEFT_AFTER - 5 - time.monotonic()))
             require(new in self.named("spare"), f"{old} had no time to restart")
-        wait(f"{new} has replaced {old}", lambda: old not in self.named("leader", "follower"))
+        wait_long(f"{new} has replaced {old}", lambda: old not in self.named("leader", "follower"))
         return time.monotonic() - began
 
 
 class Clients:
     """Records what was acknowledged, and whether the rival ever got the lock."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Voters) -> None:
         self.cluster, self.done = cluster, threading.Event()
         self.sessions = {
             name: cluster.insist(name, "PUT", "/v1/session/create", {"LockDelay": "0s"})["ID"]
@@ -130,8 +112,8 @@ class Clients:
 
 
 def replace_all(way: str) -> None:
-    with ExitStack() as stack:
-        cluster = Cluster(stack)
+    with Voters() as cluster, ExitStack() as stack:
+        cluster.found()
         clients = Clients(cluster)
         working = stack.enter_context(ThreadPoolExecutor(1)).submit(clients.work)
         stack.callback(clients.done.set)
@@ -146,7 +128,6 @@ def replace_all(way: str) -> None:
 def main() -> None:
     ways = ["leave", "terminate", "kill"]
     require(set(sys.argv[1:]) <= set(ways), f"the ways are {', '.join(ways)}")
-    INSTALLED.mkdir(parents=True, exist_ok=True)
     for way in sys.argv[1:] or ways:
         replace_all(way)
 

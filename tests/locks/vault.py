@@ -5,7 +5,7 @@ import json
 import time
 from typing import Any
 
-from tests.harness.hosts import Host, require, wait
+from tests.harness import Host, require, wait_long
 
 from .client import Client
 from .guide import Guide
@@ -31,12 +31,12 @@ class Vault(Client):
         for host in self.hosts:
             host.write(CONFIG, self.guide.file(CONFIG, host))
             host.start("vault", ["vault", "server", f"-config={CONFIG}"])
-        wait("Vault starts", lambda: all(self.health(host) == 501 for host in self.hosts))
+        wait_long("Vault starts", lambda: all(self.health(host) == 501 for host in self.hosts))
         init = "vault operator init -address=http://127.0.0.1:8200 -key-shares=1 -key-threshold=1"
         keys = json.loads(first.run(f"{init} -format=json"))
         self.token, key = keys["root_token"], {"key": keys["unseal_keys_b64"][0]}
         self.until_done(first, "sys/unseal", key)
-        wait("Vault is active", lambda: self.health(first) == 200)
+        wait_long("Vault is active", lambda: self.health(first) == 200)
         for host in others:
             self.until_done(host, "sys/unseal", key)
         self.until_done(first, "sys/mounts/secret", {"type": "kv"})
@@ -47,7 +47,9 @@ class Vault(Client):
         self.guide.run("dig", others[0])
 
     def until_done(self, host: Host, path: str, body: object = None) -> None:
-        wait(f"Vault on {host}: {path}", lambda: self.ask(host, "PUT", path, body)[0] in [200, 204])
+        wait_long(
+            f"Vault on {host}: {path}", lambda: self.ask(host, "PUT", path, body)[0] in [200, 204]
+        )
 
     def write(self, host: Host) -> bool:
         """A standby forwards the request to the active server."""
@@ -77,7 +79,7 @@ class Vault(Client):
     def hand_over(self) -> None:
         before = self.holders()
         self.until_done(self.hosts[0], "sys/step-down")
-        wait("another Vault is active", lambda: self.holders() - before)
+        wait_long("another Vault is active", lambda: self.holders() - before)
 
     def check_exclusion(self) -> None:
         self.active.check_exclusion("active Vault servers")

@@ -5,31 +5,29 @@ the expected alerts must fire. The minutes of the rules are seconds here. At the
 must have shown data, and every series that a rule or its unit test names must have existed.
 """
 
-import contextlib
 import json
 import math
 import re
 import shutil
-import signal
 import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-from tests.harness.support import (
+from tests.harness import (
     CHECKOUT,
-    INSTALLED,
     PATIENCE,
     TIDINGS,
     Agent,
-    Process,
+    Cluster,
     call,
-    free_port,
     request,
+    require,
     steps,
     wait,
 )
-from tests.monitoring.real_prometheus import Prometheus, installed, promtool
+from tests.monitoring.real_prometheus import Prometheus, promtool
 
 FILES = CHECKOUT / "monitoring"
 RULES = (FILES / "alerts.yml").read_text()
@@ -49,17 +47,15 @@ ALARMS_WITHOUT_RULE = {
 
 
 def main() -> None:
-    installed("prometheus")
-    with contextlib.ExitStack() as stack:
-        scene = Scene(stack)
-        check_files()  # Prometheus needs five seconds to begin with its targets
-        scene.healthy()
-        scene.rolling_restart()
-        scene.faults_of_services_and_hosts()
-        scene.crashes()
-        check_rules(scene.prometheus)
-        check_series(scene.prometheus)
-        check_panels(scene.prometheus, scene.started)
+    scene = Scene()
+    check_files()  # Prometheus needs five seconds to begin with its targets
+    scene.healthy()
+    scene.rolling_restart()
+    scene.faults_of_services_and_hosts()
+    scene.crashes()
+    check_rules(scene.prometheus)
+    check_series(scene.prometheus)
+    check_panels(scene.prometheus, scene.started)
     print("the alert rules and the dashboard work")
 
 
@@ -67,35 +63,26 @@ class Scene:
     """The cluster MAIN has certificates, three voters, and an agent that needs a token. PLAIN has
     two agents."""
 
-    def __init__(self, stack: contextlib.ExitStack) -> None:
-        self.stack, self.started = stack, time.time()
-        tokens = INSTALLED / "monitoring.tokens"
-        tokens.parent.mkdir(parents=True, exist_ok=True)
+    def __init__(self) -> None:
+        self.started, tokens = time.time(), Path("tokens")
         tokens.touch(0o600)
         tokens.write_text(f"read {TOKEN}\n")
         own = signing_flags("abcd")
-        strong = ["--strong", "locks/"]
-        self.a = self.agent("a", None, "--voter", *strong, *own["a"])
-        self.b = self.agent("b", self.a, "--voter", *strong, *own["b"])
-        self.c = self.agent("c", self.a, "--voter", "--store", *strong, *own["c"])
-        self.d = self.agent("d", self.a, "--http-tokens", str(tokens), *strong, *own["d"])
-        self.e = self.agent("e", None)
-        self.f = self.agent("f", self.e)
+        strong, signed, plain = ["--strong", "locks/"], Cluster(), Cluster()
+        self.a = signed.add("a", "--voter", *strong, *own["a"])
+        self.b = signed.add("b", "--voter", *strong, *own["b"])
+        self.c = signed.add("c", "--voter", "--store", *strong, *own["c"])
+        self.d = signed.add("d", "--http-tokens", str(tokens), *strong, *own["d"])
+        self.e = plain.add("e")
+        self.f = plain.add("f")
         wait("all have joined", lambda: 'members{status="alive"} 4' in self.a.get("/metrics")[1])
-        init = [TIDINGS, "--http-addr", self.a.http, "consensus", "init", "a", "b", "c"]
-        call(init, stdout=subprocess.DEVNULL)
+        self.a.run("consensus init a b c")
         for agent, service in [(self.a, "web"), (self.b, "web"), (self.a, "db")]:
             check = {"TTL": "1h", "Status": "passing"}
             agent.put("/v1/agent/service/register", {"Name": service, "Check": check})
         require(self.d.get("/metrics")[0] == 403, "d refuses a scrape without the token")
         main = job(MAIN, self.a, self.b, self.c, self.d) | {"authorization": {"credentials": TOKEN}}
         self.prometheus = Prometheus([main, job(PLAIN, self.e, self.f)], shortened(RULES))
-        stack.callback(self.prometheus.stop)
-
-    def agent(self, name: str, join: Agent | None, *flags: str) -> Agent:
-        agent = Agent(name, join, flags)
-        self.stack.callback(agent.stop, signal.SIGKILL)
-        return agent
 
     def healthy(self) -> None:
         self.prometheus.wait_until_ready()
@@ -140,7 +127,7 @@ class Scene:
         self.intruder("e", alarm="name_conflict")
         shutil.rmtree(self.e.data)
         self.f.stop()
-        self.c.stop(signal.SIGKILL)
+        self.c.kill()
         self.expect(
             "a voter is killed; a name conflict, a lost disk and a stopped agent",
             {
@@ -152,18 +139,13 @@ class Scene:
 
     def intruder(self, name: str, *flags: str, alarm: str) -> None:
         """Lets a wrongly configured agent try to join PLAIN, until that has raised the alarm."""
-        http, gossip, dns = (f"127.0.0.1:{free_port()}" for _ in range(3))
-        command = [TIDINGS, "agent", "--name", name, "--join", self.e.gossip, "--profile", "local"]
-        command += ["--http", http, "--bind", gossip, "--dns", dns, *flags]
-        process = Process("monitoring-intruder", command)
-        try:
-            wait(f"e raises {alarm}", lambda: f'alarm="{alarm}"' in self.e.get("/metrics")[1])
-        finally:
-            process.stop(signal.SIGKILL)
+        intruder = Agent(name, self.e, flags, data_dir=None).launch()
+        wait(f"e raises {alarm}", lambda: f'alarm="{alarm}"' in self.e.get("/metrics")[1])
+        intruder.kill()
 
     def crashes(self) -> None:
-        self.b.stop(signal.SIGKILL)
-        self.e.stop(signal.SIGKILL)
+        self.b.kill()
+        self.e.kill()
         self.expect(
             "a second voter is killed, and the last agent of the other cluster",
             {MAIN: ["MembersFailed", "NoQuorum"], PLAIN: ["ClusterDown"]},
@@ -183,12 +165,10 @@ class Scene:
         self.until(what, lambda: (self.firing(), self.verdict(MAIN)), (expected, verdict))
 
     def until(self, what: str | None, look: Callable[..., object], expected: object) -> None:
-        deadline = time.monotonic() + 2 * PATIENCE
-        while (seen := look()) != expected:
-            if time.monotonic() > deadline:
-                alerts = self.prometheus.get("alerts")
-                raise SystemExit(f"FAILED: {what}: {seen} instead of {expected}\n{alerts}")
-            time.sleep(0.2)
+        def describe() -> str:
+            return f"{what}: {look()} instead of {expected}\n{self.prometheus.get('alerts')}"
+
+        wait(describe, lambda: look() == expected, pause=0.2, seconds=2 * PATIENCE)
         if what:
             print(f"{time.time() - self.started:5.1f} s  {what}", flush=True)
 
@@ -207,8 +187,7 @@ class Scene:
 
 def signing_flags(names: str) -> dict[str, list[str]]:
     """Issues a certificate for each of these letters, and returns the flags of its agent."""
-    folder = INSTALLED / "monitoring.certificates"
-    shutil.rmtree(folder, ignore_errors=True)
+    folder = Path("certificates").resolve()
     folder.mkdir()
     roles = ["--role", "voter", "--role", "store"]
     issues = [["authority", "issue", it, *roles, "--service", "*"] for it in names]
@@ -224,8 +203,8 @@ def check_files() -> None:
     promtool("check", "rules", FILES / "alerts.yml")
     promtool("test", "rules", FILES / "alerts.test.yml")
     [(_, _, example)] = steps("operating/monitoring")
-    (INSTALLED / "monitoring.yml").write_text(example)
-    promtool("check", "config", "--syntax-only", INSTALLED / "monitoring.yml")
+    Path("example.yml").write_text(example)
+    promtool("check", "config", "--syntax-only", "example.yml")
     alerts = set(re.findall(r"- alert: (\w+)", RULES))
     tested = set(re.findall(r"labels: '\{alertname=\"(\w+)\"", RULE_TESTS))
     require(alerts == tested, f"each rule has a test in which it fires: {alerts ^ tested}")
@@ -320,11 +299,6 @@ def first_column(page: str) -> set[str]:
     text = (CHECKOUT / "docs" / f"{page}.md").read_text()
     cells = re.findall(r"^\| (`.*?) \|", text, re.MULTILINE)
     return set(re.findall(r"`(\w+)`", " ".join(cells)))
-
-
-def require(holds: object, what: str) -> None:
-    if not holds:
-        raise SystemExit(f"FAILED: {what}")
 
 
 main()

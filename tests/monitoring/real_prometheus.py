@@ -1,33 +1,17 @@
-"""Unpacks Debian's Prometheus into target/clients, and runs it on loopback."""
+"""Runs Prometheus on loopback."""
 
 import json
-import shutil
 import subprocess
 import urllib.parse
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-from tests.harness.support import (
-    INSTALLED,
-    Process,
-    free_port,
-    once,
-    program,
-    request,
-    unpack,
-    wait,
-)
-
-
-def installed(name: str) -> str:
-    """The path of `prometheus` or `promtool`. The package of conda-forge lacks the second."""
-    if not shutil.which(name):
-        once("prometheus", lambda to: unpack("prometheus", to))
-    return str(program("prometheus", f"usr/bin/{name}")[0])
+from tests.harness import Process, free_port, peers, request, wait
 
 
 def promtool(*arguments: object, text: str = "") -> None:
-    command = [installed("promtool"), *map(str, arguments)]
+    command = [*peers.command("promtool"), *map(str, arguments)]
     done = subprocess.run(
         command, input=text, text=True, capture_output=True, timeout=120, check=False
     )
@@ -40,8 +24,7 @@ class Prometheus:
 
     def __init__(self, jobs: Sequence[Mapping[str, object]], rules: str) -> None:
         self.addr = f"127.0.0.1:{free_port()}"
-        directory = INSTALLED / "prometheus.run"
-        shutil.rmtree(directory, ignore_errors=True)
+        directory = Path("prometheus")
         directory.mkdir()
         (directory / "rules.yml").write_text(rules)
         settings = {
@@ -51,15 +34,12 @@ class Prometheus:
         }
         (directory / "prometheus.yml").write_text(json.dumps(settings))  # JSON is YAML
         command = [
-            installed("prometheus"),
+            *peers.command("prometheus"),
             f"--web.listen-address={self.addr}",
             f"--config.file={directory / 'prometheus.yml'}",
             f"--storage.tsdb.path={directory / 'data'}",
         ]
         self.process = Process("prometheus", command)
-
-    def stop(self) -> None:
-        self.process.stop()
 
     def wait_until_ready(self) -> None:
         def is_ready() -> bool:

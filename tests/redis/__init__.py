@@ -1,1 +1,1 @@
-"""The parts of the test of the Redis port."""
+"""The Redis port, beside Valkey and with the clients of Redis."""

@@ -1,49 +1,27 @@
 """Compares the Redis port with a real Valkey, and runs unmodified clients of Redis against it.
 
 Three agents have a store, and a fourth passes requests on. SOAK=1 compares fifty times as many
-commands. The first run installs Valkey and the clients into target/clients.
+commands.
 """
 
 import contextlib
 import os
-import shutil
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.harness.support import INSTALLED, TIDINGS, Agent, Process, call, free_port, once, wait
+from tests.harness import Cluster, Process, free_port, peers, wait
 from tests.redis.comparison import Connection, compare
 
 HERE = Path(__file__).parent
-VALKEY = INSTALLED / "valkey-9.1.0"
-NPM = ["ioredis@6", "redis@6", "express@5", "express-session@1", "connect-redis@9"]
 SEEDS = 400 if os.environ.get("SOAK") else 8
 COMMANDS = 400
 TOKEN = "only-for-this-test"
 
 
-def install() -> None:
-    def valkey(to: Path) -> None:
-        if not shutil.which("micromamba"):
-            raise SystemExit(f"FAILED: install micromamba, or put Valkey into {VALKEY}/bin")
-        to.rmdir()  # micromamba makes the directory itself
-        create = ["micromamba", "create", "--quiet", "--yes", "--prefix", to]
-        call([*create, "--channel", "conda-forge", "valkey-server=9.1.0"])
-
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--root-user-action=ignore"]
-    makers = {
-        VALKEY.name: valkey,
-        "redis-py": lambda to: call([*pip, "--target", to, "redis==8.*"]),
-        "redis-npm": lambda to: call(["npm", "install", "--silent", "--prefix", to, *NPM]),
-    }
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(once, makers, makers.values()))
-
-
 def run(*command: object, text: str = "") -> str:
-    paths = {"PYTHONPATH": "redis-py", "NODE_PATH": "redis-npm/node_modules"}
-    env = {**os.environ, **{name: str(INSTALLED / path) for name, path in paths.items()}}
+    env = {**os.environ, "PYTHONPATH": str(peers.folder("redis-py"))}
+    env["NODE_PATH"] = str(peers.folder("redis-npm") / "node_modules")
     words = list(map(str, command))
     done = subprocess.run(
         words, input=text, env=env, text=True, capture_output=True, timeout=120, check=False
@@ -61,35 +39,30 @@ def ask(port: int, *words: bytes) -> object:
         return None
 
 
-def start(stack: contextlib.ExitStack) -> list[int]:
+def start(cluster: Cluster) -> list[int]:
     """Returns the Redis ports. The last is that of the agent without a store."""
     ports = [free_port() for _ in range(4)]
-    agents: list[Agent] = []
     for name, port in zip("abcd", ports, strict=True):
         flags = ["--redis", f"127.0.0.1:{port}"] + (["--store", "--voter"] if name != "d" else [])
-        agents.append(Agent(name, agents[0] if agents else None, flags))
-        stack.callback(shutil.rmtree, agents[-1].data)
-        stack.callback(agents[-1].process.process.wait)
-        stack.callback(agents[-1].process.process.kill)
+        cluster.add(name, *flags)
 
-    def succeeds(*words: str) -> bool:
-        command = [str(TIDINGS), "--http-addr", f"http://{agents[0].http}", *words]
-        return not subprocess.run(command, capture_output=True, timeout=60, check=False).returncode
+    def succeeds(words: str) -> bool:
+        return not cluster.agents["a"].attempt(words, seconds=60).returncode
 
     def has_ring() -> bool:
-        succeeds("ring", "commit")
+        succeeds("ring commit")
         return all("cluster_size:3" in str(ask(port, b"CLUSTER", b"INFO")) for port in ports)
 
-    wait("the Raft log exists", lambda: succeeds("consensus", "init", "a", "b", "c"))
+    wait("the Raft log exists", lambda: succeeds("consensus init a b c"))
     wait("all agents know a ring of three", has_ring)
     wait("all agents can read", lambda: all(ask(it, b"EXISTS", b"k") == b"0" for it in ports))
     return ports
 
 
-def compare_with_valkey(stack: contextlib.ExitStack, ports: list[int]) -> None:
+def compare_with_valkey(ports: list[int]) -> None:
     port = free_port()
-    command = [VALKEY / "bin/valkey-server", "--bind", "127.0.0.1", "--port", port, "--save", ""]
-    stack.callback(Process("valkey", command, cwd=VALKEY).stop)
+    command = [peers.path("valkey-server"), "--bind", "127.0.0.1", "--port", port, "--save", ""]
+    Process("valkey", command)
     wait("Valkey answers", lambda: ask(port, b"PING") == b"PONG")
     for seed in range(SEEDS):
         compare(ports[seed // 2 % len(ports)], port, seed, COMMANDS)
@@ -100,13 +73,13 @@ def compare_with_valkey(stack: contextlib.ExitStack, ports: list[int]) -> None:
 
 
 def use_tools(port: int) -> None:
-    cli = [VALKEY / "bin/valkey-cli", "-h", "127.0.0.1", "-p", port]
+    cli = [peers.path("valkey-cli"), "-h", "127.0.0.1", "-p", port]
     for mode in ["-2", "-3", "-c"]:
         lines = run(*cli, mode, text=f"set cli{mode} 'a b'\nget cli{mode}\n").splitlines()
         assert lines == ["OK", "a b"], lines
     assert "errors: 0, replies: 50" in run(*cli, "--pipe", text="INCR cli-count\r\n" * 50)
     assert len(run(*cli, "--scan", "--pattern", "cli-*").split()) == 4
-    benchmark = [VALKEY / "bin/valkey-benchmark", *cli[1:], "-n", 200, "-c", 6, "-r", 1000, "--csv"]
+    benchmark = [peers.path("valkey-benchmark"), *cli[1:], "-n", 200, "-c", 6, "-r", 1000, "--csv"]
     # It exits with an error at the first reply that is one.
     for flags, tests in [([], "ping,set,get,incr,sadd,hset"), (["-P", 8], "set,get,mset")]:
         assert '"GET"' in run(*benchmark, *flags, "-t", tests)
@@ -115,10 +88,9 @@ def use_tools(port: int) -> None:
 
 
 def main() -> None:
-    install()
-    with contextlib.ExitStack() as stack:
-        ports = start(stack)
-        compare_with_valkey(stack, ports)
+    with Cluster() as cluster:
+        ports = start(cluster)
+        compare_with_valkey(ports)
         run(sys.executable, HERE / "library.py", ports[0], TOKEN)
         print("redis-py works, plain and in cluster mode", flush=True)
         run("node", HERE / "libraries.js", ports[3], ports[1], TOKEN)

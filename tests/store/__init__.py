@@ -1,1 +1,1 @@
-"""The parts of tests/store/run faults."""
+"""The store under faults, and the procedures for restoring a cluster."""

@@ -7,8 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import Host, add_switches, require, wait
-from tests.harness.support import TIDINGS, Process, call
+from tests.harness import TIDINGS, Agent, Host, add_switches, call, require, wait_long
 
 from .workload import PORT, Entrance
 
@@ -34,16 +33,16 @@ class Agents:
         self.voters = self.hosts[:3]
         for host in self.hosts[1:]:
             host.run(f"mount --no-mtab --types tmpfs --options size={DISK_BYTES} disk /var/lib")
-        self.running: dict[Host, Process] = {}
+        self.running: dict[Host, Agent] = {}
         self.epoch = 0  # of the last ring without a move
         self.keyring = Path("keyring").resolve()
         call([TIDINGS, "keygen", self.keyring], capture_output=True)
         for host in self.hosts[:5]:
             self.start(host)
         self.wait_for_plan(5)
-        wait("the log exists", self.found_log, pause=1)
+        wait_long("the log exists", self.found_log, pause=1)
         self.commit()
-        wait("all members are ready", lambda: self.is_ready(self.status()))
+        wait_long("all members are ready", lambda: self.is_ready(self.status()))
 
     def found_log(self) -> bool:
         """On a slow machine, the command can give up although the log is then made."""
@@ -51,19 +50,19 @@ class Agents:
         return succeeded or "the cluster has the log" in text
 
     def start(self, host: Host, wrapper: Sequence[str] = ()) -> None:
-        command = [*wrapper, str(TIDINGS), "agent", f"--name={host.name}"]
-        command += [f"--bind={host.address}:7946", "--store", f"--redis=127.0.0.1:{PORT}"]
-        command += ["--dns=off", "--data-dir=/var/lib/tidings", f"--keyring={self.keyring}"]
-        command += [f"--join={it.address}:7946" for it in self.hosts[:3] if it is not host]
-        self.running[host] = host.start("agent", command + ["--voter"] * (host in self.voters))
+        flags = [f"--name={host.name}", f"--bind={host.address}:7946", "--dns=off", "--store"]
+        flags += [f"--redis=127.0.0.1:{PORT}", "--data-dir=/var/lib/tidings"]
+        flags += [f"--join={it.address}:7946" for it in self.hosts[:3] if it is not host]
+        flags += [f"--keyring={self.keyring}"] + ["--voter"] * (host in self.voters)
+        self.running[host] = Agent(host.name, flags=flags, host=host, wrapper=wrapper).launch()
 
     def kill(self, host: Host) -> None:
         self.require_running()
-        self.running.pop(host).stop(signal.SIGKILL)
+        self.running.pop(host).kill()
 
     def require_running(self) -> None:
         for host, agent in self.running.items():
-            require(agent.process.poll() is None, f"{host} has ended: {agent.last_line()}")
+            require(agent.is_running(), f"{host} has ended: {agent.process.last_line()}")
 
     def restart(self, host: Host, wrapper: Sequence[str] = ()) -> None:
         self.kill(host)
@@ -71,7 +70,7 @@ class Agents:
 
     def has_raised(self, alarm: str, host: Host) -> bool:
         """Since its last start."""
-        return f"alarm: {alarm}:" in self.running[host].log.read_text(errors="replace")
+        return f"alarm: {alarm}:" in self.running[host].process.log.read_text(errors="replace")
 
     def wipe(self, host: Host) -> None:
         self.kill(host)
@@ -84,7 +83,7 @@ class Agents:
             if fault == "SIGKILL":
                 self.kill(host)
             elif fault == "SIGSTOP":
-                self.running[host].process.send_signal(signal.SIGSTOP)
+                self.running[host].send_signal(signal.SIGSTOP)
             else:
                 host.plug_into("island")
         yield
@@ -92,7 +91,7 @@ class Agents:
             if fault == "SIGKILL":
                 self.start(host)
             elif fault == "SIGSTOP":
-                self.running[host].process.send_signal(signal.SIGCONT)
+                self.running[host].send_signal(signal.SIGCONT)
             else:
                 host.plug_into("mainland")
 
@@ -114,7 +113,7 @@ class Agents:
             self.epoch = status.get("epoch", 0)
             return bool(status) and not status.get("step")
 
-        wait("the move ends", has_ended)
+        wait_long("the move ends", has_ended)
 
     def wait_for_plan(self, members: int) -> None:
         def is_complete() -> bool:
@@ -122,7 +121,7 @@ class Agents:
             plan = self.hosts[0].ask_agent("/v1/tidings/ring/plan") or {}
             return len(plan.get("members", [])) == members
 
-        wait(f"a plan has {members} members", is_complete)
+        wait_long(f"a plan has {members} members", is_complete)
 
     def commit(self, *flags: str) -> None:
         """Returns once the change has begun. A command that changes nothing is repeated."""
@@ -134,4 +133,4 @@ class Agents:
             self.hosts[0].attempt(command)
             return False
 
-        wait("the ring changes", has_begun, pause=0.5)
+        wait_long("the ring changes", has_begun, pause=0.5)

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from tests.harness.support import call
+from tests.harness import call
 
 DAMAGES = ["flip a bit", "zero a page", "cut", "delete", "replace"]
 PAGE = 4096

@@ -1,31 +1,23 @@
 """Checks the promises of the store with five real agents, under faults and changes of the ring.
 
 Clients write and read at every agent, with strict quorums. Agents are killed, paused and cut off,
-one loses its disk, one joins and one is removed. Then come the trials of storing/trials.py:
-restored snapshots, damaged files, full disks, few open files, wrong clocks and expiry. It needs
-root for the hosts' namespaces. The logs and the history stay in target/clients/failover/store.
+one loses its disk, one joins and one is removed. Then come the trials of trials.py:
+restored snapshots, damaged files, full disks, few open files, wrong clocks and expiry. The history
+stays with the logs.
 """
 
 import argparse
 import json
-import os
 import random
-import shutil
-import subprocess
-import sys
-import tempfile
 import time
-import traceback
 from collections import Counter
-from pathlib import Path
 
-from tests.harness.hosts import logs, require, wait
-from tests.harness.support import INSTALLED, TIDINGS
+from tests.harness import LOGS, TIDINGS, require, wait_long
 from tests.store import planted
 from tests.store.agents import FAULTS, Agents, entrance
 from tests.store.excuses import excuse
 from tests.store.history import Read, Write, violations
-from tests.store.trials import TRIALS, Trials, install_faketime
+from tests.store.trials import TRIALS, Trials
 from tests.store.workload import Workload
 
 COPIES = 3
@@ -143,7 +135,7 @@ class Run:
 
     def check(self) -> None:
         writes, reads = excuse(self.load.writes, self.trials.destructions), self.load.reads
-        (logs() / "history.txt").write_text("".join(f"{it}\n" for it in [*writes, *reads]))
+        (LOGS / "history.txt").write_text("".join(f"{it}\n" for it in [*writes, *reads]))
         outcomes = dict(Counter(write.outcome.value for write in writes))
         self.report(f"{len(reads)} reads, and writes: {outcomes}")
         exposed = sum(write.destroyed < self.load.now() for write in writes)
@@ -160,59 +152,33 @@ class Run:
         keys = sum(map(bool, values.values()))
         self.report(f"the members have {self.records()} records for {keys} keys")
         # An expired key counts until it has become a tombstone.
-        wait(f"each key has {COPIES} records", lambda: self.records() == COPIES * keys, pause=2)
-        for log in logs().glob("agent-*"):
+        wait_long(
+            f"each key has {COPIES} records", lambda: self.records() == COPIES * keys, pause=2
+        )
+        for log in LOGS.glob("agent-*"):
             require("panicked" not in log.read_text(errors="replace"), f"a panic in {log}")
         self.report(f"all rules hold; {keys} keys have equal owners, and no hints or tombstones")
         for rule, count in planted.check(writes, reads + finals).items():
             self.report(f"planted and found {count} times: {rule.value}")
 
 
-def isolated(seconds: int, seed: int, trials: list[str]) -> None:
-    """Ends without waiting for threads. All processes end with the namespace."""
-    try:
-        planted.check_excuses()
-        run = Run(seconds, seed)
-        if trials:
-            run.go_through_trials(trials)
-        else:
-            run.go_through_all()
-        run.load.stop()
-        run.check()
-    finally:
-        if failure := sys.exception():
-            traceback.print_exception(failure)
-        sys.stdout.flush()
-        os._exit(bool(failure))
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/store/run faults", description=__doc__)
     parser.add_argument("--seconds", type=int, default=FULL_SECONDS, help="under faults, at least")
     parser.add_argument("--trial", action="append", choices=TRIALS, default=[], help="only these")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the faults")
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if options.isolated:
-        isolated(options.seconds, options.seed, options.trial)
-    require(os.access(TIDINGS, os.X_OK), f"no program {TIDINGS}: build it, or set TIDINGS_BIN")
-    isolate = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    allowed = subprocess.run([*isolate, "true"], check=False, capture_output=True, text=True)
-    require(not allowed.returncode, f"the hosts need namespaces: {allowed.stderr.strip()}")
-    install_faketime()
-    kept = INSTALLED / "failover" / "store"
-    shutil.rmtree(kept, ignore_errors=True)
-    kept.mkdir(parents=True)
     arguments = [f"--seconds={options.seconds}", f"--seed={options.seed}"]
     arguments += [f"--trial={name}" for name in options.trial]
     print("tests/store/run faults", *arguments, flush=True)
-    command = [*isolate, sys.executable, str(Path(__file__).resolve()), "--isolated", *arguments]
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
-        Path(directory, "store").mkdir()
-        # With a copy, a build during the run changes nothing.
-        env = {**os.environ, "TIDINGS_BIN": shutil.copy(TIDINGS, Path(directory, "tidings"))}
-        status = subprocess.call(command, cwd=Path(directory, "store"), env=env)
-    require(not status, f"the reason stands above; the logs are in {kept}")
+    planted.check_excuses()
+    run = Run(options.seconds, options.seed)
+    if options.trial:
+        run.go_through_trials(options.trial)
+    else:
+        run.go_through_all()
+    run.load.stop()
+    run.check()
 
 
 if __name__ == "__main__":

@@ -4,8 +4,7 @@ import re
 import time
 from collections.abc import Callable
 
-from tests.harness.hosts import PATIENCE, Host, require, wait
-from tests.harness.support import TIDINGS
+from tests.harness import LONG_PATIENCE, TIDINGS, Host, require, wait_long
 
 from .agents import Agents
 
@@ -28,7 +27,7 @@ class Operator:
     def insist(self, words: str, host: Host | None = None) -> None:
         """For a step of the manual, which fails while agents start or have yet to meet."""
         time.sleep(2)
-        wait(f"`{words}` succeeds", lambda: self.run(words, host), pause=3)
+        wait_long(f"`{words}` succeeds", lambda: self.run(words, host), pause=3)
 
     def voters(self) -> str:
         return " ".join(host.name for host in self.agents.voters if host in self.agents.running)
@@ -42,7 +41,7 @@ class Operator:
     def heal(self, unless_advised: str = "") -> None:
         """Returns once all running agents are whole. `unless_advised` is a command for what only
         the operator knows, such as that a host will not return."""
-        deadline, advice, since = time.monotonic() + 2 * PATIENCE, "", time.monotonic()
+        deadline, advice, since = time.monotonic() + 2 * LONG_PATIENCE, "", time.monotonic()
         while True:
             log, ring = self.attempt("consensus status"), self.attempt("ring status")
             if log[0] and ring[0] and self.is_well():

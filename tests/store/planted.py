@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import replace
 
-from tests.harness.hosts import require
+from tests.harness import require
 
 from .excuses import Destruction, excuse
 from .history import Outcome, Read, Rule, Write, by_key, violations

@@ -5,11 +5,8 @@ waiting until tombstones are collected.
 """
 
 import json
-import os
 import re
 import shutil
-import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -19,8 +16,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from tests.harness.hosts import PATIENCE, require, wait
-from tests.harness.support import INSTALLED, TIDINGS, Agent, request, steps
+from tests.harness import LONG_PATIENCE, Cluster, request, require, steps, wait_long
 from tests.store import disks
 
 COMMANDS = [command for _, command, _ in steps("operating/restoring")]
@@ -30,17 +26,15 @@ KEYS = 100
 followed: set[str] = set()
 
 
-class Cluster:
+class Members(Cluster):
     """The voters a, b and c with a store. Clients and commands use the agent d."""
 
     def __init__(self, stack: ExitStack, flags_of_d: Iterable[str] = ()) -> None:
-        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.agents: dict[str, Agent] = {}
+        super().__init__()
+        stack.enter_context(self)
+        self.folder = Path(tempfile.mkdtemp(dir=Path.cwd()))
         for name, flags in zip("abcd", [MEMBER, MEMBER, MEMBER, flags_of_d], strict=True):
-            agent = Agent(name, self.agents.get("a"), [*flags, "--strong", "locks/"])
-            stack.callback(shutil.rmtree, agent.data)
-            stack.callback(agent.stop, signal.SIGKILL)
-            self.agents[name] = agent
+            self.add(name, *flags, "--strong", "locks/")
         self.run("tidings status --wait")
 
     def found(self) -> None:
@@ -51,16 +45,7 @@ class Cluster:
         self.ask("PUT", "/v1/kv/locks/key", "early")
 
     def attempt(self, command: str, through: str = "d") -> tuple[int, str]:
-        done = subprocess.run(
-            [Path(TIDINGS).resolve(), *command.split()[1:]],
-            check=False,
-            cwd=self.folder,
-            env={**os.environ, "TIDINGS_HTTP_ADDR": self.agents[through].http},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=PATIENCE,
-        )
+        done = self.agents[through].attempt(command.removeprefix("tidings "), cwd=self.folder)
         return done.returncode, done.stdout + done.stderr
 
     def run(self, command: str, through: str = "d") -> None:
@@ -82,7 +67,7 @@ class Cluster:
 
     def answer(self, method: str, path: str, body: object = None) -> tuple[int, str]:
         """On a busy machine a quorum can be late. Every request here is safe to repeat."""
-        deadline = time.monotonic() + PATIENCE / 4
+        deadline = time.monotonic() + LONG_PATIENCE / 4
         while True:
             status, text = request(self.agents["d"].http, method, path, body)
             if status < 500 or time.monotonic() > deadline:
@@ -102,12 +87,12 @@ class Cluster:
     def delete_and_collect(self, kind: str) -> None:
         for n in range(KEYS):
             self.ask("DELETE", f"/v1/tidings/store/%7B{n}%7D{kind}")
-        wait("tombstones are counted", lambda: any(it["tombstones"] for it in self.reports()))
+        wait_long("tombstones are counted", lambda: any(it["tombstones"] for it in self.reports()))
 
         def are_collected() -> bool:
             return all(it.get("tombstones") == 0 for it in self.reports())
 
-        wait("the tombstones are collected", are_collected, pause=1)
+        wait_long("the tombstones are collected", are_collected, pause=1)
 
     def reports(self) -> list[dict[str, Any]]:
         return [it["report"] or {} for it in self.ask("GET", "/v1/tidings/ring")["members"]]
@@ -133,10 +118,6 @@ class Cluster:
             agent = self.agents[name]
             disks.snapshot(agent.process.process, agent.data, self.folder / name)
 
-    def kill(self, names: str) -> None:
-        for name in names:
-            self.agents[name].stop(signal.SIGKILL)
-
     def restore(self, names: str) -> None:
         """Steps 2 to 4 of the page, without the last command. c has the latest log."""
         self.kill(names)
@@ -151,7 +132,7 @@ class Cluster:
             spares = {it["name"] for it in voters if it["role"] == "spare" and not it["trouble"]}
             return spares >= set(names) & set("ab")
 
-        wait("the former voters are spares", are_spares, pause=0.5)
+        wait_long("the former voters are spares", are_spares, pause=0.5)
 
     def start(self, names: str) -> None:
         for name in names:
@@ -162,13 +143,13 @@ class Cluster:
             members = json.loads(self.agents["c"].get("/v1/tidings/members")[1])
             return set(names) <= {it["name"] for it in members if it["status"] == "alive"}
 
-        wait("the agents have met", are_alive)
+        wait_long("the agents have met", are_alive)
 
     def wait_for_store(self) -> None:
         def is_ok() -> bool:
             return all(it.get("ready") and not it["to_copy"] for it in self.reports())
 
-        wait("all members of the store are ok", is_ok, pause=0.5)
+        wait_long("all members of the store are ok", is_ok, pause=0.5)
         self.follow("ring status")
 
     def expect_new_log(self, token: int) -> None:
@@ -180,7 +161,7 @@ class Cluster:
 
 def one_moment(stack: ExitStack) -> None:
     """d has no store and keeps running, so it knows of a collection that no owner remembers."""
-    cluster = Cluster(stack)
+    cluster = Members(stack)
     cluster.found()
     cluster.snapshot("abc")
     cluster.write_store("deleted")
@@ -203,7 +184,7 @@ def one_moment(stack: ExitStack) -> None:
 
 def different_moments(stack: ExitStack) -> None:
     """d is a fourth member, whose snapshot is one collection later than the others."""
-    cluster = Cluster(stack, ["--store"])
+    cluster = Members(stack, ["--store"])
     cluster.found()
     cluster.write_store("deleted")
     cluster.snapshot("ab")
@@ -213,7 +194,7 @@ def different_moments(stack: ExitStack) -> None:
     def have_applied_all() -> bool:
         return len({it["applied"] for it in cluster.ask("GET", CONSENSUS)["voters"]}) == 1
 
-    wait("c has the whole log", have_applied_all)
+    wait_long("c has the whole log", have_applied_all)
     cluster.snapshot("c")
     cluster.delete_and_collect("deleted")
     cluster.snapshot("d")
@@ -233,7 +214,7 @@ def different_moments(stack: ExitStack) -> None:
 
 def lost_host(stack: ExitStack) -> None:
     """a is rolled back, and b is lost before a has caught up."""
-    cluster = Cluster(stack)
+    cluster = Members(stack)
     cluster.found()
     cluster.write_store("deleted")
     cluster.snapshot("a")
@@ -248,7 +229,7 @@ def lost_host(stack: ExitStack) -> None:
         status, printed = cluster.attempt("tidings ring status")
         return status == 1 and "`tidings ring commit --remove b --force`" in printed
 
-    wait("`ring status` fails and names the command", names_the_command, pause=1)
+    wait_long("`ring status` fails and names the command", names_the_command, pause=1)
     cluster.follow("force-leave b", 3)
     cluster.wait_for_store()
     cluster.expect_store("kept")
@@ -260,7 +241,7 @@ def lost_host(stack: ExitStack) -> None:
 def backups(stack: ExitStack) -> None:
     """A new cluster takes the backups of another, and then loses the files of all its voters."""
     with ExitStack() as earlier:
-        old, cluster = Cluster(earlier), Cluster(stack)
+        old, cluster = Members(earlier), Members(stack)
         old.found()
         token = old.lock()
         old.follow("consensus backup", 3)
@@ -300,10 +281,9 @@ def passes(name: str) -> bool:
 def main() -> None:
     names = sys.argv[1:] or list(CASES)
     require(set(names) <= CASES.keys(), f"the cases are {', '.join(CASES)}")
-    INSTALLED.mkdir(parents=True, exist_ok=True)
     with ThreadPoolExecutor(len(names)) as pool:
         results = list(pool.map(passes, names))
-    require(all(results), f"docs/operating/restoring.md; the logs are in {INSTALLED}")
+    require(all(results), "docs/operating/restoring.md")
     untested = set(COMMANDS) - followed
     require(sys.argv[1:] or not untested, f"no case runs {untested}")
 

@@ -12,8 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.harness.hosts import Host, network_of, require, wait
-from tests.harness.support import INSTALLED, once, request, unpack
+from tests.harness import Host, network_of, peers, request, require, wait, wait_long
 
 from . import disks
 from .agents import DISK_BYTES, Agents, data_of, entrance
@@ -43,11 +42,9 @@ FILLER_BYTES = 128 << 20  # of another program
 LITTLE_ROOM = 8 << 20  # less than a member's reserve on a disk of that size
 
 
-def install_faketime() -> Path:
+def faketime() -> Path:
     name = "usr/lib/*/faketime/libfaketimeMT.so.1"
-    if not any(Path("/").glob(name)):
-        once("libfaketime", lambda to: unpack("libfaketime", to))
-    return next(it for root in [Path("/"), INSTALLED / "libfaketime"] for it in root.glob(name))
+    return next(it for root in [Path("/"), peers.folder("libfaketime")] for it in root.glob(name))
 
 
 class Trials:
@@ -92,7 +89,9 @@ class Trials:
             return str(re.findall(r"(?m)^tidings_store_tombstones_removed_total (.*)", metrics)[0])
 
         before = {host: removed(host) for host in self.agents.running}
-        wait("tombstones go", lambda: all(removed(it) != n for it, n in before.items()), pause=1)
+        wait_long(
+            "tombstones go", lambda: all(removed(it) != n for it, n in before.items()), pause=1
+        )
 
     def restore_one(self) -> None:
         self.restore(self.some(1))
@@ -123,7 +122,7 @@ class Trials:
                     self.wait_for_collection()
                 doomed = self.witnesses.write(self.door)
                 since[host.name] = self.load.now()
-                process = self.agents.running[host].process
+                process = self.agents.running[host].process.process
                 disks.snapshot(process, data_of(host), Path(folder, host.name))
                 self.witnesses.delete(self.door, doomed[::2])
             self.witnesses.write(self.door)
@@ -242,7 +241,7 @@ class Trials:
         def is_raised() -> bool:
             return any(self.agents.has_raised(alarm, host) for host in hosts)
 
-        wait(f"one of {hosts} raises {alarm}", is_raised)
+        wait_long(f"one of {hosts} raises {alarm}", is_raised)
 
     def few_files(self) -> None:
         """Idle clients take all the connections that they get, and the store still works."""
@@ -277,7 +276,7 @@ class Trials:
         """The clock jumps while the agent runs, and is then corrected."""
         (host,), file = self.others(1), Path("clock").resolve()
         file.write_text("+0")
-        faked = ["env", f"LD_PRELOAD={install_faketime()}", f"FAKETIME_TIMESTAMP_FILE={file}"]
+        faked = ["env", f"LD_PRELOAD={faketime()}", f"FAKETIME_TIMESTAMP_FILE={file}"]
         faked += ["FAKETIME_CACHE_DURATION=1", "DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
         self.agents.restart(host, faked)
         self.operator.heal()

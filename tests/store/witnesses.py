@@ -8,7 +8,7 @@ import random
 from contextlib import closing
 from dataclasses import replace
 
-from tests.harness.hosts import require
+from tests.harness import require
 
 from .history import Outcome, Read, Write
 from .workload import Connection, Entrance, ErrorReply, Workload

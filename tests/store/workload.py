@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext
 from typing import Any, NamedTuple
 
-from tests.harness.hosts import network_of
+from tests.harness import network_of
 
 from .history import TWICE, Outcome, Read, Write
 

@@ -1,14 +1,30 @@
 """Builds the previous release from the history, with the dependencies that the tests have built."""
 
+import fcntl
+import os
 import shutil
 import subprocess
 import tomllib
 from collections import defaultdict
 from pathlib import Path
 
-CHECKOUT = Path(__file__).resolve().parents[2]
+from tests.harness import CHECKOUT
+
 UNOPTIMISED = ["tidings-proto", "tidings-store"]
 FEATURES = ["consensus", "store", "encryption", "dns", "tls", "hcl"]  # all but the simulator
+
+
+def previous() -> Path | None:
+    """The binary in PREVIOUS_BIN, or a build of release/previous. A shallow clone has none."""
+    if named := os.environ.get("PREVIOUS_BIN"):
+        return Path(named)
+    ask = ["git", "rev-parse", "--is-shallow-repository"]
+    if subprocess.run(ask, check=False, cwd=CHECKOUT, capture_output=True).stdout != b"false\n":
+        return None
+    (CHECKOUT / "target/previous").mkdir(parents=True, exist_ok=True)
+    with open(CHECKOUT / "target/previous/lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be building too
+        return build((CHECKOUT / "release/previous").read_text().strip())
 
 
 def build(commit: str) -> Path:
@@ -53,7 +69,10 @@ def copy_dependencies(commit: str, source: Path) -> None:
         script = ours / "build" / fingerprint.name
         is_library = any(file.suffix in (".rlib", ".so") for file in outputs[unit])
         if name in reusable and (is_library or script.exists()):
-            for folder in filter(Path.exists, [fingerprint, script]):
-                shutil.copytree(folder, theirs / folder.relative_to(ours), symlinks=True)
-            for file in outputs[unit]:
-                shutil.copy2(file, theirs / "deps")
+            try:
+                for folder in filter(Path.exists, [fingerprint, script]):
+                    shutil.copytree(folder, theirs / folder.relative_to(ours), symlinks=True)
+                for file in outputs[unit]:
+                    shutil.copy2(file, theirs / "deps")
+            except OSError:  # another cargo is still building it
+                shutil.rmtree(theirs / fingerprint.relative_to(ours), ignore_errors=True)

@@ -6,8 +6,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.harness.hosts import PATIENCE, require
-from tests.harness.support import request
+from tests.harness import LONG_PATIENCE, request, require
 
 LOCK, COUNT = "/v1/kv/locks/turn", "/v1/kv/locks/count"
 
@@ -51,14 +50,14 @@ class Contenders:
     def stop(self) -> None:
         self.stopping.set()
         for thread in self.threads:
-            thread.result(PATIENCE)
+            thread.result(LONG_PATIENCE)
         for address in self.addresses:
             self.check_count(address)
 
 
 def insist(address: str, method: str, path: str, body: object = None) -> str:
     """Repeats a request while its agent is down or has no quorum."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + LONG_PATIENCE
     while True:
         try:
             status, text = request(address, method, path, body)

@@ -8,25 +8,20 @@ agent must have every acknowledged write, under its old identity, and must have 
 """
 
 import concurrent.futures
-import contextlib
 import itertools
 import json
-import os
 import re
-import shutil
 import signal
 import subprocess
 import tempfile
 import threading
-import traceback
 
-from tests.upgrade.building import build
+from tests.upgrade.building import previous as previous_release
 from tests.upgrade.contenders import Contenders
 from tests.store.history import Outcome, violations
 from tests.store.workload import Entrance, Workload
-from tests.harness.support import CHECKOUT, INSTALLED, TIDINGS, Agent, call, free_port, request, wait
+from tests.harness import TIDINGS, Cluster, call, free_port, request, wait
 
-PREVIOUS = (CHECKOUT / "release" / "previous").read_text().strip()
 LARGE = "x" * 100_000  # too large for a datagram, so it travels over a stream
 UNREADABLE = {"drop_version", "drop_malformed", "drop_checksum", "drop_plain", "drop_unknown_key", "drop_broken"}
 DAMAGE = r"alarm: (unreadable|rejected|store_(disk|damaged|outdated|deletes_lost|foreign_ring)|consensus_(storage|foreign_log|voter_r\w+)):.*"
@@ -34,9 +29,7 @@ DAMAGE = r"alarm: (unreadable|rejected|store_(disk|damaged|outdated|deletes_lost
 
 def command(agent, *words):
     """Runs a command of the agent's own release. Returns its output, which is empty after an error."""
-    env = {**os.environ, "TIDINGS_HTTP_ADDR": f"http://{agent.http}"}
-    done = subprocess.run([agent.binary, *words], env=env, capture_output=True, text=True, timeout=30)
-    return done.stdout.strip()
+    return agent.attempt(" ".join(words), seconds=30).stdout.strip()
 
 
 def read(agent, path):
@@ -64,7 +57,7 @@ def expect_no_damage(agent):
     assert "tidings_store_malformed_packets_total 0\n" in agent.get("/metrics")[1], f"{agent.name}: malformed packets"
 
 
-class Cluster:
+class Upgrade:
     """Agents, and the data that each of them has to hold."""
 
     def __init__(self, agents, entrances):
@@ -74,7 +67,7 @@ class Cluster:
         for agent in agents:
             agent.put("/v1/agent/service/register", {"Name": "web", "Port": 80})
         for words in ["status --wait", "consensus init a b c", "ring commit"]:
-            call([agents[0].binary, "--http-addr", agents[0].http, *words.split()], stdout=subprocess.DEVNULL)
+            agents[0].run(words)
         self.entrances, self.store = entrances, Workload(entrances, seed=0)
         self.locks = Contenders([agent.http for agent in agents])
 
@@ -194,14 +187,12 @@ class Cluster:
 
 def run(name, previous, flags, rounds):
     """Each round is a binary, and how many agents restart with it."""
-    with contextlib.ExitStack() as cleanup:
+    with Cluster() as members:
         agents, entrances = [], [Entrance(it, None, free_port()) for it in "abc"]
         for agent_name, _, port in entrances:
             own = ["--voter", "--strong", "locks/", "--store", "--redis", f"127.0.0.1:{port}", *flags(agent_name)]
-            agents.append(Agent(agent_name, agents[0] if agents else None, own, previous))
-            cleanup.callback(shutil.rmtree, agents[-1].data)
-            cleanup.callback(agents[-1].stop, signal.SIGKILL)
-        cluster = Cluster(agents, entrances)
+            agents.append(members.add(agent_name, *own, binary=previous))
+        cluster = Upgrade(agents, entrances)
         cluster.change(agents[0])
         cluster.check_commands(TIDINGS)
         endings = itertools.cycle([signal.SIGTERM, signal.SIGKILL])
@@ -218,11 +209,9 @@ def run(name, previous, flags, rounds):
 
 
 def main():
-    shallow = subprocess.run(["git", "rev-parse", "--is-shallow-repository"], cwd=CHECKOUT, capture_output=True)
-    if shallow.stdout.strip() != b"false":
+    previous = previous_release()
+    if not previous:
         return print("skipped: the previous release is built from the history of a complete git clone")
-    INSTALLED.mkdir(parents=True, exist_ok=True)
-    previous = os.environ.get("PREVIOUS_BIN") or build(PREVIOUS)
     with tempfile.TemporaryDirectory() as directory:
         roles = "--service web --role voter --role store"
         for words in ["keygen keyring", "authority init", *(f"authority issue {it} {roles}" for it in "abc")]:
@@ -233,8 +222,4 @@ def main():
         run("in plaintext", previous, lambda name: [], [(TIDINGS, 3)])
 
 
-try:
-    main()
-except BaseException:  # The clients' threads would keep the process alive.
-    traceback.print_exc()
-    os._exit(1)
+main()

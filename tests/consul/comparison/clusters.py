@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.harness import real_consul
-from tests.harness.support import TIDINGS, Process, free_port, request, wait
+from tests.harness import Agent, Process, free_port, real_consul, request, wait
 
 NODES = {"n1": ("127.0.0.11", "r1"), "n2": ("127.0.0.12", "r2")}  # address and rack
 
@@ -130,18 +129,19 @@ class Tidings(Cluster):
         file = node.directory / "agent.toml"
         file.write_text(self.settings)
         first = self.nodes["n1"]
-        flags = {
-            "config": file,
-            "name": node.name,
-            "tag": f"rack={node.rack}",
-            "bind": f"{node.address}:{node.gossip}",
-            "http": f"127.0.0.1:{node.http}",
-            "dns": f"127.0.0.1:{node.dns}",
-            "services": node.services,
-            "data-dir": node.directory / "data",
-        }
         join = [] if node is first else [f"--join={first.address}:{first.gossip}"]
-        return [str(TIDINGS), "agent", *(f"--{k}={v}" for k, v in flags.items()), *join]
+        return Agent(
+            node.name,
+            flags=join,
+            config=file,
+            profile=None,
+            tag=f"rack={node.rack}",
+            bind=f"{node.address}:{node.gossip}",
+            http=f"127.0.0.1:{node.http}",
+            dns=f"127.0.0.1:{node.dns}",
+            services=node.services,
+            data_dir=node.directory / "data",
+        ).command()
 
 
 def view(node: Node) -> str:

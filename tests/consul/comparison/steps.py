@@ -12,8 +12,7 @@ import time
 from collections.abc import Mapping
 from urllib.parse import quote
 
-from tests.harness import real_consul
-from tests.harness.support import PATIENCE, program
+from tests.harness import PATIENCE, peers, real_consul
 
 from .answers import Answer, indexes, name_of, normalise
 from .clusters import Cluster, Node
@@ -178,9 +177,9 @@ def receive(connection: http.client.HTTPConnection) -> tuple[Answer, str]:
 
 
 def dig(node: Node, arguments: str) -> Answer:
-    path, env = program("dig", "usr/bin/dig")
-    command = [path, "-r", "@127.0.0.1", "-p", str(node.dns), "+ignore", "+time=10", "+nocookie"]
-    done = execute([*command, *arguments.split()], env)
+    command = [*peers.command("dig"), "-r", "@127.0.0.1", "-p", str(node.dns)]
+    command += ["+ignore", "+time=10", "+nocookie"]
+    done = execute([*command, *arguments.split()], {})
     head = re.search(r"status: (\w+).*\n;; flags: ([a-z ]*);", done.stdout)
     if not head:
         return {"status": "no reply"}

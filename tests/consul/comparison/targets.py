@@ -5,7 +5,7 @@ import socketserver
 import struct
 import threading
 
-from tests.harness.support import free_port
+from tests.harness import free_port
 
 
 class Backend(http.server.BaseHTTPRequestHandler):

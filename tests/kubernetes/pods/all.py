@@ -1,21 +1,16 @@
 """Shows that the pods of packaging/kubernetes keep their cluster while all addresses change.
 
-tests/kubernetes/run [RUN...] follows docs/guides/kubernetes.md once for each run, then takes the
-pods through its events. With SOAK=1, each run has all events. It needs root for the namespaces,
-and `kubectl` or the program in KUBECTL. The logs stay in target/clients/pods.
+Each run follows docs/guides/kubernetes.md, and then takes the pods through its events. With SOAK=1,
+each run has all events.
 """
 
 import os
-import shutil
-import subprocess
 import sys
-import tempfile
 import threading
 import traceback
 from pathlib import Path
-from typing import NoReturn
 
-from tests.harness.support import INSTALLED, TIDINGS, call, skip
+from tests.harness import LOGS, TIDINGS, peers
 from tests.kubernetes.pods.cluster import Cluster
 from tests.kubernetes.pods.files import Image
 from tests.kubernetes.pods.guide import Guide
@@ -32,68 +27,31 @@ RUNS = {
 }
 # This ends the held lock, so it is a run of its own, which starts only if it is named.
 RECOVERY: dict[str, tuple[str, bool, list[str]]] = {"recovery": (IPV4, True, [])}
-LOGS = INSTALLED / "pods"
 
 
-def isolated(name: str, kubectl: str, program: str) -> None:
-    """Runs in new namespaces, so its end removes all pods."""
+def main(name: str) -> None:
+    def fail(raised: threading.ExceptHookArgs) -> None:
+        traceback.print_exception(raised.exc_value)
+        os._exit(1)
 
-    def fail(error: BaseException | None) -> NoReturn:
-        print(f"FAILED: {name}:", "".join(traceback.format_exception(error)), flush=True)
-        os._exit(1)  # an ordinary exit would wait for the other threads
-
-    sys.excepthook = lambda _kind, error, _traceback: fail(error)
-    threading.excepthook = lambda raised: fail(raised.exc_value)
+    threading.excepthook = fail
     prefix, reuses_addresses, events = (RUNS | RECOVERY)[name]
     if os.environ.get("SOAK"):
         events = list(dict.fromkeys(it for run in RUNS.values() for it in run[2]))
         events += ["crash_each_pod", "upgrade", "crash_all_pods"]
-    # Memory, so that the flushes of other programs cannot delay the voters.
-    call(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", Path.cwd()])
-    os.chdir(Path.cwd())
     os.umask(0o022)
     os.environ.clear()
     os.environ.update(HOME=str(Path.cwd()), PATH=f"{Path.cwd()}/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-    image = Image(Path(program))
-    Path("bin").mkdir()
+    image = Image(TIDINGS)
+    Path("bin/tidings").unlink()
     Path("bin/tidings").symlink_to(image.inside(image.entrypoint[0]))
-    cluster = Cluster(Surroundings(image, Network(prefix), LOGS / name, {}), reuses_addresses)
-    story = Story(name, cluster, Guide(cluster, kubectl))
+    cluster = Cluster(Surroundings(image, Network(prefix), LOGS, {}), reuses_addresses)
+    story = Story(name, cluster, Guide(cluster, str(peers.path("kubectl"))))
     if name in RECOVERY:
         story.recover()
     else:
         story.play(events)
 
 
-def main() -> None:
-    names = sys.argv[1:] or list(RUNS)
-    if not set(names) <= (RUNS | RECOVERY).keys():
-        sys.exit(f"FAILED: the runs are {', '.join(RUNS | RECOVERY)}, not {names}")
-    isolate = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    allowed = subprocess.run([*isolate, "true"], check=False, capture_output=True, text=True)
-    if allowed.returncode:
-        return skip(f"the pods need namespaces of their own: {allowed.stderr.strip()}")
-    kubectl = shutil.which(os.environ.get("KUBECTL", "kubectl"))
-    if not kubectl:
-        sys.exit("FAILED: kubectl renders the manifests. Install it, or name it in KUBECTL.")
-    programs = [Path(kubectl).absolute(), Path(TIDINGS).resolve()]
-    runs = {}
-    with tempfile.TemporaryDirectory() as directory:
-        for name in names:
-            shutil.rmtree(LOGS / name, ignore_errors=True)
-            (LOGS / name).mkdir(parents=True)
-            Path(directory, name).mkdir()
-            script = [sys.executable, __file__, "--isolated", name, *programs]
-            runs[name] = subprocess.Popen([*isolate, *map(str, script)], cwd=Path(directory, name))
-        failed = [name for name, run in runs.items() if run.wait()]
-    for log in sorted(log for name in failed for log in (LOGS / name).iterdir()):
-        lines = log.read_text(errors="replace").splitlines()
-        print(f"==> {log} <==", *(line[:300] for line in lines[-20:]), sep="\n")
-    if failed:
-        sys.exit(
-            f"FAILED: tests/kubernetes/run {' '.join(failed)}; the reason stands above the logs"
-        )
-
-
 if __name__ == "__main__":
-    isolated(*sys.argv[2:]) if sys.argv[1:2] == ["--isolated"] else main()
+    main(sys.argv[1])

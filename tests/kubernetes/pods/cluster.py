@@ -6,7 +6,8 @@ import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from .checks import eventually, require
+from tests.harness import eventually, require
+
 from .files import Object
 from .pod import Pod, Surroundings
 

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.harness.support import CHECKOUT, call
+from tests.harness import CHECKOUT, call
 
 Object = dict[str, Any]
 

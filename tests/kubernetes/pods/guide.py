@@ -9,9 +9,8 @@ import threading
 from multiprocessing.connection import Listener
 from pathlib import Path
 
-from tests.harness.support import CHECKOUT, commands
+from tests.harness import CHECKOUT, LONG_PATIENCE, commands, require
 
-from .checks import PATIENCE, require
 from .cluster import Cluster
 from .files import Object
 
@@ -69,7 +68,7 @@ class Guide:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=4 * PATIENCE,
+            timeout=4 * LONG_PATIENCE,
         )
         require(done.returncode == 0, f"`{command}` ended with {done.returncode}\n{done.stdout}")
         return done.stdout.strip()

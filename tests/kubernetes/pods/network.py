@@ -8,9 +8,7 @@ import threading
 import time
 from pathlib import Path
 
-from tests.harness.support import call
-
-from .checks import require
+from tests.harness import call, require
 
 DOMAIN = "svc.cluster.local"
 # Seconds until the name server knows a change. Until then it gives the old address, or none.
@@ -26,7 +24,6 @@ class Network:
         self.own = next(self.unused)
         self.records: list[tuple[float, str, str | None]] = []
         self.ports = itertools.count()
-        call(["ip", "link", "set", "lo", "up"])
         call(["ip", "link", "add", "pods", "address", mac(self.own), "up", "type", "bridge"])
         call(self.assign(self.own, "pods"))
         server = socket.socket(self.family, socket.SOCK_DGRAM)
@@ -44,8 +41,7 @@ class Network:
         port, inside = f"pod{next(self.ports)}", ["nsenter", "--target", str(pid), "--net"]
         peer = ["peer", "eth0", "address", mac(address), "netns", str(pid)]
         call(["ip", "link", "add", port, "master", "pods", "up", "type", "veth", *peer])
-        for device in ["lo", "eth0"]:
-            call([*inside, "ip", "link", "set", device, "up"])
+        call([*inside, "ip", "link", "set", "eth0", "up"])
         call([*inside, *self.assign(address, "eth0")])
         call([*inside, "ip", "route", "add", "default", "via", self.own])
         return port

@@ -10,9 +10,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.harness.support import call
+from tests.harness import Failed, Sandbox, call, require
 
-from .checks import Failed, eventually, require
 from .files import Image, Object, contents, create_volume, project
 from .network import Network, authority
 
@@ -37,12 +36,9 @@ class Pod:
         (self.container,) = self.spec["containers"]
         self.security = self.spec["securityContext"] | self.container["securityContext"]
         self.ready = False
-        self.sandbox = subprocess.Popen(["unshare", "--net", "--uts", "sleep", "infinity"])
-        command = Path(f"/proc/{self.sandbox.pid}/comm")
-        eventually(lambda: require(command.read_text() == "sleep\n", "namespaces exist"), 0.01)
-        self.inside = ["nsenter", "--target", str(self.sandbox.pid), "--net", "--uts"]
-        call([*self.inside, "hostname", name])
-        self.port = around.network.connect(self.sandbox.pid, address)
+        self.sandbox = Sandbox(name)
+        self.inside = self.sandbox.inside
+        self.port = around.network.connect(self.sandbox.holder.pid, address)
         self.directory = Path(self.port).resolve()
         self.log = around.logs / f"{self.port}-{name}.log"
         self.root = self.directory / "root"
@@ -183,8 +179,8 @@ class Pod:
     def disconnect(self) -> None:
         """From now on the address is silent, and another pod can have it."""
         call(["ip", "link", "delete", self.port])
-        self.sandbox.kill()
-        self.sandbox.wait()
+        self.sandbox.holder.kill()
+        self.sandbox.holder.wait()
 
 
 def expand(text: str, variables: dict[str, str]) -> str:

@@ -3,7 +3,8 @@
 import signal
 import time
 
-from .checks import eventually, require
+from tests.harness import eventually, require
+
 from .cluster import NODES, Cluster
 from .guide import Guide
 from .network import LAG

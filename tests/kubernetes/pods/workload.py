@@ -6,7 +6,8 @@ import json
 import threading
 from typing import Any
 
-from .checks import Failed, eventually, require
+from tests.harness import Failed, eventually, require
+
 from .cluster import NODES, Cluster
 from .network import authority
 

@@ -5,41 +5,16 @@ import json
 import secrets
 import ssl
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from tests.harness.real_consul import from_conda_forge
-from tests.harness.support import Process, call
+from tests.harness import Process, call, peers, require, wait_long
 
-VERSION = "1.34.3"
+VERSION = peers.version("kubernetes-server")
 HOST, PORT = "::1", 6443
 ACCOUNT = "system:serviceaccount:tidings:tidings-reporter"
-PATIENCE = 120
 
 Object = dict[str, Any]
-
-
-def kubectl() -> Path:
-    return from_conda_forge("kubernetes-client", VERSION).with_name("kubectl")
-
-
-def servers() -> tuple[Path, Path]:
-    apiserver = from_conda_forge("kubernetes-server", VERSION).with_name("kube-apiserver")
-    return from_conda_forge("etcd", "3.4.16"), apiserver
-
-
-def require(condition: object, what: str) -> None:
-    if not condition:
-        raise SystemExit(f"FAILED: {what}")
-
-
-def wait(what: str, condition: Callable[[], object], pause: float = 0.1) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        require(time.monotonic() < deadline, f"not within {PATIENCE} s: {what}")
-        time.sleep(pause)
 
 
 class ApiServer:
@@ -53,10 +28,10 @@ class ApiServer:
         policy = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [rule]}
         Path("audit.json").write_text(json.dumps(policy))
         call(["openssl", "ecparam", "-name=prime256v1", "-genkey", "-noout", "-out=accounts.key"])
-        etcd, apiserver = servers()
+        etcd, apiserver = peers.path("etcd"), peers.path("kube-apiserver")
         store = "http://127.0.0.1:2379"
         urls = [f"--{kind}-client-urls={store}" for kind in ["listen", "advertise"]]
-        Process("kubernetes/etcd", [etcd, *urls, "--listen-peer-urls=http://127.0.0.1:2380"])
+        Process("etcd", [etcd, *urls, "--listen-peer-urls=http://127.0.0.1:2380"])
         flags = {
             "etcd-servers": store,
             "bind-address": HOST,
@@ -74,8 +49,8 @@ class ApiServer:
             "audit-log-path": "audit.log",
         }
         command = [apiserver, *(f"--{name}={value}" for name, value in flags.items())]
-        self.process = Process("kubernetes/apiserver", command).process
-        wait("the API server is ready", self.is_ready, 0.3)
+        self.process = Process("apiserver", command).process
+        wait_long("the API server is ready", self.is_ready, 0.3)
 
     def is_ready(self) -> bool:
         require(self.process.poll() is None, "the API server has ended")
@@ -106,7 +81,8 @@ class ApiServer:
 
     def apply(self, directory: Path) -> None:
         """Unknown fields are errors, and so are warnings such as those of Pod Security."""
-        command = [str(kubectl()), f"--server=https://[{HOST}]:{PORT}", f"--token={self.admin}"]
+        command = [*peers.command("kubectl"), f"--server=https://[{HOST}]:{PORT}"]
+        command += [f"--token={self.admin}"]
         command += [f"--certificate-authority={self.certificate}", "--kubeconfig=/dev/null"]
         command += ["--cache-dir=cache", "--warnings-as-errors", "apply", "--validate=strict"]
         done = subprocess.run(

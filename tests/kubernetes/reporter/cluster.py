@@ -5,53 +5,21 @@ import json
 import os
 import secrets
 import shutil
-import signal
-import subprocess
-import sys
-import tempfile
-from collections.abc import Callable
 from pathlib import Path
 
-from tests.harness.support import CHECKOUT, INSTALLED, TIDINGS, Process, call, request
+from tests.harness import CHECKOUT, TIDINGS, Agent, Process, call, request, require, wait_long
 
-from .apiserver import HOST, PORT, ApiServer, Object, kubectl, require, servers, wait
+from .apiserver import HOST, PORT, ApiServer, Object
 
 VOTERS = [f"tidings-voter-{at}" for at in range(3)]
 TYPE = "TidingsAgentFailed"
 READY = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
-LOGS = INSTALLED / "kubernetes"
-PROGRAM = Path(TIDINGS).resolve()
-ISOLATED = "TIDINGS_TEST_IS_ISOLATED"
-
-
-def isolated(work: Callable[[], None]) -> int:
-    """Runs this script again in new namespaces, whose end stops all servers. Returns its exit
-    code. There, the same call does the work and exits."""
-    if os.environ.pop(ISOLATED, None):
-        call(["ip", "link", "set", "lo", "up"])
-        for directory in ["/var/run", Path.cwd()]:
-            call(["mount", "--no-mtab", "-t", "tmpfs", "tmpfs", directory])
-        os.chdir(Path.cwd())
-        work()
-        sys.exit(0)
-    kubectl(), servers()  # the namespace has no network to install them
-    shutil.rmtree(LOGS, ignore_errors=True)
-    LOGS.mkdir(parents=True)
-    command = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    command += [sys.executable, str(Path(sys.argv[0]).resolve()), *sys.argv[1:]]
-    env = {**os.environ, ISOLATED: "1", "TIDINGS_BIN": str(PROGRAM)}
-    with tempfile.TemporaryDirectory() as directory:
-        code = subprocess.run(command, check=False, cwd=directory, env=env).returncode
-    for log in sorted(LOGS.iterdir()) if code else []:
-        lines = log.read_text(errors="replace").splitlines()
-        print(f"==> {log} <==", *(line[:300] for line in lines[-10:]), sep="\n")
-    return code
 
 
 class Cluster:
     def __init__(self, api: ApiServer, size: int) -> None:
         self.api, self.nodes = api, [f"node-{at}" for at in range(size)]
-        self.agents: dict[str, Process] = {}
+        self.agents: dict[str, Agent] = {}
         self.reporters: dict[str, Process] = {}
         # The last part of an agent's address. It is its group id too, by which `cut` knows it.
         self.hosts: dict[str, int] = {}
@@ -65,13 +33,14 @@ class Cluster:
         self.secret = {f"{right}-token": secrets.token_hex(16) for right in ["read", "write"]}
         os.umask(0o077)
         Path("tokens").write_text("read {read-token}\nwrite {write-token}\n".format(**self.secret))
-        call([PROGRAM, "keygen", "keyring"], capture_output=True)
+        call([TIDINGS, "keygen", "keyring"], capture_output=True)
+        call(["mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/var/run"])  # for the token
         self.token = self.project()
         for node in self.nodes:
             self.add_node(node, self.daemon["nodeSelector"])
         for name in VOTERS + self.nodes:
             self.start(name)
-        wait("the agents know each other", lambda: all(map(self.sees_all, self.agents)))
+        wait_long("the agents know each other", lambda: all(map(self.sees_all, self.agents)))
         for voter in VOTERS:
             self.start_reporter(voter)
         for voter in VOTERS:
@@ -104,26 +73,27 @@ class Cluster:
         if moved:
             self.hosts[name] = next(self.unused)
         own = self.address(name)
-        command = [PROGRAM, "agent", f"--bind={own}:7946", f"--http={own}:8500", "--dns=off"]
-        command += ["--keyring=keyring", "--http-tokens=tokens"]
-        command += [f"--join={self.address(it)}:7946" for it in seeds if it in self.hosts]
+        flags = [f"--bind={own}:7946", f"--http={own}:8500", "--dns=off"]
+        flags += ["--keyring=keyring", "--http-tokens=tokens"]
+        flags += [f"--join={self.address(it)}:7946" for it in seeds if it in self.hosts]
         if name in VOTERS:
-            command.append(f"--name={name}")
+            flags.append(f"--name={name}")
         else:
             arguments = self.daemon["containers"][0]["args"]
-            command += [it.replace("$(NODE_NAME)", name) for it in arguments if "NODE_NAME" in it]
-        self.agents[name] = Process(f"kubernetes/{name}", command, group=self.hosts[name])
+            flags += [it.replace("$(NODE_NAME)", name) for it in arguments if "NODE_NAME" in it]
+        options = {"group": self.hosts[name]}
+        self.agents[name] = Agent(name, flags=flags, bare=True, options=options).launch()
 
     def start_reporter(self, voter: str) -> None:
         env = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(PORT)}
         env["TIDINGS_HTTP_ADDR"] = f"{self.address(voter)}:8500"  # a pod has 127.0.0.1 to itself
         for variable in self.sidecar["env"]:
             env[variable["name"]] = self.secret[variable["valueFrom"]["secretKeyRef"]["key"]]
-        command = [PROGRAM, *self.sidecar["args"]]
-        self.reporters[voter] = Process(f"kubernetes/reporter-{voter}", command, env)
+        command = [TIDINGS, *self.sidecar["args"]]
+        self.reporters[voter] = Process(f"reporter-{voter}", command, env)
 
     def kill(self, name: str) -> None:
-        self.agents[name].stop(signal.SIGKILL)
+        self.agents[name].kill()
 
     def cut(self, side: list[str], refusing: bool = False) -> None:
         """Separates these agents from the others. All still reach the API server."""
@@ -170,11 +140,11 @@ class Cluster:
         def has_it() -> bool:
             return bool(self.conditions(node).get(TYPE, {}).get("status") == status)
 
-        wait(f"{node} has {TYPE}={status}", has_it, pause)
+        wait_long(f"{node} has {TYPE}={status}", has_it, pause)
         return self.conditions(node)[TYPE]
 
     def log(self, voter: str) -> str:
         return str(self.reporters[voter].log.read_text())
 
     def wait_for_line(self, voter: str, text: str) -> None:
-        wait(f"the reporter of {voter} logs {text!r}", lambda: text in self.log(voter))
+        wait_long(f"the reporter of {voter} logs {text!r}", lambda: text in self.log(voter))

@@ -4,9 +4,9 @@ import json
 import signal
 import time
 
-from tests.harness.support import CHECKOUT
+from tests.harness import CHECKOUT, require, wait_long
 
-from .apiserver import ApiServer, Object, require, wait
+from .apiserver import ApiServer, Object
 from .cluster import READY, TYPE, VOTERS, Cluster
 
 
@@ -63,7 +63,7 @@ def the_account_can_change_only_its_condition(cluster: Cluster) -> None:
         return cluster.api.request(method, path, body, cluster.token)[0]
 
     label = {"metadata": {"labels": {"test": "1"}}}
-    wait("the policy is loaded", lambda: send("PATCH", status, label) == 403)
+    wait_long("the policy is loaded", lambda: send("PATCH", status, label) == 403)
     refused: list[tuple[str, str, Object | None]] = [
         ("PATCH", node, taint),
         ("PATCH", node, {"spec": {"unschedulable": True}}),
@@ -101,10 +101,12 @@ def a_kill_sets_the_condition_and_a_return_clears_it(cluster: Cluster) -> None:
 
 def a_graceful_leave_is_no_failure(cluster: Cluster) -> None:
     cluster.agents["node-3"].stop(signal.SIGTERM)
-    wait("node-3 has left", lambda: all("node-3" in cluster.listed(it, "left") for it in VOTERS))
+    wait_long(
+        "node-3 has left", lambda: all("node-3" in cluster.listed(it, "left") for it in VOTERS)
+    )
     time.sleep(1)
     cluster.start("node-3")
-    wait("node-3 is back", lambda: all(map(cluster.sees_all, cluster.agents)))
+    wait_long("node-3 is back", lambda: all(map(cluster.sees_all, cluster.agents)))
     require(TYPE not in cluster.conditions("node-3"), "node-3 has no condition")
 
 
@@ -121,7 +123,9 @@ def the_minority_side_is_silent(cluster: Cluster) -> None:
         cluster.cut(VOTERS[1:] + lost, refusing)
         for node in lost:
             cluster.expect(node, "True")
-        wait("the minority has its verdicts", lambda: others <= cluster.listed(VOTERS[1], "failed"))
+        wait_long(
+            "the minority has its verdicts", lambda: others <= cluster.listed(VOTERS[1], "failed")
+        )
         for voter in VOTERS[1:]:
             cluster.wait_for_line(voter, "reports nothing: the agents of at most half")
             require(f"set {TYPE}" not in cluster.log(voter), f"{voter} has written nothing")
@@ -131,7 +135,7 @@ def the_minority_side_is_silent(cluster: Cluster) -> None:
         if not refusing:
             cluster.kill(VOTERS[2])
             cluster.start(VOTERS[2], moved=False)
-        wait("the partition has ended", lambda: all(map(cluster.sees_all, cluster.agents)))
+        wait_long("the partition has ended", lambda: all(map(cluster.sees_all, cluster.agents)))
         for node in lost:
             cluster.expect(node, "False")
         now = {node: cluster.conditions(node) for node in others}
@@ -163,9 +167,13 @@ def restarted_reporters_clear_a_stale_condition_and_then_rest(cluster: Cluster) 
         time.sleep(3)
         return [verb for verb in cluster.api.verbs() if verb != "watch"] == before
 
-    wait("the reporters only watch", rests)
+    wait_long("the reporters only watch", rests)
     writes = sum(cluster.log(voter).count(f"set {TYPE}") for voter in VOTERS)
     require(writes == 1, f"three reporters made one write, not {writes}")
     removal = {"status": {"conditions": [{"type": TYPE, "$patch": "delete"}]}}  # as in the guide
     cluster.api.call("PATCH", "/api/v1/nodes/node-2/status", removal)
     require(list(cluster.conditions("node-2")) == ["Ready"], "the condition can be removed")
+
+
+if __name__ == "__main__":
+    play()
