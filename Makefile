@@ -1,5 +1,8 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
-.PHONY: help check-loads demo demo-locks demo-store bench-consensus bench-store soak-store bench-dashboard test test-real test-simulated test-integrations test-clients verify check-format check-clippy check-docs check-api check-python check-portable fix bench bench-readme bench-broadcast bench-kubernetes bench-core bench-state bench-discovery bench-queries reconcile predict soak results results-store build package test-package test-crates bench-service
+.PHONY: help demo demo-locks demo-store build package test-package test-crates fix
+.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store
+.PHONY: verify check-format check-clippy check-docs check-api check-python check-loads check-portable check-fuzz check-bench
+.PHONY: bench bench-readme reconcile predict results results-store
 
 CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -18,6 +21,7 @@ demo:                       ## five agents on loopback: a key spreads, a node di
 
 help:                       ## lists these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
+	@./bench/run --names | awk -F '  +' '{ printf "%-18s %s\n", "bench-" $$1, $$2 }'
 
 demo-locks:                 ## three voters and three contenders: a lock outlives the leader and passes on
 	@echo "The first build with consensus takes some minutes on two cores."
@@ -99,6 +103,16 @@ check-loads:                ## compiles the programs that the benchmarks give to
 		rustc --edition 2024 --emit=metadata --out-dir target/check-loads bench/$$program.rs || exit; \
 	done
 
+# These are projects of their own, with other dependencies and profiles. They share one target folder.
+CHECK_PROJECT = $(CARGO) check --locked --target-dir target/projects --manifest-path
+
+check-fuzz:                 ## compiles the fuzz targets
+	$(CHECK_PROJECT) fuzz/Cargo.toml
+
+check-bench:                ## compiles the crates in bench/
+	./bench/state/fetch
+	for crate in core engine service state; do $(CHECK_PROJECT) bench/$$crate/Cargo.toml --all-features || exit; done
+
 check-portable:             ## `cargo check` for macOS and Windows
 	./.ci/portable
 
@@ -122,46 +136,12 @@ bench:                      ## compares real clusters of Serf and Tidings, in th
 bench-readme:               ## measures the rows of the README's comparison again, in about twelve minutes
 	$(call BESIDE_SERF,readme)
 
-bench-broadcast: build      ## the cost of a write, compared with release 0.2 (needs root, nft, perf, wrk); ONLY=disk for a part
-	./bench/broadcast/run $(if $(ONLY),--only $(ONLY))
-
-bench-state:                ## compares the replicated state with chitchat and merkle-search-tree
-	./bench/state/run --page docs/results/state.md
-
-.PHONY: bench-engine
-bench-engine:               ## kills a writer of the store's files 100 times, and compares its engine with redb
-	./bench/engine/run --page docs/results/engine.md
+# `bench/run --names` lists the names, and `make help` does too.
+bench-%:
+	./bench/run --record $*
 
 reconcile: build            ## measures each method of sync with 10^6 keys
 	./target/release/tidings sim reconcile --page --keys 1000000 > docs/results/reconcile.md
-
-bench-core:                 ## compares the hot path with foca
-	./bench/core/run --page docs/results/core.md
-
-bench-discovery: build      ## lookups beside a real Consul, registrations and parked requests; ONLY=rates for a part
-	./bench/discovery/run $(or $(ONLY),--page docs/results/discovery.md)
-
-bench-consensus: $(if $(TIDINGS_BIN),,build) ## fail-over, durable writes and memory beside Consul and etcd, or beside PREVIOUS_BIN; QUICK=1 only tries it
-	./bench/consensus/run $(if $(QUICK),--quick,--page docs/results/consensus$(if $(PREVIOUS_BIN),-previous).md)
-
-bench-store: $(if $(TIDINGS_BIN),,build) ## the store beside Valkey and etcd; ONLY="rates kill memory" for parts, QUICK=1 only tries it
-	./bench/store/run $(if $(QUICK),--quick,--page docs/results/store.md) $(ONLY)
-
-bench-kubernetes: $(if $(TIDINGS_BIN),,build) ## from the failure of an agent to its Node's condition (needs root, nft); QUICK=1 only tries it
-	./bench/kubernetes/run $(if $(QUICK),--quick,--page docs/results/kubernetes.md)
-
-bench-queries: target/python/installed $(if $(TIDINGS_BIN),,build) ## a query to 100 agents, beside Serf (needs root, serf, nft)
-	target/python/bin/python -B bench/queries/compare_serf.py --page docs/results/queries.md
-
-.PHONY: bench-signatures
-bench-signatures: $(if $(TIDINGS_BIN),,build) ## revocation, migration and the cost of signatures (needs root); ONLY="idle join" for parts, QUICK=1 only tries it
-	./bench/signatures/run $(if $(QUICK),--quick,--page docs/results/signatures.md) $(ONLY)
-
-bench-dashboard: $(if $(TIDINGS_BIN),,build) ## the dashboard with 1,000 members and 100,000 keys (needs root); QUICK=1 only tries it
-	./bench/dashboard/run $(if $(QUICK),--members 30 --seconds 10,--page docs/results/dashboard.md)
-
-bench-service:              ## the same small service with this library and with chitchat
-	./bench/service/run --page docs/results/service.md
 
 predict: build              ## how long a key takes to reach 50 real agents, compared with `tidings plan`
 	./bench/predict.py > docs/results/prediction.md
@@ -170,7 +150,6 @@ soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 10
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
 	$(MAKE) soak-store soak-consensus
 
-.PHONY: soak-consensus
 soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run replacing nomad opentofu
 
