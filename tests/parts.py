@@ -29,7 +29,8 @@ PATRONI = "consul dig patroni-postgresql"
 KUBECTL = "kubernetes-client"
 API_SERVER = f"etcd kubernetes-server {KUBECTL}"
 PICTURES = "[--pictures FOLDER]"
-UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 130, HEAVY, on_disk=True)
+# Its clients take all the CPU that they get. Beside other parts it takes three times as long.
+UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 130, MACHINE, on_disk=True)
 # fmt: off
 PARTS = [
     Part("consul/clients", "consul.clients", 20, ORDINARY, CLIENTS),
