@@ -128,6 +128,19 @@ impl Node {
         now: Now,
         trust: Option<Trust>,
     ) -> Result<Node, CommandError> {
+        Node::assemble(config, identity, seed, recovered, facts, now, trust, true)
+    }
+
+    fn assemble(
+        config: Config,
+        identity: Identity,
+        seed: [u8; 32],
+        recovered: Snapshot,
+        facts: FactStore,
+        now: Now,
+        trust: Option<Trust>,
+        checks_trust: bool,
+    ) -> Result<Node, CommandError> {
         let key = HashKey::for_cluster(&config.cluster);
         let mut store = Store::with_limits(key, config.durable, config.limits);
         let disk = disk::recover(&recovered.pairs, &mut store, &key, now);
@@ -137,8 +150,10 @@ impl Node {
             let mut verifier = Verifier::new(&env.config.cluster, trust.verify);
             verifier.set_authorities(&trust.authorities);
             signed::recover_revocations(&disk.signed, &mut verifier);
-            let me = (identity.id, identity.name.as_str());
-            trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
+            if checks_trust {
+                let me = (identity.id, identity.name.as_str());
+                trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
+            }
             env.guard = Some(Box::new(Guard::new(trust.clone(), verifier, identity.addr)));
         }
         let signed =

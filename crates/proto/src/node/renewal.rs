@@ -89,7 +89,8 @@ impl Renewal {
         let pairs = next.stored.unwrap_or_else(|| old.encoded_state(now));
         let (config, state) = (old.view().settings().clone(), Snapshot { pairs, members: None });
         let trust = old.view().trust().cloned();
-        Node::with_trust(config, identity, next.seed, state, next.facts, now, trust)
+        // The certificate may have expired since the start. The node then waits for a renewed one.
+        Node::assemble(config, identity, next.seed, state, next.facts, now, trust, false)
     }
 }
 
@@ -101,6 +102,9 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::node::alone::identity;
+    use crate::trust::bound_id;
+    use crate::trust::certificate::Grant;
+    use crate::trust::pretend::PretendKey;
 
     #[test]
     fn a_taken_identity_is_renewed_at_once_and_the_next_one_after_a_pause() {
@@ -121,5 +125,34 @@ mod tests {
         renewal.on_alarm(&Alarm::IdentityTaken { id }, &new, now.mono);
         assert!(!renewal.begin(now.mono + INTERVAL / 2));
         assert!(renewal.begin(now.mono + INTERVAL));
+    }
+
+    #[test]
+    fn a_node_whose_certificate_has_expired_since_its_start_survives_a_renewal() {
+        let name = identity(1).name.to_string();
+        let [first, second] = [1, 9].map(|byte| bound_id(&name, NodeId([byte; 16])));
+        let (roles, services) = Default::default();
+        let grant = Grant { name, issued_ms: 0, expires_ms: 1000, roles, services };
+        let trust = PretendKey::of("authority").trust(grant);
+        let start = |now| {
+            let identity = Identity { id: first, ..identity(1) };
+            let (state, facts) = Default::default();
+            Node::with_trust(
+                Config::lan(),
+                identity,
+                [1; 32],
+                state,
+                facts,
+                now,
+                Some(trust.clone()),
+            )
+        };
+        let late = Now { wall_ms: 2000, ..Now::default() };
+        assert!(start(late).is_err());
+
+        let facts = FactStore::default();
+        let next = Successor { id: second, boot: 2, seed: [2; 32], stored: None, facts };
+        let new = Renewal::default().finish(&start(Now::default()).unwrap(), next, late);
+        assert_eq!(new.unwrap().view().me().id, second);
     }
 }
