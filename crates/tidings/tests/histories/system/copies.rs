@@ -23,8 +23,8 @@ pub(super) struct Copies {
 /// A fault that has taken something from disks.
 pub(super) struct Blow {
     pub(super) at: i64,
-    /// Its victims cannot know of it. A wiped or damaged store does.
-    pub(super) is_rollback: bool,
+    /// These machines cannot know of it, nor of an earlier loss. A wiped or damaged store does.
+    pub(super) rolled_back: Vec<usize>,
     /// A victim follows another ring afterwards.
     pub(super) takes_ring: bool,
     /// For each key that existed.
@@ -48,11 +48,20 @@ impl Copies {
 }
 
 impl Blow {
+    pub(super) fn is_rollback(&self) -> bool {
+        !self.rolled_back.is_empty()
+    }
+
     /// Whether a disk had this timestamp or a later one, and has lost it.
     pub(super) fn takes_one(&self, key: usize, least: Stamp) -> bool {
-        let Some(before) = self.before.get(key) else { return false };
-        let mut disks = before.stamps.iter().zip(&self.after[key].stamps);
-        disks.any(|(before, after)| *before >= least && *after < least)
+        (0..NAMES.len()).any(|machine| self.takes_from(machine, key, least))
+    }
+
+    pub(super) fn takes_from(&self, machine: usize, key: usize, least: Stamp) -> bool {
+        let has = |all: &[Copies]| {
+            all.get(key).and_then(|it| it.stamps.get(machine)).is_some_and(|it| *it >= least)
+        };
+        has(&self.before) && !has(&self.after)
     }
 
     pub(super) fn takes_last(&self, key: usize, least: Stamp) -> bool {
@@ -60,7 +69,7 @@ impl Blow {
     }
 
     pub(super) fn describe(&self, key: usize) -> Option<String> {
-        let what = if self.is_rollback { "rollback" } else { "loss" };
+        let what = if self.is_rollback() { "rollback" } else { "loss" };
         Some(format!("{}: {what} from {} to {}", self.at, self.before.get(key)?, self.after[key]))
     }
 }
@@ -73,7 +82,7 @@ impl World {
     }
 
     /// Runs a fault that destroys data, and notes what it has taken.
-    pub(super) fn strike(&self, is_rollback: bool, fault: impl FnOnce()) {
+    pub(super) fn strike(&self, rolled_back: &[usize], fault: impl FnOnce()) {
         self.note_stamps();
         let ring = self.latest_ring();
         let keys = self.record().keys.clone();
@@ -82,12 +91,14 @@ impl World {
             || (0..self.cluster.size()).map(|it| self.stored(it, &RING)).collect::<Vec<_>>();
         let (before, rings_before, collected) = (copies(), rings(), self.collected());
         fault();
+        let is_rollback = !rolled_back.is_empty();
         let takes_ring = is_rollback && rings() != rings_before;
         let takes_fence = is_rollback && self.collected() < collected;
         self.cluster.count("rollbacks past a ring", takes_ring.into());
         self.cluster.count("rollbacks past a collection", takes_fence.into());
-        let blow =
-            Blow { at: self.cluster.tick(), is_rollback, takes_ring, before, after: copies() };
+        let at = self.cluster.tick();
+        let rolled_back = rolled_back.to_vec();
+        let blow = Blow { at, rolled_back, takes_ring, before, after: copies() };
         self.record().blows.push(blow);
     }
 

@@ -122,8 +122,12 @@ impl Case<'_> {
             return Some(Excuse::CopiesDestroyed);
         }
         // An owner that was rolled back cannot know it while those with the write are silent.
-        let is_unknowing = since().any(|blow| blow.is_rollback && blow.takes_one(key, least))
-            || self.blows().any(|blow| blow.takes_ring);
+        let hides_loss = |rollback: &Blow| {
+            let mut losses = since().filter(|loss| loss.at <= rollback.at);
+            losses
+                .any(|loss| rollback.rolled_back.iter().any(|&it| loss.takes_from(it, key, least)))
+        };
+        let is_unknowing = since().any(hides_loss) || self.blows().any(|blow| blow.takes_ring);
         let is_rare =
             self.read.copies.iter().any(|it| it.any_has(least) && !it.majority_has(least));
         (is_unknowing && is_rare).then_some(Excuse::NotYetRepaired)
@@ -135,7 +139,7 @@ impl Case<'_> {
         let had_wrong_clock = self.record.clocks.iter().any(|clock| clock.from < write.ended);
         let mut before = self.blows().filter(|blow| blow.at < write.ended);
         let was_hidden = before.any(|blow| blow.takes_ring || blow.takes_one(write.key, least))
-            && self.blows().any(|blow| blow.is_rollback)
+            && self.blows().any(Blow::is_rollback)
             && write.copies.iter().any(|copies| !copies.majority_has(least))
             && self.read.copies.iter().any(|copies| copies.any_has(least));
         let needs_to_see = write.outcome == Outcome::Absent || had_wrong_clock;
