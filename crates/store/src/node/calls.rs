@@ -116,6 +116,8 @@ impl Node {
         while !messages.is_empty() {
             match Message::read(&mut messages)? {
                 Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
+                // If a restore took this ring from all voters, only gossip could bring it back.
+                Message::Ring(_) if rights.spreads_rings && !self.spreads_rings => {}
                 Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
                 Message::Ring(ring) if ring.epoch <= self.epoch() => {}
                 Message::Ring(_) => self.reject(&sender, Overstep::Ring),

@@ -4,10 +4,11 @@
 //! from the moments of the snapshots. `SOAK=1` runs 5,000 seeds, and `SEEDS=a..b` runs those.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tidings_proto::Time;
 use tidings_proto::base::rng::Rng;
-use tidings_store::io::{Command, Operation, Reply, Trouble, notes};
+use tidings_store::io::{Command, Input, Operation, Reply, Trouble, notes};
 use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
 
@@ -49,6 +50,22 @@ fn a_node_without_roles_gives_up_a_fence_only_when_every_owner_lacks_it() {
     assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
     world.run(ms(2000));
     assert!(world.troubles.contains(&Trouble::DeletesLost { partitions: 1 }));
+}
+
+#[test]
+fn a_node_without_roles_is_not_left_alone_with_a_ring_that_a_restore_has_undone() {
+    let mut world = cluster(None, 3);
+    world.machines[3].is_restricted = true;
+    world.input(3, Input::SpreadsRings(false));
+    let snapshots = [0, 1, 2].map(|node| world.snapshot(node));
+    // The owners learn of this change, but gossip does not.
+    let next = Arc::new(world.ring().changed_to(world.layout(&[0, 1], 2), Vec::new()).unwrap());
+    (0..3).for_each(|node| world.input(node, Input::Ring(Arc::clone(&next))));
+    world.command(3, Command::Survey).unwrap();
+    snapshots.into_iter().enumerate().for_each(|(node, it)| world.roll_back(node, it));
+    world.run(ms(1000));
+    assert_eq!(world.ring().epoch, 1);
+    assert_eq!(world.get(3, "{a}kept"), Ok(text("value")));
 }
 
 #[test]
