@@ -39,7 +39,9 @@ def build(commit: str) -> Path:
     subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
     copy_dependencies(commit, source)
     # With these targets and this profile, the dependencies are the same as those of `make test`.
-    command = ["cargo", "build", "--locked", "--target-dir", "target", "--profile", "test"]
+    command = ["cargo", "build", "--target-dir", "target", "--profile", "test"]
+    # This only removes crates from the lock file, and none that the agent uses.
+    command += [f"--config=patch.crates-io.criterion.path='{CHECKOUT}/patches/criterion'"]
     command += ["--workspace", "--bin", "tidings", "--example", "membership"]
     # Only the simulator uses indicatif, but without it other dependencies would lose features.
     features = ["tidings/default", "indicatif/unicode-width"]
@@ -57,8 +59,9 @@ def copy_dependencies(commit: str, source: Path) -> None:
     Cargo builds whatever is missing here, or was built in another way."""
     packages = tomllib.loads((source / "Cargo.lock").read_text())["package"]
     reusable = {package["name"] for package in packages if "source" in package}
-    if not subprocess.check_output(["git", "diff", commit, "--", "patches"], cwd=CHECKOUT):
-        reusable |= {folder.name for folder in source.glob("patches/*")}
+    for name in [folder.name for folder in source.glob("patches/*")]:
+        if not subprocess.check_output(["git", "diff", commit, f"patches/{name}"], cwd=CHECKOUT):
+            reusable.add(name)
     ours, theirs = CHECKOUT / "target/debug", source / "target/debug"
     outputs = defaultdict(list)
     for file in ours.glob("deps/*"):
