@@ -1,7 +1,7 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store build package test-package test-crates fix
 .PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store
-.PHONY: verify check-format check-clippy check-docs check-api check-python check-loads check-portable check-fuzz check-bench
+.PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
 .PHONY: bench bench-readme reconcile predict results results-store
 
 CARGO ?= cargo
@@ -68,14 +68,14 @@ test-simulated:
 
 test-integrations:          ## the suites in tests/, with real agents and the programs of others, and the packaging (needs root)
 	$(CARGO) build --locked --profile test --workspace --bin tidings --example membership # as `make test` has built it
-	./tests/run
 	$(TEST) --lib -- --ignored disk::tests::room # mounts a tmpfs and a loop device
+	./tests/run
 	./packaging/test-names
 	./packaging/test-build
 
 test-clients: test-integrations
 
-verify: check-format check-python check-clippy check-docs check-api check-loads ## checks formatting, lints, docs and the API; changes no source
+verify: check-format check-python check-clippy check-docs check-api check-examples check-loads ## checks formatting, lints, docs and the API; changes no source
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -96,6 +96,8 @@ check-docs:
 check-api:                  ## the rules for the public API, and that it has all that releases have offered
 	./release/api
 	./release/promised.py
+
+check-examples:             ## compiles the examples of all releases
 	./release/examples.py
 
 check-loads:                ## compiles the programs that the benchmarks give to rustc
