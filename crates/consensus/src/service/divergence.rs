@@ -1,16 +1,31 @@
-//! Finds followers that have applied more than the leader has, which only a rollback can cause.
+//! Finds followers with another history than the leader's, which only a rollback can cause.
 //!
-//! Replication shows another history when it reaches an entry that differs. An idle log never does,
-//! and stale reads would show the lost entries meanwhile.
+//! Replication shows one when it reaches an entry that differs. An idle log never does, nor does one
+//! whose differences lie far back, and stale reads would show the other history meanwhile.
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::Shared;
 use super::member::Member;
-use super::messages::{Answer, Request};
+use super::messages::{Answer, Copy, Request};
 use super::times::VOTER_SILENCE_BEATS;
+use crate::cluster::Trouble;
 use crate::model::Voter;
+use crate::state::Digest;
+
+impl Copy {
+    /// Whether it has other keys at an index for which there is one of these digests.
+    pub(super) fn contradicts(&self, others: &[Digest]) -> bool {
+        let differs = |own: &Digest| others.iter().any(|it| it.0 == own.0 && it.1 != own.1);
+        self.digests().iter().any(differs)
+    }
+
+    /// None from an older release.
+    pub(super) fn digests(&self) -> &[Digest] {
+        self.digests.0.as_deref().unwrap_or_default()
+    }
+}
 
 impl Shared {
     pub(super) async fn find_divergence(&self, member: &Member) {
@@ -29,8 +44,12 @@ impl Shared {
         };
         let is_same = hello.voter == Some(Ok(voter.id));
         let copy = hello.copy.as_ref().filter(|it| is_same && it.founding == member.founding);
-        let Some(applied) = copy.map(|copy| copy.applied) else { return };
-        let is_ahead = || applied > member.replica.status().last;
+        let Some(copy) = copy else { return };
+        // The leader may be the one that differs from the majority, so it discards nobody for this.
+        if copy.contradicts(&member.state(|state| state.digests())) {
+            self.cluster.alarm(Trouble::VoterRolledBack { name: voter.name.clone() });
+        }
+        let is_ahead = || copy.applied > member.replica.status().last;
         // A leader has every committed entry only while a majority still follows it.
         if is_ahead()
             && member.confirm().await.is_ok()

@@ -224,6 +224,7 @@ impl Member {
         let directory = Appended(self.directory());
         let stalled_for = Appended(directory.0.as_ref().map(|_| self.replica.stalled_for()));
         self.state(|state| Copy {
+            digests: Appended(directory.0.as_ref().map(|_| state.digests())),
             founding: self.founding.clone(),
             begun: self.has_begun(),
             leads,

@@ -9,6 +9,7 @@ use crate::model::{
     Browsed, Command, Directory, Founding, Listing, LockSearch, Locks, LogId, Loss, Operation,
     Outcome, Pick, Scope, Session, SessionId, Sessions, Voter, VoterId,
 };
+use crate::state::Digest;
 use tidings_proto::wire::record::{
     Appended, Bytes, DecodeError, Decoded, Reader, Wire, record, variants,
 };
@@ -205,6 +206,7 @@ pub(super) struct Copy {
     pub(super) directory: Appended<Directory>,
     /// How long its entries have waited for the disk without a flush.
     pub(super) stalled_for: Appended<Duration>,
+    pub(super) digests: Appended<Vec<Digest>>,
 }
 
 /// A message on a stream is one byte for its kind, the number of its call, and its content.
@@ -311,5 +313,6 @@ record!(Copy {
     bytes,
     withholds_locks,
     directory,
-    stalled_for
+    stalled_for,
+    digests
 });

@@ -29,12 +29,17 @@ impl Shared {
         let directory = self.directory()?;
         check_recovered(&directory)?;
         let (log, mut best) = (directory.founding.log, None);
-        for (name, hello) in self.greet_voters(Duration::MAX).await? {
+        let hellos = self.greet_voters(Duration::MAX).await?;
+        // Clients have seen the keys of the leader.
+        let mut copies = hellos.iter().filter_map(|(_, hello)| hello.as_ref()?.copy.as_ref());
+        let leader = copies.find(|copy| copy.leads && copy.founding.log == log);
+        let served = leader.map_or(Vec::new(), |leader| leader.digests().to_vec());
+        for (name, hello) in hellos {
             let Some(Hello { voter: Some(Ok(voter)), copy: Some(copy), .. }) = hello.as_deref()
             else {
                 continue;
             };
-            if copy.founding.log != log || copy.last == 0 {
+            if copy.founding.log != log || copy.last == 0 || copy.contradicts(&served) {
                 continue;
             }
             let request = Request::Salvage { log, voter: *voter };

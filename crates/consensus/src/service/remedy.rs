@@ -6,15 +6,25 @@ use super::status::Greeted;
 use crate::model::{Directory, Loss, Voter};
 
 /// `known` is what the node knew before it asked the leader.
-pub(super) fn with_leader(known: Option<&Directory>, leader: &Copy) -> Option<String> {
+pub(super) fn with_leader(
+    known: Option<&Directory>,
+    leader: &Copy,
+    greeted: &[Greeted],
+) -> Option<String> {
     let own = leader.directory.0.as_ref()?;
-    shows_rollback(known?, own).then(|| {
-        format!(
-            "the voters were rolled back, and have lost a change of the voters or prefixes: run \
-             `tidings consensus recover --force {}`",
-            joined(own.voters.iter().map(|voter| &voter.name))
-        )
-    })
+    let mut copies = greeted.iter().filter_map(|(_, hello)| hello.as_ref()?.copy.as_ref());
+    let differs = |it: &Copy| it.founding == leader.founding && it.contradicts(leader.digests());
+    let harm = if known.is_some_and(|known| shows_rollback(known, own)) {
+        "have lost a change of the voters or prefixes"
+    } else if copies.any(differs) {
+        "have different keys"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "the voters were rolled back, and {harm}: run `tidings consensus recover --force {}`",
+        joined(own.voters.iter().map(|voter| &voter.name))
+    ))
 }
 
 pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> String {

@@ -46,7 +46,7 @@ impl Shared {
             row.trouble = disk.or_else(|| relays.get(name).map(path));
         }
         let remedy = match leader {
-            Some((_, copy)) => remedy::with_leader(before.as_deref(), copy).or(unwritable),
+            Some((_, copy)) => remedy::with_leader(before.as_deref(), copy, &hellos).or(unwritable),
             None => unwritable.or_else(|| Some(remedy::without_leader(&directory, &hellos))),
         };
         Ok(Status {

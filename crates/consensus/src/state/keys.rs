@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+use tidings_proto::base::hash::HashKey;
 
 use crate::model::{Bytes, Entry, SessionId};
 
@@ -11,6 +13,8 @@ pub(super) struct Keys {
     entries: BTreeMap<Bytes, Arc<Entry>>,
     held: BTreeSet<(SessionId, Bytes)>,
     bytes: u64,
+    /// The sum of the checksums of all entries.
+    digest: u64,
 }
 
 impl Keys {
@@ -46,6 +50,7 @@ impl Keys {
             self.forget(&old);
         }
         self.bytes += weight(&entry);
+        self.digest = self.digest.wrapping_add(checksum(&entry));
         if let Some(holder) = entry.holder {
             self.held.insert((holder.session, entry.key.clone()));
         }
@@ -64,8 +69,13 @@ impl Keys {
         self.bytes
     }
 
+    pub(super) fn digest(&self) -> u64 {
+        self.digest
+    }
+
     fn forget(&mut self, old: &Entry) {
         self.bytes -= weight(old);
+        self.digest = self.digest.wrapping_sub(checksum(old));
         if let Some(holder) = old.holder {
             self.held.remove(&(holder.session, old.key.clone()));
         }
@@ -75,6 +85,14 @@ impl Keys {
 /// A holder adds nothing, so that a full state still grants locks on the keys that it has.
 pub(super) fn weight(entry: &Entry) -> u64 {
     (entry.key.len() + entry.value.len()) as u64 + BOOKKEEPING_BYTES
+}
+
+/// Voters of different releases compare these, so this must never change.
+fn checksum(entry: &Entry) -> u64 {
+    static KEY: LazyLock<HashKey> = LazyLock::new(|| HashKey::for_cluster("strong keys"));
+    let token = entry.holder.map_or(0, |holder| holder.token);
+    let numbers = [entry.flags, entry.modify_index, token].map(u64::to_le_bytes);
+    KEY.checksum(0, &[&entry.key, &entry.value, numbers.as_flattened()])
 }
 
 /// All voters must refuse the same commands, so this is a fixed number and not a `size_of`.

@@ -43,7 +43,11 @@ pub struct State {
     // The rest can differ between voters, so no command may depend on it.
     deletions: deletions::Deletions,
     changes: Changes,
+    checkpoint: Option<Digest>,
 }
+
+/// An index, and a hash of the keys at that index. Only a rollback makes those of two voters differ.
+pub type Digest = (u64, u64);
 
 /// What the commands since the last [`State::take_changes`] have touched.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +72,9 @@ impl State {
         term: u64,
         command: Option<&Command>,
     ) -> Result<Outcome, Error> {
+        if position.is_multiple_of(CHECKPOINT_ENTRIES) {
+            self.checkpoint = Some((self.index, self.keys.digest()));
+        }
         self.index = self.base.saturating_add(position);
         let Some(command) = command else { return Ok(Outcome::Done) };
         check(command)?;
@@ -177,6 +184,11 @@ impl State {
         self.ring.as_ref()
     }
 
+    /// The present digest, and that of a checkpoint. Busy voters are seldom at the same index.
+    pub fn digests(&self) -> Vec<Digest> {
+        self.checkpoint.into_iter().chain([(self.index, self.keys.digest())]).collect()
+    }
+
     /// Includes keys that are still being imported.
     pub fn key_count(&self) -> u64 {
         self.keys.len() as u64
@@ -200,6 +212,7 @@ impl State {
             ring: None,
             deletions: deletions::Deletions::after(index),
             changes: Changes::default(),
+            checkpoint: None,
         }
     }
 
@@ -234,3 +247,5 @@ impl State {
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
+
+const CHECKPOINT_ENTRIES: u64 = 1024;

@@ -150,6 +150,49 @@ async fn a_follower_that_is_ahead_in_the_leaders_own_term_is_replaced_without_a_
 }
 
 #[tokio::test(start_paused = true)]
+async fn voters_with_the_same_entry_ids_and_other_keys_are_found_and_keep_those_of_the_leader() {
+    let mut was_found = false;
+    for seed in 0..4 {
+        let mut cluster = Cluster::founded(seed).await;
+        let copies = VOTERS.map(|name| cluster.disk(name).copy());
+        // More equal entries follow the difference than a leader repeats.
+        let write = async |cluster: &Cluster, value| {
+            cluster.set("x", "s/differs", value).await;
+            for _ in 0..12 {
+                cluster.set("x", "s/same", "v").await;
+            }
+        };
+        restart(&mut cluster, &VOTERS).await;
+        write(&cluster, "lost").await;
+        pass(2).await;
+        let (_, [odd, _]) = cluster.roles().await;
+        crash_all(&cluster);
+        for (name, copy) in VOTERS.iter().zip(&copies).filter(|(name, _)| **name != odd) {
+            roll_back(&mut cluster, name, copy).await;
+        }
+        cluster.roles().await;
+        write(&cluster, "kept").await;
+        // A new leader begins at the end of the log.
+        restart(&mut cluster, &Vec::from_iter(VOTERS.into_iter().filter(|it| *it != odd))).await;
+        let leader = cluster.roles().await.0;
+        cluster.start(odd).await;
+        pass(15).await;
+        if let Some(remedy) = cluster.status().await.remedy {
+            assert!(
+                remedy.contains("different keys: run `tidings consensus recover --force a b c`")
+            );
+            assert!(cluster.has_raised(leader, "consensus_voter_rolled_back"));
+            let (source, backup) = cluster.on("x").salvage().await.unwrap();
+            assert_ne!(source, odd);
+            cluster.on("x").recover(names(&VOTERS), backup, true).await.unwrap();
+            was_found = true;
+        }
+        check_agree(&cluster).await;
+    }
+    assert!(was_found, "no seed elects the same leader in the same term");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_learner_with_entries_that_the_restored_voters_lack_is_admitted() {
     let mut cluster = Cluster::founded(8).await;
     let copies = ["a", "b"].map(|name| (name, cluster.disk(name).copy()));
