@@ -158,7 +158,7 @@ async fn voters_with_the_same_entry_ids_and_other_keys_are_found_and_keep_those_
         // More equal entries follow the difference than a leader repeats.
         let write = async |cluster: &Cluster, value| {
             cluster.set("x", "s/differs", value).await;
-            for _ in 0..12 {
+            for _ in 0..40 {
                 cluster.set("x", "s/same", "v").await;
             }
         };

@@ -1,6 +1,7 @@
 //! Tests of the state machine, and the short names in which they are written.
 
 mod browse;
+mod digests;
 mod formats;
 mod limits;
 mod model;
