@@ -21,9 +21,10 @@ impl Copy {
         self.digests().iter().any(differs)
     }
 
-    /// None from an older release.
+    /// An older release sends none. Without the limit, a peer could make comparisons slow.
     pub(super) fn digests(&self) -> &[Digest] {
-        self.digests.0.as_deref().unwrap_or_default()
+        let all = self.digests.0.as_deref().unwrap_or_default();
+        all.get(..DIGESTS_MAX).unwrap_or(all)
     }
 }
 
@@ -60,3 +61,6 @@ impl Shared {
         }
     }
 }
+
+/// Those of a checkpoint and of the present index. Further ones are ignored.
+const DIGESTS_MAX: usize = 2;
