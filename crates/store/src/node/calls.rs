@@ -116,7 +116,7 @@ impl Node {
         while !messages.is_empty() {
             match Message::read(&mut messages)? {
                 Message::Call(call) => self.serve(Some(Arc::clone(&sender)), rights, call),
-                // If a restore took this ring from all voters, only gossip could bring it back.
+                // This node could not pass the ring on after a restore, so it waits for gossip.
                 Message::Ring(_) if rights.spreads_rings && !self.spreads_rings => {}
                 Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
                 Message::Ring(ring) if ring.epoch <= self.epoch() => {}
