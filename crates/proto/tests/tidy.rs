@@ -54,7 +54,7 @@ const REPEATABLE: [&str; 5] = [
 const REAL_DISK: &str = "crates/store/src/disk/";
 
 /// Calls that they must not make, with the reason.
-const BANNED: [(&str, &str); 7] = [
+const BANNED: [(&str, &str); 8] = [
     ("Instant::now", "time is an argument"),
     ("SystemTime", "time is an argument"),
     ("thread::sleep", "nothing waits"),
@@ -62,6 +62,7 @@ const BANNED: [(&str, &str); 7] = [
     ("HashSet", "its order differs from run to run"),
     ("std::env", "settings are arguments"),
     ("println!", "output is the caller's"),
+    ("debug_assert", "it is off in the tests too"),
 ];
 
 /// Exceptions: these files control how tests run, not how the simulated world behaves.

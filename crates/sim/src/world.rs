@@ -413,9 +413,9 @@ impl World {
     /// Handles the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
         let Some((at, what)) = self.queue.pop() else { return false };
-        debug_assert!(at >= self.now, "time runs forward");
+        assert!(at >= self.now, "time runs forward");
         self.reach.follow(&self.net, self.now);
-        self.now = self.now.max(at);
+        self.now = at;
         match what {
             Scheduled::Wake { host, life } => self.wake(host, life),
             Scheduled::Datagram { from, to, seal, bytes } => {

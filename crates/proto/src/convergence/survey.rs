@@ -64,7 +64,7 @@ pub struct Survey {
 
 impl Survey {
     pub fn new(goal: Goal) -> Survey {
-        debug_assert!(goal.runs.len() <= RUNS_PER_REQUEST);
+        assert!(goal.runs.len() <= RUNS_PER_REQUEST, "one request can ask for the goal");
         Survey { goal, members: BTreeMap::new(), satisfied: 0, answered: 0, own: Own::default() }
     }
 

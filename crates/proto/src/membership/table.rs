@@ -695,7 +695,7 @@ impl Table {
 }
 
 pub fn bucket_of(id: NodeId, buckets: usize) -> usize {
-    debug_assert!(buckets.is_power_of_two());
+    assert!(buckets.is_power_of_two(), "a digest has a power of two of buckets");
     if buckets == 1 { 0 } else { (id.short() >> (64 - buckets.trailing_zeros())) as usize }
 }
 
