@@ -20,7 +20,7 @@ from typing import Any
 Json = Any  # the output of rustdoc
 CHECKOUT = Path(__file__).resolve().parent.parent
 PROMISED = CHECKOUT / "release" / "promised.txt"
-TARGET = CHECKOUT / "target" / "api"
+TARGET = CHECKOUT / "target"
 CRATES = {"tidings": "tidings", "tidings_proto": "proto"}  # and their folders
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 
@@ -195,11 +195,11 @@ def features(checkout: Path) -> Iterator[str]:
 
 
 def offered(hidden: bool) -> set[str]:
-    """The facts of the checkout. Stable Rust describes a crate only with RUSTC_BOOTSTRAP."""
+    """The facts of the checkout."""
     flags = "-Z unstable-options --output-format json" + " --document-hidden-items" * hidden
     command = ["cargo", "doc", "--locked", "--no-deps", "-p", "tidings", "-p", "tidings-proto"]
     command += ["--no-default-features", "--features", "consensus,serde,store,testing"]
-    env = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": flags}
+    env = {**os.environ, "RUSTDOC": str(CHECKOUT / "release/rustdoc"), "RUSTDOCFLAGS": flags}
     subprocess.run([*command, "--target-dir", str(TARGET)], cwd=CHECKOUT, env=env, check=True)
     return Api(TARGET / "doc").facts() | set(features(CHECKOUT))
 
