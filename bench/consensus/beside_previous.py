@@ -63,8 +63,8 @@ def page(plan: Plan, rows: list[str]) -> str:
 # Consensus, beside the previous release
 
 Written by `make bench-consensus PREVIOUS_BIN=FILE`, with [the same method](consensus.md#method) as
-beside Consul and etcd, on a machine with {os.cpu_count()} cores. Both programs are built with the \
-same settings.
+beside Consul and etcd, on a machine with {os.cpu_count()} cores. Each program is built by its own \
+`make build`.
 The clusters take turns: {plan.write_rounds} rounds of writes, {plan.read_rounds} of reads, and \
 {plan.leader_kills} killed leaders. Cells have the median and the range.
 
