@@ -12,11 +12,16 @@ use super::seat::Order;
 use super::times::MEMBER_BEATS;
 use super::{Shared, backup};
 use crate::Error;
-use crate::cluster::{Party, Right};
+use crate::cluster::{Later, Party, Right};
 use crate::model::{Directory, LogId, VoterId};
 
 impl Shared {
-    pub(super) async fn answer(&self, request: Request, from: &dyn Party) -> Reply {
+    /// The future is boxed, or every crate that awaits a request would compile all answers again.
+    pub(super) fn answer<'a>(&'a self, request: Request, from: &'a dyn Party) -> Later<'a, Reply> {
+        Box::pin(self.route(request, from))
+    }
+
+    async fn route(&self, request: Request, from: &dyn Party) -> Reply {
         self.admit(&request, from)?;
         match request {
             Request::Raft { log, voter, message } => {

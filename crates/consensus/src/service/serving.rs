@@ -60,8 +60,7 @@ async fn receive<F: Future<Output = Reply>>(
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         match kind {
             Kind::Call => {
-                // On the heap, a call costs an idle stream nothing.
-                let reply = Request::decode(content).map(|request| Box::pin(answer(request)));
+                let reply = Request::decode(content).map(&answer);
                 let (call, cancel) = abortable(async move {
                     let reply = match reply {
                         Ok(reply) => reply.await,
