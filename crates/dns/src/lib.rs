@@ -10,11 +10,12 @@
 //! | `responder` | Has `zone` or `recursors` answer a query. |
 //! | `recursors` | Asks other servers about other names. |
 //! | `zone` | Reads a name (`names`), looks it up (`directory`, `addresses`) and makes `records`. |
-//! | `reply` | Encodes an answer. |
+//! | `reply` | Encodes an answer. It and `records` find names by a `key`. |
 
 mod addresses;
 mod clients;
 mod directory;
+mod key;
 pub mod names; // public for its fuzz target
 mod records;
 mod recursors;

@@ -12,6 +12,7 @@ use tidings::NodeId;
 use tidings::services::{Health, Instance};
 
 use super::addresses::{Address, Addresses};
+use super::key::Key;
 use super::names::Domain;
 
 /// A name, its domain, and the type of records that is wanted.
@@ -72,11 +73,11 @@ impl Question<'_> {
         ttl: Duration,
     ) -> Found {
         let (mut found, ttl) = (Found::default(), seconds(ttl));
-        let mut ports: HashMap<Name, Vec<u16>> = HashMap::with_capacity(instances.len());
+        let mut ports: HashMap<Key<Name>, Vec<u16>> = HashMap::with_capacity(instances.len());
         for instance in instances {
             let Some((target, addresses)) = self.target(instance, ambiguous) else { continue };
             let (port, weights) = (instance.service.port, instance.service.weights);
-            let known = ports.entry(target.clone()).or_default();
+            let known = ports.entry(Key(target.clone())).or_default();
             if known.contains(&port) {
                 continue;
             }

@@ -12,6 +12,8 @@ use hickory_proto::rr::rdata::opt::EdnsCode;
 use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
+use super::key::Key;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Datagram,
@@ -150,7 +152,7 @@ impl Reply {
         }
         let (mut additionals, mut has_all_groups) = (usize::from(options.is_some()), true);
         for group in groups {
-            if writer.targets.contains_key(&group[0].name) {
+            if writer.targets.contains_key(&Key(&group[0].name)) {
                 has_all_groups = writer.add(group);
                 if !has_all_groups {
                     break;
@@ -194,7 +196,7 @@ struct Writer<'a> {
     room: usize,
     asked: Option<&'a Name>,
     /// The names that records refer to, with their offsets.
-    targets: HashMap<&'a Name, usize>,
+    targets: HashMap<Key<&'a Name>, usize>,
 }
 
 impl<'a> Writer<'a> {
@@ -215,7 +217,7 @@ impl<'a> Writer<'a> {
         let encoder = &mut self.encoder;
         let earlier = match self.asked {
             Some(asked) if asked.iter().eq(record.name.iter()) => Some(HEADER_BYTES),
-            _ => self.targets.get(&record.name).copied(),
+            _ => self.targets.get(&Key(&record.name)).copied(),
         };
         match earlier.filter(|offset| *offset <= POINTER_MAX) {
             Some(offset) => encoder.emit_u16(0xc000 | offset as u16)?,
@@ -234,7 +236,7 @@ impl<'a> Writer<'a> {
             RData::NS(server) => (&server.0, start),
             _ => return Ok(()),
         };
-        self.targets.entry(target).or_insert(offset);
+        self.targets.entry(Key(target)).or_insert(offset);
         Ok(())
     }
 }
