@@ -1,22 +1,24 @@
 //! Runs the selected command and sets the exit code: 0 done, 1 failed, 2 misuse.
 
-mod cli;
 mod daemon;
 mod name_service;
 mod open_files;
 
 use std::process::ExitCode;
 
+use tidings_cli::Daemon;
 use tidings_server::failure::{Failure, print_error};
 use tidings_server::launcher;
 
 fn main() -> ExitCode {
     launcher::run_if_asked();
-    let args = match cli::args::parse() {
+    let args = match tidings_cli::parse() {
         Ok(args) => args,
         Err(code) => return code,
     };
-    match cli::run(args) {
+    let daemon = Daemon { run: daemon::run, check_http: daemon::check_http };
+    let prepared = name_service::use_built_in().map_err(Failure::Failed);
+    match prepared.and_then(|()| tidings_cli::run(args, &daemon)) {
         Ok(()) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,
         Err(Failure::Failed(text)) => {
             print_error(&text);

@@ -26,12 +26,12 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/server/src",
         "children connections failure journal log os outbound text < api config < backup \
-         launcher < checks < handlers",
+         launcher reload_socket < checks < handlers",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (
         "crates/dns/src",
-        "clients names reply socket < addresses recursors < directory records < zone < \
+        "key < clients names reply socket < addresses recursors < directory records < zone < \
          responder < server",
     ),
     (
@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
         "budget errors glob inline replies < arguments refusals requests shape < keys session \
          < cluster table window < scan several < pipeline < connection",
     ),
-    ("crates/agent/src", "name_service open_files < daemon < cli"),
+    ("crates/agent/src", "name_service open_files < daemon"),
 ];
 
 /// The state machines and the simulated world. The same inputs must give the same results there.
@@ -73,7 +73,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
     ["rand", "siphasher", "xxhash-rust", "blake3", "libm", "serde"];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 13] = [
+const DIRECTION: [(&str, &[&str]); 14] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &[]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -110,8 +110,9 @@ const DIRECTION: [(&str, &[&str]); 13] = [
     ),
     ("dns", &["tidings", "tidings-server"]),
     ("redis", &["tidings-store", "tidings", "tidings-server"]),
+    // Neither do the commands, so they are built beside the ports.
     (
-        "agent",
+        "cli",
         &[
             "tidings-proto",
             "tidings-files",
@@ -121,9 +122,19 @@ const DIRECTION: [(&str, &[&str]); 13] = [
             "tidings-sim",
             "tidings-lab",
             "tidings-server",
+        ],
+    ),
+    (
+        "agent",
+        &[
+            "tidings-proto",
+            "tidings",
+            "tidings-lab",
+            "tidings-server",
             "tidings-http",
             "tidings-dns",
             "tidings-redis",
+            "tidings-cli",
         ],
     ),
 ];
@@ -550,7 +561,7 @@ fn crates_depend_one_way() {
         }
     }
     report(
-        "proto <- consensus <- tidings <- server <- ports <- agent, proto <- sim <- lab <- agent",
+        "proto <- consensus <- tidings <- server <- ports <- agent, proto <- sim <- lab <- cli",
         findings,
     );
 }

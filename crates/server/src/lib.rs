@@ -7,6 +7,7 @@
 //! | `handlers` | Runs programs for queries, events and member changes. |
 //! | `checks` | Keeps the registered services, and runs their health checks. |
 //! | `launcher` | Starts those programs with the original limit of open files. |
+//! | `reload_socket` | How `tidings reload` reaches an agent under systemd. |
 //! | `backup` | The formats of snapshots and backups, and how they are taken and restored. |
 //! | `api` | The shapes of the JSON that routes write and commands read. |
 //! | `config` | The settings and flags of the agent. |
@@ -26,4 +27,5 @@ pub mod launcher;
 pub mod log;
 pub mod os;
 pub mod outbound;
+pub mod reload_socket;
 pub mod text;

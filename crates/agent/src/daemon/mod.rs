@@ -4,7 +4,7 @@
 mod networks;
 mod renewal;
 mod signatures;
-pub(crate) mod systemd;
+mod systemd;
 
 use std::io;
 use std::sync::Arc;
@@ -53,6 +53,10 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     log.flush();
     runtime.shutdown_background();
     result
+}
+
+pub(crate) fn check_http(loaded: &Loaded) -> Result<(), Failure> {
+    Guard::new(loaded, &loaded.settings).map(drop)
 }
 
 /// Reloads asked for over HTTP that wait; further callers wait for room.

@@ -1,36 +1,26 @@
-//! A Unix socket through which `systemctl reload` waits for the result of a reload.
-//!
-//! A signal has no answer, and HTTP needs an address and a token that the unit does not know. The
-//! request is one byte, which is 1 for `--force`. The answer is JSON.
+//! Answers the requests that arrive on the [`reload_socket`].
 
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
 use tidings_http::ReloadRequest;
 use tidings_server::failure::Failure;
+use tidings_server::reload_socket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-const VARIABLE: &str = "TIDINGS_RELOAD_SOCKET";
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
-
-/// The path that the unit gives to both the agent and `tidings reload`.
-pub(crate) fn socket() -> Option<PathBuf> {
-    std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
-}
 
 /// Passes requests to the agent's main loop. Does nothing if no socket is named.
 pub(crate) fn serve(reloads: mpsc::Sender<ReloadRequest>) -> Result<(), Failure> {
-    let Some(path) = socket() else { return Ok(()) };
-    let listener = listen(&path).map_err(|error| failure(&path, &error))?;
+    let Some(path) = reload_socket::path() else { return Ok(()) };
+    let listener = listen(&path).map_err(|error| reload_socket::failure(&path, &error))?;
     tokio::spawn(async move {
         loop {
             if let Err(error) = answer_next(&listener, &reloads).await {
@@ -40,19 +30,6 @@ pub(crate) fn serve(reloads: mpsc::Sender<ReloadRequest>) -> Result<(), Failure>
         }
     });
     Ok(())
-}
-
-/// Returns the same JSON as a reload over HTTP.
-pub(crate) async fn request(path: &Path, force: bool) -> Result<String, Failure> {
-    let exchange = async {
-        let mut stream = UnixStream::connect(path).await?;
-        stream.write_u8(force.into()).await?;
-        let mut answer = Vec::new();
-        timeout(ANSWER_WITHIN, stream.read_to_end(&mut answer)).await??;
-        io::Result::Ok(serde_json::from_slice::<Result<Value, String>>(&answer)?)
-    };
-    let answer = exchange.await.map_err(|error| failure(path, &error))?;
-    answer.map(|reloaded| reloaded.to_string()).map_err(Failure::Failed)
 }
 
 /// Replaces the socket of an agent that has ended, and no other file.
@@ -81,8 +58,4 @@ async fn answer_next(
         Ok(Err(Failure::PipeClosed)) | Err(_) => Err("the agent is shutting down".to_owned()),
     };
     stream.write_all(&serde_json::to_vec(&result)?).await
-}
-
-fn failure(path: &Path, error: &io::Error) -> Failure {
-    Failure::Failed(format!("{VARIABLE} {path:?}: {error}"))
 }

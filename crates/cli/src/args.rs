@@ -1,0 +1,353 @@
+//! The command line: the list of commands, and how it is read. Each command has its own flags.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use tidings_server::config::flags::Agent;
+use tidings_server::failure::print_error;
+use tidings_server::text;
+
+use super::flags::Json;
+#[cfg(feature = "lab")]
+use super::lab::{advise, plan, sim::Sim};
+use super::{
+    aggregate, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv, manual,
+    members, monitor, receipt, reload, rtt, services, status, tags, validate, why,
+};
+
+pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
+
+/// Membership, discovery and shared keys by gossip; locks and compare-and-set by Raft.
+#[derive(Parser, Debug)]
+#[command(name = "tidings", version, max_term_width = 100)]
+pub struct Args {
+    /// Address of the agent [default: TIDINGS_HTTP_ADDR, or http://127.0.0.1:8500].
+    #[arg(long, global = true, env = "TIDINGS_HTTP_ADDR", default_value = HTTP_ADDR_DEFAULT)]
+    #[arg(value_name = "URL", hide_env = true, hide_default_value = true)]
+    pub(crate) http_addr: String,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Start a cluster on this machine and show what it does, step by step.
+    Demo(demo::Flags),
+    /// Run an agent in the foreground.
+    Agent(Box<Agent>),
+    /// List the members of the cluster.
+    Members(members::Flags),
+    /// List the services of the cluster, or the instances of one with their health.
+    Services(services::Flags),
+    /// Show the state of this agent on one screen.
+    #[command(alias = "info")]
+    Status(status::Flags),
+    /// Show how the latest write of a key reached each member.
+    Trace(receipt::Trace),
+    /// List suspicious traffic by kind, with its count and its latest source.
+    Anomalies(Json),
+    /// Explain why a member is suspected or failed, or why a service is not healthy.
+    Why(why::Flags),
+    /// Estimate the round trip between two members.
+    Rtt(rtt::Flags),
+    /// Make the agent join a cluster through one of its nodes.
+    Join(join::Flags),
+    /// Make the agent leave the cluster and stop. A voter first gives its place to a spare.
+    Leave(super::leave::Flags),
+    /// Mark a failed member as having left.
+    ForceLeave(force_leave::Flags),
+    /// Make the agent read its settings again, and list what changed and what needs a restart.
+    Reload(reload::Flags),
+    /// Add a new random key to a keyring file, creating the file if necessary.
+    Keygen(keygen::Flags),
+    /// List the encryption keys: which one is in use, and which members lack each key.
+    Keys(Json),
+    /// Issue and revoke the certificates with which members sign. This needs no agent.
+    #[command(subcommand)]
+    Authority(super::authority::Command),
+    /// List the certificates of the members, the authorities, and the protected keyspaces.
+    Certificates(Json),
+    /// Replace all keys of a protected keyspace by a new, signed version.
+    Publish(super::publish::Flags),
+    /// Declare and list keyspaces: the type of their values and their consistency.
+    #[command(subcommand)]
+    Keyspace(keyspace::Keyspace),
+    /// Read and write replicated keys.
+    #[command(subcommand)]
+    Kv(kv::Kv),
+    /// Run a command while holding a lock, and stop it if the lock is lost.
+    Lock(super::lock::Flags),
+    /// The processes that `lock` starts for itself.
+    #[command(subcommand, hide = true)]
+    LockTether(super::lock::tether::Tether),
+    /// Back up keys and flags to a file, and restore them.
+    #[command(subcommand)]
+    Snapshot(backup::Snapshot),
+    /// Set up and operate the Raft log for locks, sessions and strong keys.
+    #[cfg(feature = "consensus")]
+    #[command(subcommand)]
+    Consensus(super::consensus::Consensus),
+    /// `consensus` in a build without it: prints how to get it.
+    #[cfg(not(feature = "consensus"))]
+    #[command(name = "consensus", hide = true, disable_help_flag = true)]
+    WithoutConsensus {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
+    /// Read, write and back up the keys of the partitioned store.
+    #[cfg(feature = "store")]
+    #[command(subcommand)]
+    Store(super::store::Store),
+    /// Show and change which members own the keys of the store.
+    #[cfg(feature = "store")]
+    #[command(subcommand)]
+    Ring(super::ring::Ring),
+    /// `store` and `ring` in a build without them: prints how to get them.
+    #[cfg(not(feature = "store"))]
+    #[command(name = "store", alias = "ring", hide = true, disable_help_flag = true)]
+    WithoutStore {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
+    /// Compute sums, means, extremes and quantiles over all members.
+    #[command(subcommand)]
+    Aggregate(aggregate::Aggregate),
+    /// Read and change typed settings of the whole cluster, at once or in stages.
+    #[command(subcommand, alias = "flags")]
+    Flag(flag::Flag),
+    /// Read and change the tags of the agent's node.
+    #[command(subcommand)]
+    Tags(tags::Tags),
+    /// Send events to all nodes, and list the events that the agent received.
+    #[command(subcommand)]
+    Event(event::Event),
+    /// Ask members a query, group their answers, and name those that did not answer.
+    Query(super::query::Flags),
+    /// Print changes in the cluster as they happen.
+    #[command(alias = "watch")]
+    Monitor(monitor::Flags),
+    /// Set a condition on each Kubernetes Node whose agent has failed.
+    KubernetesReporter(super::kubernetes::Flags),
+    /// Show the settings of an agent and where each value comes from.
+    #[command(subcommand)]
+    Config(config::Config),
+    /// Check settings and service files, or translate the configuration of a Consul agent.
+    Validate(validate::Flags),
+    /// Print shell completions.
+    Completions(manual::Completions),
+    /// Write the man pages of all commands into a directory.
+    #[command(hide = true)]
+    Man(manual::Pages),
+    /// Print the version.
+    #[command(hide = true)]
+    Version,
+    /// Calculate how long an update takes to reach all nodes, and what it costs.
+    #[cfg(feature = "lab")]
+    Plan(plan::Flags),
+    /// Recommend gossip or consensus for what you need, with reasons.
+    #[cfg(feature = "lab")]
+    Advise(advise::Flags),
+    /// Simulate: scenarios, epidemics, published tables, random faults.
+    #[cfg(feature = "lab")]
+    #[command(subcommand)]
+    Sim(Sim),
+    /// `sim`, `plan` and `advise` in a build without them: prints how to get them.
+    #[cfg(not(feature = "lab"))]
+    #[command(name = "sim", aliases = ["plan", "advise"], hide = true, disable_help_flag = true)]
+    WithoutLab {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _flags: Vec<OsString>,
+    },
+}
+
+/// The definition of the command line, for completions and man pages.
+pub(crate) fn definition() -> clap::Command {
+    Args::command()
+}
+
+/// Reads the command line. Prints help and the version itself; reports misuse in one line, exit 2.
+pub fn parse() -> Result<Args, ExitCode> {
+    let error = match read(std::env::args_os()) {
+        Ok(args) => return Ok(args),
+        Err(error) => error,
+    };
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
+            let _ = error.print();
+            return Err(ExitCode::SUCCESS);
+        }
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let _ = error.print();
+        }
+        _ => print_error(&one_line(&error.render().to_string())),
+    }
+    Err(ExitCode::from(2))
+}
+
+fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
+    let words = output_as_json(line);
+    let matches = matches(words.clone()).or_else(|error| match error.kind() {
+        ErrorKind::UnknownArgument => matches(with_two_dashes(words)),
+        _ => Err(error),
+    })?;
+    let args = Args::from_arg_matches(&matches)?;
+    // The variable may be set for the other commands of this shell. Only the flag is a mistake.
+    let asked = matches.value_source("http_addr") == Some(ValueSource::CommandLine);
+    if let (Command::Agent(_), true) = (&args.command, asked) {
+        let text = format!(
+            "--http-addr {}: expected --http IP:PORT for the agent itself; --http-addr is \
+             for the other commands",
+            args.http_addr
+        );
+        return Err(Args::command().error(ErrorKind::ArgumentConflict, text));
+    }
+    Ok(args)
+}
+
+/// Reads the value of a flag again as a [`text::word`] if it is refused as it was typed.
+fn matches(mut words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
+    let mut command = super::help::grouped(Args::command());
+    let mut refused: Option<(String, clap::Error)> = None;
+    // This ends, because each further round needs another flag whose value changes.
+    loop {
+        let error = match command.try_get_matches_from_mut(&words) {
+            Err(error) if INVALID.contains(&error.kind()) => error,
+            other => return other,
+        };
+        let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        let flag = flag.split(' ').next().unwrap_or_default().to_owned();
+        match refused {
+            // The first error shows the value as it was typed.
+            Some((before, first)) if before == flag => return Err(first),
+            _ if !make_words(&mut words, &flag) => return Err(error),
+            _ => refused = Some((flag, error)),
+        }
+    }
+}
+
+const INVALID: [ErrorKind; 2] = [ErrorKind::InvalidValue, ErrorKind::ValueValidation];
+
+/// Makes each value of a flag a [`text::word`], and returns whether any has changed.
+fn make_words(words: &mut [OsString], flag: &str) -> bool {
+    let (mut follows_flag, mut changed) = (false, false);
+    for word in words.iter_mut().take_while(|word| *word != "--") {
+        let typed = word.to_string_lossy().into_owned();
+        let tidy = match typed.split_once('=') {
+            _ if follows_flag => text::word(&typed),
+            Some((name, value)) if name == flag => format!("{name}={}", text::word(value)),
+            _ => typed.clone(),
+        };
+        follows_flag = typed == flag;
+        if tidy != typed {
+            (*word, changed) = (tidy.into(), true);
+        }
+    }
+    changed
+}
+
+/// Takes `-o json`, which other tools have, for `--json`.
+fn output_as_json(line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut words: Vec<OsString> = line.into_iter().collect();
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let pair = words[..end]
+        .windows(2)
+        .position(|pair| pair[0] == "-o" && pair[1].eq_ignore_ascii_case("json"));
+    if let Some(at) = pair {
+        words.splice(at..at + 2, [OsString::from("--json")]);
+    }
+    words
+}
+
+/// Takes `-recurse`, as Consul writes its flags, for `--recurse`.
+fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
+    for word in words.iter_mut().take_while(|word| *word != "--") {
+        if let [b'-', b'a'..=b'z', b'a'..=b'z', ..] = word.as_encoded_bytes() {
+            *word = OsString::from_iter(["-".as_ref(), word.as_os_str()]);
+        }
+    }
+    words
+}
+
+/// The error message of clap on one line, without the usage, and without the advice to pass a
+/// misspelt flag as a value.
+fn one_line(rendered: &str) -> String {
+    let lines: Vec<&str> = rendered
+        .lines()
+        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"))
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with("tip: to pass '"))
+        .collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Args::command().debug_assert();
+    }
+
+    #[test]
+    fn flag_styles_of_other_tools_are_accepted() {
+        let understood = |line: &str| read(line.split(' ').map(OsString::from)).is_ok();
+        for line in [
+            "tidings members -o json",
+            "tidings members --status failed --tag role=web",
+            "tidings kv set k v",
+            "tidings kv get --recurse app",
+            "tidings kv ls",
+            "tidings kv rm k",
+            "tidings info",
+            "tidings version",
+            "tidings flags list",
+            "tidings watch",
+            "tidings kv get -recurse app",
+            "tidings members -status=failed -l role=web",
+        ] {
+            assert!(understood(line), "{line}");
+        }
+        assert!(!understood("tidings kv get -- -o json"));
+    }
+
+    #[test]
+    fn named_values_ignore_case_and_spaces_but_keys_and_values_do_not() {
+        let parsed =
+            |line: &str| read(line.split('|').map(OsString::from)).map(|it| format!("{it:?}"));
+        for (typed, clean) in [
+            ("members|--status| Failed |-o|JSON", "members|--status|failed|--json"),
+            ("members|-status=FAILED", "members|--status|failed"),
+            (
+                "kv|put|ALL| All|--receipt|ALL|--timeout=5S",
+                "kv|put|ALL| All|--receipt|all|--timeout=5s",
+            ),
+            ("kv|update|K|Assign|V|--field|F", "kv|update|K|assign|V|--field|F"),
+            ("kv|lease|K|V|--ttl|30S ", "kv|lease|K|V|--ttl|30s"),
+            ("keyspace|set|A|--kind|LWW|--hot|On", "keyspace|set|A|--kind|lww|--hot|on"),
+            ("flag|set|F|V|--type|Text", "flag|set|F|V|--type|text"),
+            ("monitor|--types|Member, KEY", "monitor|--types|member,key"),
+            ("completions|BASH", "completions|bash"),
+            ("plan|--nodes| 5|--mode|PUSH", "plan|--nodes|5|--mode|push"),
+            ("sim|epidemic|--timers|Jittered", "sim|epidemic|--timers|jittered"),
+        ] {
+            let [typed, clean] = [typed, clean].map(|it| parsed(&format!("tidings|{it}")).unwrap());
+            assert_eq!(typed, clean);
+        }
+        let put = parsed("tidings|kv|put|ALL| All|--receipt|ALL").unwrap();
+        assert!(put.contains(r#"key: "ALL", value: Some(" All")"#), "{put}");
+        let refused = parsed("tidings|members|--status|Gone").unwrap_err().to_string();
+        assert!(refused.contains("'Gone'"), "{refused}");
+    }
+
+    #[test]
+    fn usage_errors_are_one_line() {
+        let error = Args::try_parse_from(["tidings", "agent", "--nope"]).unwrap_err();
+        assert!(one_line(&error.to_string()).starts_with("unexpected argument '--nope' found"));
+        let error = Args::try_parse_from(["tidings", "kv", "put", "k"]).unwrap_err();
+        assert!(!one_line(&error.to_string()).contains('\n'));
+    }
+}

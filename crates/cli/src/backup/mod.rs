@@ -1,0 +1,177 @@
+//! `tidings snapshot`, `kv export` and `kv import`: their flags, and where their data comes from.
+
+mod restore;
+mod save;
+
+use std::ffi::OsString;
+use std::io::BufReader;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidings_proto::base::policy::{DEFAULT_KEYSPACE, LOGS};
+use tidings_server::api::status::Status;
+use tidings_server::backup::capture::Capture;
+use tidings_server::backup::file::Reader;
+use tidings_server::backup::record::{Record, Selection};
+use tidings_server::failure::{Failure, print_error};
+
+use crate::client::{Client, segment, segment_of_bytes};
+use crate::{block_on, read_json};
+
+pub(super) use self::restore::{import, open};
+pub(super) use self::save::export;
+
+const ROUTE: &str = "/v1/tidings/snapshot";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum Snapshot {
+    /// Save keys, flags and the policies of keyspaces to a file, without the partitioned store.
+    Save {
+        /// The file, which is replaced only by a complete snapshot; "-" is standard output.
+        file: PathBuf,
+        #[command(flatten)]
+        part: Part,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Write the content of a snapshot to the running cluster. Other keys stay as they are.
+    Restore {
+        /// The file; "-" reads standard input.
+        file: PathBuf,
+        #[command(flatten)]
+        part: Part,
+        /// Check the file and list what would be restored. This needs no agent.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Export {
+    #[arg(default_value = "")]
+    prefix: OsString,
+    #[arg(long, default_value = "kv", value_name = "NAME")]
+    keyspace: String,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Import {
+    /// FILE, @FILE, "-" for standard input, or the JSON itself.
+    data: OsString,
+    /// Put the keys below PREFIX/.
+    #[arg(long)]
+    prefix: Option<OsString>,
+    #[arg(long, default_value = "kv", value_name = "NAME")]
+    keyspace: String,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Part {
+    /// Only this keyspace; "flags" holds the flags [default: all, with --prefix kv].
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// Only the keys that start with PREFIX, and no policy.
+    #[arg(long)]
+    prefix: Option<OsString>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Source {
+    /// Read the directory of a stopped agent, without changing it.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Name of its cluster [default: the name in the directory, or else tidings].
+    #[arg(long, value_name = "NAME", requires = "data_dir")]
+    cluster: Option<String>,
+    /// Save only what gossip has, without the keys of the Raft log; with --data-dir, also without
+    /// signed keys.
+    #[arg(long)]
+    gossip_only: bool,
+}
+
+pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
+    match command {
+        Snapshot::Save { file, part, source } => {
+            save::save(agent, &file, &part.selection()?, &source)?;
+            if source.has_store(agent) {
+                print_error("the snapshot leaves out the store: `tidings store backup` saves that");
+            }
+            Ok(())
+        }
+        Snapshot::Restore { file, part, dry_run } => {
+            restore::restore(agent, &file, &part.selection()?, dry_run)
+        }
+    }
+}
+
+impl Part {
+    fn selection(self) -> Result<Selection, Failure> {
+        // A variable that is not set must not turn the restore of a few keys into that of all.
+        if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
+            return Err(Failure::Misuse("--prefix is empty: leave it out for all keys".to_owned()));
+        }
+        Ok(Selection::new(self.keyspace, self.prefix.map(OsString::into_vec)))
+    }
+}
+
+type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
+
+impl Source {
+    fn records(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+        let Some(dir) = &self.data_dir else { return self.download(agent, selection) };
+        let read = tidings::kv::read_unsigned(dir, self.cluster.as_deref());
+        let (node, has_signed) = read.map_err(|error| Failure::Failed(error.to_string()))?;
+        if has_signed && !self.gossip_only {
+            return Err(Failure::Failed(format!(
+                "{dir:?} was used with signatures, and only a running agent can give protected \
+                 keyspaces and signed external services: add --gossip-only to leave them out"
+            )));
+        }
+        let view = node.view();
+        // A node that remembers members begins by joining them.
+        if view.vector().is_empty() && !view.joining() {
+            return Err(Failure::Failed(format!("{dir:?} has never received a write or a member")));
+        }
+        let has_log = view.entries(LOGS, b"").next().is_some() || has_consensus_files(dir);
+        if has_log && selection.has_keyspace(DEFAULT_KEYSPACE) && !self.gossip_only {
+            return Err(Failure::Failed(format!(
+                "{dir:?} belongs to a cluster with consensus, whose strong keys only a running agent \
+                 can give: add --gossip-only to leave them out"
+            )));
+        }
+        let list = |keyspace: &str| Arc::new(view.entries(keyspace, &selection.prefix).collect());
+        let capture = Capture::take(&view, selection, list).map_err(Failure::Failed)?;
+        Ok(Box::new(capture.records().map(Ok)))
+    }
+
+    /// This is only for a hint after a complete snapshot, so an agent that does not answer has none.
+    fn has_store(&self, agent: &Client) -> bool {
+        if let Some(dir) = &self.data_dir {
+            return dir.join("store").is_dir();
+        }
+        let status = block_on(agent.get("/v1/tidings/status")).and_then(|it| read_json(&it));
+        status.is_ok_and(|status: Status| status.store.is_some_and(|store| store.epoch.is_some()))
+    }
+
+    fn download(&self, agent: &Client, selection: &Selection) -> Result<Records, Failure> {
+        let part = selection.keyspace.as_ref().map(|name| {
+            format!("keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
+        });
+        let query = Vec::from_iter(
+            part.as_deref().into_iter().chain(self.gossip_only.then_some("gossip-only")),
+        );
+        let (body, agent) =
+            (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());
+        let reader = Reader::new(BufReader::new(body)).map_err(|error| agent.failed(&error))?;
+        Ok(Box::new(reader.map(move |record| record.map_err(|error| agent.failed(&error)))))
+    }
+}
+
+/// An agent writes these files at once, and the log's record on gossip only some time later.
+fn has_consensus_files(dir: &Path) -> bool {
+    let mut files = dir.read_dir().into_iter().flatten().flatten();
+    files.any(|file| Path::new(&file.file_name()).file_stem() == Some("consensus".as_ref()))
+}

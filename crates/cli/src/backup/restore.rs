@@ -1,0 +1,200 @@
+//! `tidings snapshot restore` and `tidings kv import`. Both check all of their input before they send
+//! any of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Seek};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use hyper::{Method, StatusCode};
+use tempfile::SpooledTempFile;
+use tidings::kv::{Policy, Values};
+use tidings_server::api::snapshot::Outcome;
+use tidings_server::backup::consul;
+use tidings_server::backup::file::{Reader, Writer};
+use tidings_server::backup::record::{KeyspaceRecord, Record, Selection};
+use tidings_server::failure::{Failure, print_error};
+
+use super::{Import, ROUTE, Records};
+use crate::client::Client;
+use crate::progress::Progress;
+use crate::{block_on, confirm, counted, plain, print_line, read_json};
+
+/// A request is sent when it has this size.
+const BATCH_BYTES: usize = 128 * 1024;
+/// Checked input of more bytes goes to a temporary file.
+const IN_MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+pub(super) fn restore(
+    agent: &Client,
+    file: &Path,
+    selection: &Selection,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let mut checked = Checked::new();
+    let read = open(file).and_then(Reader::new).and_then(|records| {
+        let mut selected = records.filter(|it| it.as_ref().map_or(true, |it| selection.has(it)));
+        selected.try_for_each(|record| checked.add(&record?))
+    });
+    read.map_err(|error| invalid(file, &error))?;
+    if let (Some(keyspace), 0, true) =
+        (&selection.keyspace, checked.keys, checked.policies.is_empty())
+    {
+        let prefix = String::from_utf8_lossy(&selection.prefix);
+        return Err(invalid(file, &format!("no key in {keyspace:?} starts with {prefix:?}")));
+    }
+    if dry_run {
+        return checked.records()?.try_for_each(|record| print_line(&record?.to_string()));
+    }
+    block_on(send(agent, ROUTE, checked, "restored"))
+}
+
+pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {
+    let data = flags.data.as_bytes();
+    let unmarked = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+    let (name, source): (_, Result<Box<dyn BufRead>, _>) = match unmarked.trim_ascii_start() {
+        [b'[', ..] => (Path::new("DATA"), Ok(Box::new(io::Cursor::new(data.to_vec())))),
+        _ => {
+            let file = Path::new(OsStr::from_bytes(data.strip_prefix(b"@").unwrap_or(data)));
+            (file, open(file))
+        }
+    };
+    let (folder, mut checked) = (flags.prefix.unwrap_or_default(), Checked::new());
+    let read = source.and_then(|source| {
+        consul::read(source, |entry| {
+            checked.add(&entry.record(&flags.keyspace, folder.as_bytes())?)
+        })
+    });
+    read.map_err(|error| invalid(name, &error))?;
+    block_on(send(agent, &format!("{ROUTE}?import"), checked, "imported"))
+}
+
+/// A private copy of the input, which may be a pipe, or change while it is restored.
+struct Checked {
+    copy: BufWriter<SpooledTempFile>,
+    writer: Writer,
+    keys: u64,
+    policies: BTreeMap<String, Policy>,
+    /// The keyspaces whose policy would refuse or alter some of their own keys.
+    too_strict: BTreeSet<String>,
+    progress: Progress,
+}
+
+impl Checked {
+    fn new() -> Checked {
+        Checked {
+            copy: BufWriter::new(SpooledTempFile::new(IN_MEMORY_BYTES_MAX)),
+            writer: Writer::default(),
+            keys: 0,
+            policies: BTreeMap::new(),
+            too_strict: BTreeSet::new(),
+            progress: Progress::new(),
+        }
+    }
+
+    fn add(&mut self, record: &Record) -> Result<(), String> {
+        let (keyspace, _) = record.place();
+        if let Record::Keyspace(declared) = record {
+            self.policies.insert(keyspace.to_owned(), declared.policy()?.unwrap_or_default());
+        } else {
+            self.keys += 1;
+        }
+        if self.policies.get(keyspace).is_some_and(|policy| !record.fits(*policy)) {
+            self.too_strict.insert(keyspace.to_owned());
+        }
+        self.progress.show(format_args!("checked {} keys", self.keys));
+        self.writer.record(record, &mut self.copy).map_err(copy_failed)
+    }
+
+    fn records(mut self) -> Result<Records, Failure> {
+        let finished = self.writer.finish(&mut self.copy).and_then(|()| self.copy.rewind());
+        let copy = finished.and_then(|()| Ok(self.copy.into_inner()?)).map_err(copy_failed);
+        let reader = copy.map(BufReader::new).and_then(Reader::new).map_err(Failure::Failed)?;
+        Ok(Box::new(reader.map(|record| record.map_err(Failure::Failed))))
+    }
+
+    /// The records as they are sent. A policy that is too strict gets its kind and its lifetime only
+    /// after the keys.
+    fn writes(mut self) -> Result<Records, Failure> {
+        let declare =
+            |name: &str, policy| Ok(Record::Keyspace(KeyspaceRecord::new(name, Some(policy))));
+        let mut strict = std::mem::take(&mut self.policies);
+        strict.retain(|name, _| self.too_strict.contains(name));
+        let last: Vec<_> = strict.iter().map(|(name, policy)| declare(name, *policy)).collect();
+        let relax = move |record| match record {
+            Ok(Record::Keyspace(KeyspaceRecord { name, .. })) if strict.contains_key(&name) => {
+                declare(&name, Policy { values: Values::Any, lifetime_ms: None, ..strict[&name] })
+            }
+            other => other,
+        };
+        Ok(Box::new(self.records()?.map(relax).chain(last)))
+    }
+}
+
+async fn send(agent: &Client, route: &str, checked: Checked, done: &str) -> Result<(), Failure> {
+    let (total, mut records) = (checked.keys, checked.writes()?.peekable());
+    let (mut restored, mut expired, mut refused) = (0, 0, 0);
+    let (mut progress, mut printed) = (Progress::new(), String::new());
+    while records.peek().is_some() {
+        let state = format!("{done} {restored} of {total} keys");
+        let outcome = progress.during(&state, put(agent, route, batch(&mut records)?)).await;
+        let stopped = format!("stopped after at least {restored} of {total} keys");
+        let outcome = outcome.map_err(|it| if restored == 0 { it } else { it.after(&stopped) })?;
+        restored += outcome.restored;
+        expired += outcome.expired;
+        refused += outcome.refused.len();
+        for reason in outcome.refused {
+            if reason != printed {
+                progress.erase();
+                print_error(&plain(&reason));
+                printed = reason;
+            }
+        }
+    }
+    progress.erase();
+    let expired = if expired == 0 { String::new() } else { format!(", {expired} had expired") };
+    let summary = format!("{done} {}{expired}", counted(restored, "key"));
+    match refused {
+        0 => confirm(&summary),
+        _ => Err(Failure::Failed(format!("{summary}, and the agent refused {refused}"))),
+    }
+}
+
+/// The next records as a snapshot of their own.
+fn batch(records: impl Iterator<Item = Result<Record, Failure>>) -> Result<Vec<u8>, Failure> {
+    let failed = |error: io::Error| Failure::Failed(error.to_string());
+    let (mut body, mut writer) = (Vec::new(), Writer::default());
+    for record in records {
+        writer.record(&record?, &mut body).map_err(failed)?;
+        if body.len() >= BATCH_BYTES {
+            break;
+        }
+    }
+    writer.finish(&mut body).map_err(failed)?;
+    Ok(body)
+}
+
+async fn put(agent: &Client, route: &str, body: Vec<u8>) -> Result<Outcome, Failure> {
+    let answer = agent.patient().answer(Method::PUT, route, body.into()).await?;
+    match answer.status {
+        StatusCode::OK | StatusCode::CONFLICT => read_json(&answer.body),
+        _ => Err(Failure::Failed(String::from_utf8_lossy(&answer.body).into_owned())),
+    }
+}
+
+pub(crate) fn open(file: &Path) -> Result<Box<dyn BufRead>, String> {
+    if file == "-" {
+        return Ok(Box::new(io::stdin().lock()));
+    }
+    Ok(Box::new(BufReader::new(File::open(file).map_err(|error| error.to_string())?)))
+}
+
+fn invalid(file: &Path, error: &str) -> Failure {
+    Failure::Misuse(format!("{file:?}: {}; nothing was written", plain(error)))
+}
+
+fn copy_failed(error: io::Error) -> String {
+    format!("cannot write a copy to {:?}, which TMPDIR sets: {error}", std::env::temp_dir())
+}

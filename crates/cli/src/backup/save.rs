@@ -1,0 +1,92 @@
+//! `tidings snapshot save` and `tidings kv export`.
+
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+use serde::Serializer;
+use serde::ser::SerializeSeq;
+use serde_json::ser::PrettyFormatter;
+use tidings_files::Replacement;
+use tidings_server::backup::consul::Exported;
+use tidings_server::backup::file::Writer;
+use tidings_server::backup::record::{PlainRecord, Record, Selection};
+use tidings_server::failure::{Failure, print_error};
+
+use super::{Export, Records, Source};
+use crate::client::Client;
+use crate::progress::Progress;
+use crate::{confirm, counted, output_failure};
+
+pub(super) fn save(
+    agent: &Client,
+    file: &Path,
+    selection: &Selection,
+    source: &Source,
+) -> Result<(), Failure> {
+    if file == "-" {
+        let records = source.records(agent, selection)?;
+        return write(records, io::stdout().lock(), beside_output(), output_failure).map(|_| ());
+    }
+    let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
+    let partial = Replacement::begin(file).map_err(failed)?;
+    let is_its_folder = |dir: &PathBuf| dir.canonicalize().is_ok_and(|it| it == partial.folder());
+    if source.data_dir.as_ref().is_some_and(is_its_folder) {
+        return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
+    }
+    let records = source.records(agent, selection)?;
+    let keys = write(records, partial.file(), Progress::new(), failed)?;
+    partial.finish().map_err(failed)?;
+    confirm(&format!("saved {} to {}", counted(keys, "key"), file.display()))
+}
+
+pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
+    let selection = Selection::new(Some(flags.keyspace), Some(flags.prefix.into_vec()));
+    let records = flags.source.records(agent, &selection)?;
+    let failed = |error: serde_json::Error| output_failure(error.into());
+    let (mut out, mut progress) = (BufWriter::new(io::stdout().lock()), beside_output());
+    let mut json =
+        serde_json::Serializer::with_formatter(&mut out, PrettyFormatter::with_indent(b"\t"));
+    let (mut list, mut simplified) = (json.serialize_seq(None).map_err(failed)?, 0);
+    for (keys, record) in records.enumerate() {
+        let record = record?;
+        let Some(entry) = Exported::of(&record) else { continue };
+        simplified +=
+            u64::from(!matches!(record, Record::Plain(PlainRecord { expires_ms: None, .. })));
+        list.serialize_element(&entry).map_err(failed)?;
+        progress.show(format_args!("exported {keys} keys"));
+    }
+    list.end().map_err(failed)?;
+    writeln!(out).and_then(|()| out.flush()).map_err(output_failure)?;
+    progress.erase();
+    if simplified > 0 {
+        print_error(&format!(
+            "the export lacks the expiry or the kind of {}: `tidings snapshot save` keeps both",
+            counted(simplified, "key")
+        ));
+    }
+    Ok(())
+}
+
+/// Writes a snapshot, and returns the number of keys in it.
+fn write(
+    records: Records,
+    out: impl Write,
+    mut progress: Progress,
+    failed: impl Fn(io::Error) -> Failure,
+) -> Result<u64, Failure> {
+    let (mut out, mut writer, mut keys) = (BufWriter::new(out), Writer::default(), 0);
+    for record in records {
+        let record = record?;
+        writer.record(&record, &mut out).map_err(&failed)?;
+        keys += u64::from(!matches!(record, Record::Keyspace(_)));
+        progress.show(format_args!("saved {keys} keys"));
+    }
+    writer.finish(&mut out).and_then(|()| out.flush()).map_err(failed)?;
+    Ok(keys)
+}
+
+/// Progress that does not mix with data on the same terminal.
+fn beside_output() -> Progress {
+    if io::stdout().is_terminal() { Progress::default() } else { Progress::new() }
+}

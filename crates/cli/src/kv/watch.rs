@@ -1,0 +1,189 @@
+//! `tidings kv watch`: follows the agent's events for gossip, and blocking queries for strong keys.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use hyper::Method;
+use hyper::body::Bytes;
+use serde::Serialize;
+use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_server::api::kv::{Entry, Key};
+use tidings_server::api::watch::{Line, Record};
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::os;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+
+use super::lists::{self, Search};
+use super::space::{Space, list_in, strong_path};
+use crate::client::Client;
+use crate::{print_json, print_line, read_json, shown, to_json};
+
+/// How long one blocking query waits.
+const WAIT: Duration = Duration::from_secs(60);
+/// Between two looks for new strong prefixes, and two attempts without a quorum.
+const PERIOD: Duration = Duration::from_secs(1);
+
+pub(super) async fn watch(
+    mut space: Space,
+    prefix: &OsStr,
+    json: bool,
+    initial: bool,
+) -> Result<(), Failure> {
+    let mut events = space.agent.events("/v1/tidings/watch?types=key").await?;
+    let mut strong = StrongKeys::start(&space, prefix.as_bytes(), json).await;
+    if initial {
+        events.next().await?; // the snapshot of the members shows that the watch has begun
+        lists::keys(&space, prefix, &Search::default(), json, true).await?;
+    }
+    let mut looks = interval_at(Instant::now() + PERIOD, PERIOD);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            line = events.next() => print_event(&space, prefix.as_bytes(), &line?, json)?,
+            Some(Ok(read)) = strong.queries.join_next() => strong.take(read)?,
+            _ = looks.tick(), if space.name == DEFAULT_KEYSPACE => {
+                // If the agent is gone for good, its stream of events ends the command.
+                space = Space::ask(&space.agent, &space.name).await.unwrap_or(space);
+                strong.follow(space.strong_parts(prefix.as_bytes()));
+            }
+        }
+    }
+}
+
+fn print_event(space: &Space, prefix: &[u8], line: &[u8], json: bool) -> Result<(), Failure> {
+    match read_json::<Line>(line)?.record {
+        Record::Key { keyspace, key, value, .. } => match key.into_bytes() {
+            key if keyspace != space.name || !key.starts_with(prefix) || space.is_strong(&key) => {}
+            _ if json => print_json(line)?,
+            key => print_change(&key, value)?,
+        },
+        Record::Lagged { .. } => print_error("some changes were lost: list the keys again"),
+        _ => {}
+    }
+    Ok(())
+}
+
+fn print_change(key: &[u8], value: Option<String>) -> Result<(), Failure> {
+    match value.map(|value| BASE64_STANDARD.decode(value).unwrap_or_default()) {
+        Some(value) => print_line(&format!("{} = {}", shown(key), shown(&value))),
+        None => print_line(&format!("{} deleted", shown(key))),
+    }
+}
+
+/// Prints how each listing differs from the last one, so of quick changes only the last shows.
+struct StrongKeys {
+    agent: Client,
+    json: bool,
+    parts: Vec<Vec<u8>>,
+    /// One for each part.
+    queries: JoinSet<Read>,
+    /// The `ModifyIndex` of each key.
+    known: BTreeMap<Vec<u8>, u64>,
+    /// Why the last query failed, so that this is said once.
+    trouble: Option<String>,
+}
+
+struct Read {
+    part: Vec<u8>,
+    result: Result<Listing, Failure>,
+}
+
+struct Listing {
+    index: u64,
+    entries: BTreeMap<Vec<u8>, Entry>,
+}
+
+/// Like the agent's line for a key on gossip, with an index instead of an author.
+#[derive(Serialize)]
+#[serde(tag = "type", rename = "key")]
+struct Change<'a> {
+    keyspace: &'a str,
+    #[serde(flatten)]
+    key: Key,
+    value: Option<String>,
+    index: u64,
+    at_ms: u64,
+}
+
+impl StrongKeys {
+    /// The keys of a part that cannot be read now count as changes once it can.
+    async fn start(space: &Space, prefix: &[u8], json: bool) -> StrongKeys {
+        let (agent, parts) = (space.agent.with_extra_timeout(Some(2 * WAIT)), Vec::new());
+        let (queries, known) = (JoinSet::new(), BTreeMap::new());
+        let mut keys = StrongKeys { agent, json, parts, queries, known, trouble: None };
+        for part in space.strong_parts(prefix) {
+            let entries = read(&keys.agent, &part, 0).await.into_iter().flat_map(|it| it.entries);
+            keys.known.extend(entries.map(|(key, entry)| (key, entry.modify_index)));
+        }
+        keys.follow(space.strong_parts(prefix));
+        keys
+    }
+
+    fn follow(&mut self, parts: Vec<Vec<u8>>) {
+        if parts != self.parts {
+            self.queries = JoinSet::new();
+            parts.iter().for_each(|part| self.ask(part.clone(), 0, Duration::ZERO));
+            self.parts = parts;
+        }
+    }
+
+    fn ask(&mut self, part: Vec<u8>, index: u64, pause: Duration) {
+        let agent = self.agent.clone();
+        self.queries.spawn(async move {
+            sleep(pause).await;
+            Read { result: read(&agent, &part, index).await, part }
+        });
+    }
+
+    fn take(&mut self, Read { part, result }: Read) -> Result<(), Failure> {
+        let Listing { index, entries } = match result {
+            Ok(listing) => listing,
+            Err(why) => {
+                let why = why.to_string();
+                if self.trouble.replace(why.clone()).as_ref() != Some(&why) {
+                    print_error(&format!("cannot watch strong keys, trying again: {why}"));
+                }
+                self.ask(part, 0, PERIOD);
+                return Ok(());
+            }
+        };
+        self.trouble = None;
+        let is_gone =
+            |key: &Vec<u8>, _: &mut u64| key.starts_with(&part) && !entries.contains_key(key);
+        for (key, _) in Vec::from_iter(self.known.extract_if(.., is_gone)) {
+            self.print(&key, None, index)?;
+        }
+        for (key, Entry { value, modify_index, .. }) in entries {
+            if self.known.insert(key.clone(), modify_index) != Some(modify_index) {
+                self.print(&key, Some(value.unwrap_or_default()), modify_index)?;
+            }
+        }
+        self.ask(part, index, Duration::ZERO);
+        Ok(())
+    }
+
+    fn print(&self, key: &[u8], value: Option<String>, index: u64) -> Result<(), Failure> {
+        if !self.json {
+            return print_change(key, value);
+        }
+        let (keyspace, key, at_ms) = (DEFAULT_KEYSPACE, Key::of(key), os::unix_ms());
+        print_json(&to_json(&Change { keyspace, key, value, index, at_ms })?)
+    }
+}
+
+/// Waits for a change after `index`, unless that is 0.
+async fn read(agent: &Client, part: &[u8], index: u64) -> Result<Listing, Failure> {
+    let url = format!("{}?recurse&index={index}&wait={}s", strong_path(part), WAIT.as_secs());
+    let answer = agent.answer(Method::GET, &url, Bytes::new()).await?;
+    let index = answer.headers.get("x-consul-index").and_then(|it| it.to_str().ok()?.parse().ok());
+    let entries: Vec<Entry> = read_json(&list_in(answer)?)?;
+    Ok(Listing {
+        index: index.ok_or_else(|| agent.failed(&"its answer has no index"))?,
+        entries: entries.into_iter().map(|entry| (entry.key_bytes(), entry)).collect(),
+    })
+}

@@ -1,0 +1,219 @@
+//! `tidings validate`: checks settings files, service files and the configuration of a Consul agent.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde_json::Value;
+use tidings_server::config::consul::{self, Outcome, Verdict};
+use tidings_server::config::{self, Loaded, Settings};
+use tidings_server::failure::{Failure, print_error};
+use tidings_server::{checks, os, text};
+
+use super::{Daemon, counted, plain, print, print_json, print_line, to_json};
+
+const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an agent does not read: \
+    write a [[handlers]] table for each in the settings file (docs/guides/handlers.md#coming-from-serf)";
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Flags {
+    /// A settings file, a service file, a configuration file of Consul, or a directory of them.
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    /// What stops an agent from starting.
+    errors: Vec<String>,
+    /// What an agent would not use as it is written.
+    warnings: Vec<String>,
+    /// What was checked, and what it needs.
+    notes: Vec<String>,
+    /// What each setting of Consul becomes.
+    consul: Vec<Verdict>,
+    /// The settings file that results from those.
+    settings: Option<String>,
+}
+
+pub(crate) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
+    let mut report = Report::default();
+    let (mut settings, mut others) = (Vec::new(), Vec::new());
+    for path in flags.paths.iter().map(text::path) {
+        for file in report.list(&path) {
+            let is_of_serf = has_serf_handlers(&file);
+            report.errors.extend(is_of_serf.then(|| format!("{}: {SERF_ADVICE}", file.display())));
+            if is_settings_file(&file) {
+                settings.push(file);
+            } else if !is_of_serf {
+                others.push(file);
+            }
+        }
+    }
+    settings.iter().for_each(|file| report.check_settings(file, daemon));
+    if !others.is_empty() {
+        report.check_others(others, &flags.paths);
+    }
+    if flags.json { print_json(&to_json(&report)?) } else { report.print() }?;
+    match (report.errors.len(), report.warnings.len()) {
+        (0, 0) => Ok(()),
+        (errors, warnings) => {
+            let (errors, warnings) = (counted(errors, "error"), counted(warnings, "warning"));
+            Err(Failure::Failed(format!("{errors} and {warnings}")))
+        }
+    }
+}
+
+impl Report {
+    fn list(&mut self, path: &Path) -> Vec<PathBuf> {
+        let files = checks::service_files(path).unwrap_or_else(|error| {
+            self.errors.push(format!("{}: {error}", path.display()));
+            Vec::new()
+        });
+        if files.is_empty() && path.is_dir() {
+            self.notes.push(format!("{}: no .toml, .json or .hcl file", path.display()));
+        }
+        files
+    }
+
+    /// Checks a settings file, and the files that it names.
+    fn check_settings(&mut self, file: &Path, daemon: &Daemon) {
+        let (loaded, failures) = config::examine(file);
+        self.errors.extend(failures.iter().map(ToString::to_string));
+        self.warnings.extend(loaded.doubts());
+        self.notes.push(format!("{}: settings of an agent", file.display()));
+        let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
+        let signing_fault = signing_fault(&loaded.settings);
+        self.errors.extend(signing_fault.clone());
+        self.errors.extend(refused.iter().flatten().map(ToString::to_string));
+        let Some(path) = &loaded.settings.services else { return };
+        let files = self.list(path);
+        let (defined, errors) =
+            checks::examine_files(files, std::slice::from_ref(path), loaded.settings.scripts);
+        self.errors.extend(errors);
+        if signing_fault.is_none() {
+            let checked = checks::check_services(&loaded.settings.signatures, defined.services());
+            self.errors.extend(checked.err().map(|unlisted| unlisted.to_string()));
+        }
+        self.warnings.extend(defined.warnings.iter().map(ToString::to_string));
+        self.notes.push(format!("{}: {}", path.display(), summary(defined.counts())));
+    }
+
+    /// Checks service files, which may also hold the settings of Consul.
+    fn check_others(&mut self, files: Vec<PathBuf>, named: &[PathBuf]) {
+        let read = |file: &PathBuf| Some((file.clone(), checks::read_document(file).ok()?));
+        // The check of the services reports the files that cannot be read.
+        let mut documents: Vec<(PathBuf, Value)> = files.iter().filter_map(read).collect();
+        documents.retain(|(_, document)| !is_one_service(document));
+        let is_consul = documents.iter().any(|(_, document)| consul::has_settings(document));
+        let is_empty = |file: &PathBuf| {
+            let is_empty = |it: &Value| it.as_object().is_some_and(|it| it.is_empty());
+            documents.iter().any(|(known, document)| known == file && is_empty(document))
+        };
+        // Consul's packages install files that hold only comments.
+        let files: Vec<PathBuf> =
+            files.into_iter().filter(|it| !is_consul || !is_empty(it)).collect();
+        let (without_scripts, _) = checks::examine_files(files.clone(), named, false);
+        let (defined, errors) = checks::examine_files(files, named, true);
+        self.errors.extend(errors);
+        let warnings = defined.warnings.iter().filter(|it| !(is_consul && it.about_settings));
+        self.warnings.extend(warnings.map(ToString::to_string));
+        self.notes.push(summary(defined.counts()));
+        if without_scripts.counts() != defined.counts() {
+            self.notes.push("some checks run programs, which needs `scripts = true`".to_owned());
+        }
+        if is_consul {
+            self.translate(&documents);
+        }
+    }
+
+    fn translate(&mut self, documents: &[(PathBuf, Value)]) {
+        let (verdicts, settings) = consul::translate(documents);
+        for verdict in &verdicts {
+            let problem = format!("{}: {}", verdict.file, sentence(verdict));
+            match verdict.outcome {
+                Outcome::Invalid => self.errors.push(problem),
+                Outcome::NotSupported => self.warnings.push(problem),
+                Outcome::Becomes | Outcome::NotNeeded => {}
+            }
+        }
+        let keyring = consul::KEYRING;
+        self.notes.push(format!("run `tidings keygen {keyring}` once, and copy it to every host"));
+        (self.consul, self.settings) = (verdicts, Some(settings));
+    }
+
+    /// Problems go to standard error. For Consul's configuration, the output is a settings file.
+    fn print(&self) -> Result<(), Failure> {
+        let mut file = None;
+        for verdict in &self.consul {
+            if file.replace(&verdict.file) != Some(&verdict.file) {
+                print_line(&plain(&format!("# {}", verdict.file)))?;
+            }
+            print_line(&plain(&format!("#   {}", sentence(verdict))))?;
+        }
+        let comment = if self.settings.is_some() { "# " } else { "" };
+        self.notes.iter().try_for_each(|note| print_line(&plain(&format!("{comment}{note}"))))?;
+        if let Some(settings) = &self.settings {
+            print(format!("\n{settings}").as_bytes())?;
+        }
+        self.errors.iter().for_each(|error| print_error(&plain(&format!("error: {error}"))));
+        self.warnings.iter().for_each(|it| print_error(&plain(&format!("warning: {it}"))));
+        Ok(())
+    }
+}
+
+fn sentence(Verdict { setting, outcome, text, .. }: &Verdict) -> String {
+    match outcome {
+        Outcome::Becomes => format!("{setting} becomes {text}"),
+        Outcome::NotNeeded => format!("{setting} is not needed: {text}"),
+        Outcome::NotSupported => format!("{setting} is not supported: {text}"),
+        Outcome::Invalid => format!("{setting} is invalid: {text}"),
+    }
+}
+
+fn summary((services, checks): (usize, usize)) -> String {
+    format!("{} and {}", counted(services, "service"), counted(checks, "check"))
+}
+
+fn keyring_fault(loaded: &Loaded) -> Option<Failure> {
+    let path = loaded.settings.keyring.as_ref()?;
+    let fault = tidings::keyring::count_keys(path).err()?;
+    let expected = format!("a usable keyring ({fault})");
+    Some(loaded.refuse("keyring", &config::existing_path(path), &expected))
+}
+
+fn signing_fault(Settings { signatures, name, gossip, .. }: &Settings) -> Option<String> {
+    Some(signatures.signing()?.check_for(name, gossip, os::unix_ms()).err()?.to_string())
+}
+
+/// Settings are TOML under any name, and have none of the fields that only service files have.
+fn is_settings_file(file: &Path) -> bool {
+    let extension = text::word(&file.extension().unwrap_or_default().to_string_lossy());
+    if ["json", "hcl"].contains(&extension.as_str()) {
+        return false;
+    }
+    // The check of the settings reports a file that cannot be read, with its line.
+    let Ok(content) = text::read(file) else { return true };
+    let Ok(table) = content.parse::<toml::Table>() else {
+        return !content.trim_start().starts_with('{');
+    };
+    !table.iter().any(|(key, value)| match text::word(key).as_str() {
+        "service" | "check" | "checks" | "id" | "port" | "address" | "meta" => true,
+        "services" => !value.is_str(),
+        "tags" => value.is_array(),
+        _ => false,
+    })
+}
+
+fn has_serf_handlers(file: &Path) -> bool {
+    let Ok(Value::Object(document)) = checks::read_document(file) else { return false };
+    document.keys().any(|key| text::word(key) == "event_handlers")
+}
+
+/// Whether the fields of a service are at the top of a file. Consul has no such settings.
+fn is_one_service(document: &Value) -> bool {
+    let mut keys = document.as_object().into_iter().flatten().map(|(key, _)| text::word(key));
+    keys.any(|key| key == "name" || key == "id")
+}
