@@ -1,6 +1,6 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store build package test-package test-crates fix
-.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store
+.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
 .PHONY: bench bench-readme reconcile predict results results-store
 
@@ -105,8 +105,9 @@ check-loads:                ## compiles the programs that the benchmarks give to
 		rustc --edition 2024 --emit=metadata --out-dir target/check-loads bench/$$program.rs || exit; \
 	done
 
-# These are projects of their own, with other dependencies and profiles. They share one target folder.
-CHECK_PROJECT = $(CARGO) check --locked --target-dir target/projects --manifest-path
+# These are projects of their own. With the dev profile of the workspace, they reuse many of its dependencies.
+SAME_PROFILE = debug=false incremental=false codegen-units=1 debug-assertions=false package.\"*\".overflow-checks=false
+CHECK_PROJECT = $(CARGO) check --locked --target-dir target $(SAME_PROFILE:%=--config=profile.dev.%) --manifest-path
 
 check-fuzz:                 ## compiles the fuzz targets
 	$(CHECK_PROJECT) fuzz/Cargo.toml
@@ -151,6 +152,9 @@ predict: build              ## how long a key takes to reach 50 real agents, com
 soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
 	$(MAKE) soak-store soak-consensus
+
+fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
+	./fuzz/run $(or $(SECONDS),60) $(ONLY)
 
 soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice over; Nomad and OpenTofu lose their leader (needs root)
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/locks/run replacing nomad opentofu

@@ -48,6 +48,7 @@ def build(commit: str) -> Path:
     features += [f"tidings-agent/{it}" for it in FEATURES]
     command += ["--no-default-features", "--features", ",".join(features)]
     command += [f"--config=profile.test.package.{it}.opt-level=0" for it in UNOPTIMISED]
+    command += ["--config=profile.dev.package.clap_builder.debug-assertions=true"]
     subprocess.run(command, cwd=source, check=True)
     (source / "target/debug/tidings").rename(binary)
     shutil.rmtree(source)
