@@ -34,10 +34,13 @@ use tidings_server::config::dns::DnsAnswers;
 use tidings_server::failure::Failure;
 
 use self::clients::Clients;
-use self::recursors::Recursors;
-use self::responder::Responder;
 use self::socket::Socket;
-use self::zone::Zone;
+
+// For the fuzz target of whole queries.
+pub use self::recursors::Recursors;
+pub use self::reply::Transport;
+pub use self::responder::{Outcome, Responder};
+pub use self::zone::Zone;
 
 /// The sockets of the DNS interface, and who may use them.
 pub struct Dns {

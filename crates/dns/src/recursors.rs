@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::reply::{Answer, Transport, framed, leads_to_address};
 
-pub(super) struct Recursors {
+pub struct Recursors {
     servers: Arc<[SocketAddr]>,
     timeout: Duration,
     turns: Arc<Semaphore>,
@@ -35,7 +35,7 @@ pub(super) struct Foreign {
 }
 
 impl Recursors {
-    pub(super) fn new(settings: &DnsAnswers) -> Recursors {
+    pub fn new(settings: &DnsAnswers) -> Recursors {
         Recursors {
             servers: settings.recursors.as_slice().into(),
             timeout: settings.recursor_timeout,

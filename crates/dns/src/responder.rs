@@ -10,14 +10,14 @@ use super::recursors::Recursors;
 use super::reply::{Answer, Reply, Transport};
 use super::zone::Zone;
 
-pub(super) struct Responder {
+pub struct Responder {
     zone: Zone,
     recursors: Recursors,
     /// Chooses the records of truncated replies. It differs between agents, which spreads the load.
     seed: u64,
 }
 
-pub(super) enum Outcome {
+pub enum Outcome {
     /// The bytes are no query.
     Silence,
     Ready(Vec<u8>),
@@ -29,13 +29,13 @@ pub(super) enum Outcome {
 }
 
 impl Responder {
-    pub(super) fn new(zone: Zone, recursors: Recursors) -> Responder {
+    pub fn new(zone: Zone, recursors: Recursors) -> Responder {
         let mut hasher = DefaultHasher::new();
         zone.node_name().hash(&mut hasher);
         Responder { zone, recursors, seed: hasher.finish() }
     }
 
-    pub(super) async fn respond(&self, bytes: &[u8], transport: Transport) -> Outcome {
+    pub async fn respond(&self, bytes: &[u8], transport: Transport) -> Outcome {
         let query = match read(bytes) {
             Ok(query) => query,
             Err(outcome) => return outcome,

@@ -16,7 +16,7 @@ use super::names::{Domain, Subject, readings};
 use super::records::{Found, Question, address, seconds, text};
 use super::reply::{Answer, leads_to_address};
 
-pub(super) struct Zone {
+pub struct Zone {
     directory: Directory,
     /// The main domain comes first.
     domains: Vec<Domain>,
@@ -31,7 +31,7 @@ enum End {
 }
 
 impl Zone {
-    pub(super) fn new(node: Node, datacenter: &str, settings: DnsAnswers) -> io::Result<Zone> {
+    pub fn new(node: Node, datacenter: &str, settings: DnsAnswers) -> io::Result<Zone> {
         let domain = |name: &String| {
             let invalid = || io::Error::other(format!("{name:?}: expected a domain"));
             Domain::new(name, datacenter).ok_or_else(invalid)

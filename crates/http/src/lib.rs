@@ -28,9 +28,12 @@ use self::server::serve::serve;
 
 #[cfg(feature = "consensus")]
 pub use consul::bodies; // for its fuzz target
+pub use consul::filter; // for its fuzz target
 pub use native::ready;
 pub use server::guard::Guard;
+pub use server::guard::trials as guard_trials; // for its fuzz target
 pub use server::pipeline::Pipeline;
+pub use server::query::{Query, cleaned}; // for their fuzz target
 pub use server::reload::ReloadRequest;
 pub use server::serve::listen;
 pub use server::{AgentInfo, App, Setup};

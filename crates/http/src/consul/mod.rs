@@ -7,7 +7,7 @@ mod catalog;
 mod coordinates;
 mod events;
 mod external;
-mod filter;
+pub mod filter;
 mod health;
 mod local_health;
 mod lookup;

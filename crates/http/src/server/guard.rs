@@ -4,6 +4,8 @@
 //! pages whose own name points to this address (DNS rebinding). The checks of `Sec-Fetch-Site` and `Origin`
 //! stop all others. Other hosts, and other users of this host, need tokens.
 
+pub mod trials;
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -58,7 +60,6 @@ impl Guard {
         self.tokens == other.tokens
     }
 
-    #[cfg(test)]
     fn check(&self, request: &Parts) -> Result<(), ApiError> {
         self.check_for(request, needed(request, false))
     }
@@ -244,7 +245,7 @@ mod tests {
 
     use super::*;
 
-    pub(super) fn guard(hosts: &[&str], tokens: Option<&str>) -> Guard {
+    fn guard(hosts: &[&str], tokens: Option<&str>) -> Guard {
         let hosts = hosts.iter().map(|&host| host.to_owned()).collect();
         Guard { hosts, tokens: tokens.map(|text| Tokens::parse(text).unwrap()) }
     }

@@ -13,7 +13,7 @@ use super::ApiError;
 
 /// The parameters of a request in their order.
 #[derive(Debug, Default)]
-pub(crate) struct Query(Vec<(Vec<u8>, Vec<u8>)>);
+pub struct Query(Vec<(Vec<u8>, Vec<u8>)>);
 
 impl<S: Sync> FromRequestParts<S> for Query {
     type Rejection = Infallible;
@@ -24,7 +24,7 @@ impl<S: Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    pub(crate) fn parse(text: &str) -> Query {
+    pub fn parse(text: &str) -> Query {
         let decode = |part: &str| match part.contains(['%', '+']) {
             true => percent_decode(part.replace('+', " ").as_bytes()).collect(),
             false => part.as_bytes().to_vec(),
@@ -45,7 +45,7 @@ impl Query {
         self.bytes(name).is_some()
     }
 
-    pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
+    pub fn bytes(&self, name: &str) -> Option<&[u8]> {
         self.0.iter().find(|(n, _)| n == name.as_bytes()).map(|(_, value)| value.as_slice())
     }
 
@@ -109,7 +109,7 @@ pub(crate) fn path_bytes(path: &str, prefix: &str) -> Vec<u8> {
 }
 
 /// A relative path without the parts "", "." and "..", or `None` if it has none of them.
-pub(crate) fn cleaned(path: &str) -> Option<String> {
+pub fn cleaned(path: &str) -> Option<String> {
     let is_odd = |part| matches!(part, "" | "." | "..");
     if !path.split_terminator('/').any(is_odd) {
         return None;

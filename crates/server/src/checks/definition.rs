@@ -15,7 +15,7 @@ use crate::outbound::{Trust, Verification};
 pub struct Definition {
     /// Without checks: those are in `checks`.
     pub service: Service,
-    pub(crate) checks: Vec<CheckDefinition>,
+    pub checks: Vec<CheckDefinition>,
 }
 
 /// One check: what to do, how often, and when its result counts.

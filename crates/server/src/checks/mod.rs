@@ -40,6 +40,7 @@ pub use formats::read_document;
 pub use registrar::Registrar;
 pub use results::Unreported;
 pub use store::Saved;
+pub use store::StoredService; // for its fuzz target
 pub use unsupported::check_namespace;
 pub use views::CheckView;
 

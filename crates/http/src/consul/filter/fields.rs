@@ -2,7 +2,7 @@
 
 /// The type of the elements that an endpoint lists.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::consul) enum Element {
+pub enum Element {
     Node,
     Service,
     Check,

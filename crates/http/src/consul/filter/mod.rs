@@ -9,7 +9,7 @@ use regex_lite::Regex;
 use serde::Serialize;
 use serde_json::Value;
 
-pub(super) use self::fields::Element;
+pub use self::fields::Element;
 use crate::server::ApiError;
 use crate::server::query::Query;
 
@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 4096;
 
 /// Which elements of an answer a client wants.
 #[derive(Debug)]
-pub(super) struct Filter(Option<Expression>);
+pub struct Filter(Option<Expression>);
 
 #[derive(Debug)]
 enum Expression {
@@ -55,19 +55,23 @@ impl Filter {
         let Some(text) = query.text("filter").filter(|text| !text.trim().is_empty()) else {
             return Ok(Filter(None));
         };
-        let parsed = match text.len() <= BYTES_MAX {
-            true => syntax::parse(&text, element),
-            false => Err("at most 4096 bytes".to_owned()),
-        };
         let refused = |expected| ApiError::bad(format!("filter {text:?}: expected {expected}"));
-        parsed.map(|expression| Filter(Some(expression))).map_err(refused)
+        Filter::read(&text, element).map_err(refused)
+    }
+
+    /// The error says what was expected.
+    pub fn read(text: &str, element: Element) -> Result<Filter, String> {
+        if text.len() > BYTES_MAX {
+            return Err("at most 4096 bytes".to_owned());
+        }
+        syntax::parse(text, element).map(|expression| Filter(Some(expression)))
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    pub(super) fn admits(&self, element: &impl Serialize) -> bool {
+    pub fn admits(&self, element: &impl Serialize) -> bool {
         let as_json = || serde_json::to_value(element).expect("the keys of all maps are text");
         self.0.as_ref().is_none_or(|expression| expression.holds(&as_json()))
     }

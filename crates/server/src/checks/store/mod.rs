@@ -19,8 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::CheckDefinition;
 use disk::Disk;
 pub use disk::Saved;
-#[cfg(test)]
-pub(super) use shape::StoredService;
+pub use shape::StoredService;
 
 /// What has to survive a restart of one service, or of the node. An empty record deletes.
 #[derive(Clone, Debug, Default, PartialEq)]

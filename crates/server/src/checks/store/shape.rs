@@ -102,7 +102,7 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(in crate::checks) struct StoredService<'a> {
+pub struct StoredService<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     name: &'a str,
@@ -138,7 +138,7 @@ struct StoredWeights {
 }
 
 impl<'a> StoredService<'a> {
-    pub(in crate::checks) fn new(
+    pub fn new(
         service: &'a Service,
         checks: impl Iterator<Item = &'a CheckDefinition>,
     ) -> StoredService<'a> {
