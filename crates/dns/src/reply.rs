@@ -15,7 +15,7 @@ use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 use super::key::Key;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Transport {
+pub enum Transport {
     Datagram,
     Stream,
 }
