@@ -5,11 +5,11 @@ mod members;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
 
 use tidings::Event;
 use tidings::watch::{Alarm, Change, UserEvent, What};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use self::filter::EventFilter;
 use self::members::MemberChanges;

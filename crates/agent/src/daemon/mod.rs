@@ -216,51 +216,7 @@ fn warn_about(loaded: &Loaded, node: &Node) {
 }
 
 async fn start(loaded: &Loaded) -> Result<Node, Failure> {
-    let settings = &loaded.settings;
-    let mut builder = Node::builder(settings.name.clone())
-        .bind(settings.bind.to_string())
-        .config(settings.gossip.clone())
-        .cluster(settings.gossip.cluster.clone())
-        .allow_networks(&settings.gossip_allow)
-        .join(settings.join.clone());
-    if let Some(addr) = settings.advertised() {
-        builder = builder.advertise(addr);
-    }
-    if let Some(dir) = &settings.data_dir {
-        builder = builder.data_dir(dir.clone());
-    }
-    if let Some(file) = &settings.keyring {
-        builder = builder.keyring(file.clone());
-    }
-    if settings.plaintext {
-        builder = builder.plaintext();
-    }
-    if let Some(signing) = settings.signatures.signing() {
-        builder = builder.signatures(signing);
-    } else if loaded.is_default("signatures") {
-        builder = builder.refuse_forgotten_signatures();
-    }
-    #[cfg(feature = "consensus")]
-    if settings.voter {
-        builder = builder
-            .voter()
-            .replace_failed_voter_after(settings.replace_after.failed)
-            .replace_left_voter_after(settings.replace_after.left);
-    }
-    #[cfg(feature = "consensus")]
-    for prefix in &settings.strong {
-        builder = builder.strong(prefix.as_str());
-    }
-    #[cfg(feature = "store")]
-    if settings.store {
-        builder = builder.store().store_weight(settings.store_weight);
-    }
-    for (key, value) in &settings.tags {
-        builder = builder.tag(key.clone(), value.clone());
-    }
-    for (name, policy) in &settings.keyspaces {
-        builder = builder.keyspace(name, *policy);
-    }
+    let builder = loaded.configure(Node::builder(loaded.settings.name.clone()));
     builder.start().await.map_err(|error: StartError| {
         let text = match &error {
             StartError::Bind { addr, source } => {

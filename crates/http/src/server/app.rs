@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 
 use tidings::Node;
 use tidings::services::Catalog;
@@ -17,7 +16,9 @@ use tidings_server::config::{Loaded, Settings};
 use tidings_server::failure::Failure;
 use tidings_server::journal::Journal;
 use tidings_server::os;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::Instant;
 
 use super::answers::Answers;
 use super::guard::Guard;
@@ -31,6 +32,7 @@ pub struct Setup {
     services: Defined,
     data_dir: Option<PathBuf>,
     saved: Saved,
+    runners: Option<Handle>,
 }
 
 impl Setup {
@@ -41,7 +43,13 @@ impl Setup {
         checks::check_services(&settings.signatures, services.services())?;
         let data_dir = settings.data_dir.clone();
         let saved = Saved::read(data_dir.as_deref()).map_err(Failure::Failed)?;
-        Ok(Setup { guard, services, data_dir, saved })
+        Ok(Setup { guard, services, data_dir, saved, runners: None })
+    }
+
+    /// Runs the checks on this runtime and not on a thread of their own, so that they follow its
+    /// clock if a test has paused it.
+    pub fn with_checks_on(self, runtime: Handle) -> Setup {
+        Setup { runners: Some(runtime), ..self }
     }
 }
 
@@ -102,10 +110,11 @@ impl App {
         about: AgentInfo,
         reloads: mpsc::Sender<ReloadRequest>,
     ) -> Result<Arc<App>, Failure> {
-        let Setup { guard, services, data_dir, saved } = setup;
+        let Setup { guard, services, data_dir, saved, runners } = setup;
         let newest_ms = node.query(|view, _| newest_ms(view)).await.unwrap_or(0);
-        let registrar = Registrar::start(node.clone(), data_dir.as_deref(), saved, services)
-            .map_err(|error| Failure::Failed(format!("services: {error}")))?;
+        let registrar =
+            Registrar::start(node.clone(), data_dir.as_deref(), saved, services, runners)
+                .map_err(|error| Failure::Failed(format!("services: {error}")))?;
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
         let (name, own) = (node.name().to_owned(), Arc::clone(&registrar));

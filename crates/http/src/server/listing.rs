@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tidings::kv::EntryView;
 use tidings::{Node, Stopped};
 use tidings_proto::View;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 /// After a listing that took the node longer than this, the next one waits.
 const CHEAP: Duration = Duration::from_micros(500);

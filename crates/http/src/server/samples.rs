@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tidings::stats::Stats;
 use tidings::{Node, NodeId};
@@ -12,6 +12,7 @@ use tidings_proto::{Now, Time, View};
 use tidings_server::api::members::MeasuredRoundTrip;
 use tidings_server::api::overview::History;
 use tidings_server::os;
+use tokio::time::Instant;
 
 use super::millis;
 

@@ -29,18 +29,15 @@ pub struct Registrar {
 
 impl Registrar {
     /// Continues with the services that were registered over HTTP before a restart, and with those of
-    /// service files.
+    /// service files. Without `runners`, the checks get a thread of their own.
     pub fn start(
         node: Node,
         data_dir: Option<&Path>,
         saved: Saved,
         files: Defined,
+        runners: Option<Handle>,
     ) -> io::Result<Arc<Registrar>> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let runners = runtime.handle().clone();
-        let thread = std::thread::Builder::new().name("checks".to_owned());
-        thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
-        children::reap_orphans(&runners)?;
+        let runners = runners.map_or_else(start_thread, Ok)?;
         let saver = data_dir.map(|dir| Saver::start(dir, &saved, node.clone(), &runners));
         runners.spawn(namesakes::log(node.clone()));
         let clock = Arc::new(Clock::new());
@@ -200,6 +197,15 @@ pub(super) fn warn(state: &mut State, subject: Subject, warnings: Vec<String>) {
     if !warnings.is_empty() {
         state.warnings.insert(subject, warnings);
     }
+}
+
+fn start_thread() -> io::Result<Handle> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runners = runtime.handle().clone();
+    let thread = std::thread::Builder::new().name("checks".to_owned());
+    thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    children::reap_orphans(&runners)?;
+    Ok(runners)
 }
 
 /// The owner for whose maintenance mode this check stands.

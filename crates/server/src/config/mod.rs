@@ -6,6 +6,7 @@ pub mod dns;
 pub mod flags;
 pub(crate) mod handlers;
 mod leaving;
+mod node;
 pub(crate) mod program;
 pub mod signatures;
 mod sources;
