@@ -1,7 +1,7 @@
 //! The HTTP interface of the agent: merges the routes of its folders, and serves them.
 //!
 //! [`Setup::read`], [`App::start`] and [`router`] give a [`Pipeline`], which answers requests
-//! without a socket. [`start`] serves one on a port.
+//! without a socket. [`start`] serves one on a port, and `tests/routes/` asks one in virtual time.
 //!
 //! A part uses only those in the rows below it.
 //!
@@ -81,36 +81,4 @@ fn routes() -> Router<Arc<App>> {
         .merge(consul::routes())
         .merge(native::routes())
         .fallback(consul::no_endpoint)
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::body::{Body, to_bytes};
-    use axum::http::Request;
-    use tidings::testing::Network;
-    use tidings_server::config::{self, flags::Agent};
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_router_answers_and_refuses_without_a_socket() {
-        let network = Network::seeded(1);
-        let node = network.node("a").start().await.unwrap();
-        let loaded = config::load(&Agent { name: Some("a".into()), ..Agent::default() }).unwrap();
-        let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
-        let (reloads, _requests) = tokio::sync::mpsc::channel(1);
-        let app = App::start(node, Setup::read(&loaded).unwrap(), about, reloads).await.unwrap();
-        let router = router(app).await.unwrap();
-        let ask = async |method: &str, host: &str, body: &'static str| {
-            let request = Request::builder().method(method).uri("/v1/kv/greeting");
-            let request = request.header("host", host).body(Body::from(body)).unwrap();
-            router.answer(request, ([127, 0, 0, 1], 50_000).into()).await
-        };
-        assert_eq!(ask("PUT", "localhost", "hello").await.status(), 200);
-        let read = to_bytes(ask("GET", "localhost", "").await.into_body(), 1024).await.unwrap();
-        let read: serde_json::Value = serde_json::from_slice(&read).unwrap();
-        assert_eq!(read[0]["Value"], "aGVsbG8=");
-        assert_eq!(ask("GET", "example.org", "").await.status(), 421);
-        assert_eq!(ask("GET", &"x".repeat(70_000), "").await.status(), 431);
-    }
 }

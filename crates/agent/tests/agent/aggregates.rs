@@ -67,23 +67,7 @@ fn a_number_is_printed_once_the_members_agree() {
 #[test]
 fn invalid_contributions_are_refused() {
     let agent = Agent::start("a", &[]);
-    let put = |body: &str| {
-        let answer = agent.put("/v1/tidings/aggregate/load", body.as_bytes());
-        (answer.status, answer.text())
-    };
-    for (body, reason) in [
-        (r#"{"value":"much"}"#, "expected"),
-        (r#"{"value":1e999}"#, "expected"),
-        (r#"{"valu":1}"#, "valu"),
-    ] {
-        let (status, text) = put(body);
-        assert_eq!(status, 400, "{body}: {text}");
-        assert!(text.contains(reason), "{body}: {text}");
-    }
-    assert_eq!(put(r#"{"value":1}"#).0, 200);
-    let (status, text) = put(r#"{"value":1,"quantiles":true}"#);
-    assert!(status == 400 && text.contains("withdraw it first"), "{status} {text}");
-    assert_eq!(agent.get("/v1/tidings/aggregate/none").status, 404);
+    assert!(aggregate(&agent, &["put", "load", "1"]).status.success());
     assert_eq!(aggregate(&agent, &["put", "load", "NaN"]).status.code(), Some(2));
     assert_eq!(aggregate(&agent, &["quantile", "load", "-q", "1.5"]).status.code(), Some(2));
     let none = aggregate(&agent, &["quantile", "load", "-q", "0.5"]);

@@ -12,15 +12,8 @@ fn a_key_expires_after_its_ttl() {
     let agent = Agent::start("a", &[]);
     let http = format!("--http-addr=http://{}", agent.http);
     assert!(run(&[&http, "kv", "put", "k", "v", "--ttl", "3s"]).status.success());
-    assert_eq!(agent.put("/v1/kv/other?ttl=1s", b"v").status, 200);
     assert_eq!(agent.get("/v1/kv/k?raw").body, b"v");
-    eventually("both end", || {
-        let gone = |key: &str| agent.get(&format!("/v1/kv/{key}")).status == 404;
-        (gone("k") && gone("other")).then_some(())
-    });
-    let refused = agent.put("/v1/kv/k?ttl=soon", b"v");
-    assert_eq!((refused.status, refused.text().contains("\"soon\"")), (400, true));
-    assert_eq!(agent.put("/v1/kv/k?ttl=9000h", b"v").status, 400);
+    eventually("it ends", || (agent.get("/v1/kv/k").status == 404).then_some(()));
     let text = one_line_failure(&run(&[&http, "kv", "put", "k", "v", "--ttl", "0s"]), 2);
     assert!(text.contains("\"0s\"") && text.contains("1ms"), "{text}");
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use crate::support::{Agent, Answer, PATIENCE, one_line_failure, run, tidings, try_request_with};
+use crate::support::{Agent, PATIENCE, one_line_failure, run, tidings};
 
 const READ: &str = "r-3f9c0b7a51e2";
 const WRITE: &str = "w-84d1c6e0a97b";
@@ -25,11 +25,6 @@ fn allow(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
-fn ask(agent: &Agent, method: &str, path: &str, headers: &str) -> Answer {
-    let body = if method == "GET" { "" } else { "v" };
-    try_request_with(&agent.http, method, path, headers, body.as_bytes()).unwrap()
-}
-
 fn command(agent: &Agent, token: &str, args: &[&str]) -> Output {
     let mut command = tidings();
     command.env("TIDINGS_TOKEN", token).args(["--http-addr", &agent.http]).args(args);
@@ -37,49 +32,10 @@ fn command(agent: &Agent, token: &str, args: &[&str]) -> Output {
 }
 
 #[test]
-fn a_web_page_of_another_site_reads_and_writes_nothing() {
-    let agent = Agent::start("a", &[]);
-    assert_eq!(agent.put("/v1/kv/k", b"v").status, 200);
-    // The page's own name leads to this address.
-    let rebound = ask(&agent, "GET", "/v1/kv/k?raw", "Host: evil.example");
-    assert_eq!(rebound.status, 421);
-    assert!(rebound.text().contains("http_hosts"), "{}", rebound.text());
-    let foreign = "Host: localhost\r\nOrigin: http://evil.example";
-    for (method, path) in [
-        ("PUT", "/v1/kv/k"),
-        ("POST", "/v1/tidings/reload"),
-        ("PUT", "/v1/agent/leave"),
-        ("GET", "/nowhere"),
-    ] {
-        assert_eq!(ask(&agent, method, path, foreign).status, 403, "{method} {path}");
-    }
-    let cross = "Host: localhost\r\nSec-Fetch-Site: cross-site";
-    assert_eq!(ask(&agent, "GET", "/v1/kv/k?raw", cross).status, 403);
-    assert_eq!(ask(&agent, "GET", "/metrics", cross).status, 200);
-    assert_eq!(ask(&agent, "GET", "/v1/kv/k", "Host: localhost\r\nHost: localhost").status, 400);
-    let proxied = ask(&agent, "GET", "/v1/kv/k", "Host: localhost\r\nX-Forwarded-For: 10.0.0.9");
-    assert_eq!(proxied.status, 403);
-    assert!(proxied.text().contains("--http-tokens"), "{}", proxied.text());
-    assert_eq!(agent.get("/v1/kv/k?raw").text(), "v");
-}
-
-#[test]
 fn a_read_token_reads_and_a_write_token_does_all() {
     let (_dir, file) = tokens(&format!("# dashboard\nread {READ}\nwrite {WRITE}\n"));
     let file = file.to_str().unwrap();
     let agent = Agent::start("a", &["--http", "0.0.0.0:0", "--http-tokens", file]);
-    let with = |method: &str, token: &str| {
-        let headers = format!("Host: tidings.example\r\nAuthorization: Bearer {token}");
-        ask(&agent, method, "/v1/kv/k?raw", &headers).status
-    };
-    assert_eq!((with("PUT", WRITE), with("PUT", READ), with("GET", READ)), (200, 403, 200));
-    assert_eq!((agent.get("/v1/kv/k").status, agent.get("/metrics").status), (403, 403));
-    assert_eq!((agent.get("/healthz").status, agent.get("/readyz").status), (200, 200));
-    let page = agent.get("/"); // it contains no data
-    let policy = page.header("content-security-policy").unwrap();
-    assert!(page.status == 200 && policy.contains("frame-ancestors 'none'"), "{page:?}");
-    let path = format!("/v1/kv/k?raw&token={READ}");
-    assert_eq!(agent.get(&path).text(), "v");
 
     assert_eq!(command(&agent, WRITE, &["kv", "put", "k", "new"]).status.code(), Some(0));
     assert_eq!(command(&agent, READ, &["kv", "get", "k"]).stdout, b"new");

@@ -49,25 +49,6 @@ fn a_minority_reports_the_cut_and_gives_up_ownership() {
 }
 
 #[test]
-fn writes_beyond_gossip_capacity_are_refused_with_a_retry_time() {
-    let (_dir, file) = with_settings("[gossip]\nqueue_max = 16\nbatch = '1s'\n");
-    let a = Agent::start("a", &["--config", &file]);
-    let b = Agent::start("b", &["--config", &file, "--join", &a.gossip]);
-    eventually("both are here", || (b.statuses().len() == 2).then_some(()));
-    let refused = eventually("a write is refused", || {
-        let answers = (0..20).map(|i| a.put(&format!("/v1/kv/k{i}"), b"v"));
-        answers.into_iter().find(|answer| answer.status != 200)
-    });
-    assert_eq!(refused.status, 429, "{}", refused.text());
-    assert_eq!(refused.header("retry-after"), Some("1"));
-    assert!(refused.text().starts_with("overloaded: "), "{}", refused.text());
-    eventually("it is taken later", || (a.put("/v1/kv/later", b"v").status == 200).then_some(()));
-    let metrics = a.get("/metrics").text();
-    assert!(metrics.contains("tidings_overloaded_total"), "counted");
-    assert!(metrics.contains("tidings_shed_state_total"), "by class");
-}
-
-#[test]
 fn watchers_that_do_not_read_hold_up_neither_gossip_nor_writers() {
     let a = Agent::start("a", &["--profile", "lan"]);
     let b = Agent::start("b", &["--profile", "lan", "--join", &a.gossip]);

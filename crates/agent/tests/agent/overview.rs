@@ -39,34 +39,15 @@ fn register(agent: &Agent, name: &str, id: &str, tag: &str, status: &str) {
 }
 
 #[test]
-fn the_overview_and_the_members_show_trouble_first() {
+fn commands_show_zones_and_filter_members() {
     let a = Agent::start("a", &[]);
     let _b = Agent::start("b", &["--join", &a.gossip, "--tag", "zone=east", "--tag", "role=Web"]);
     let mut c = Agent::start("c", &["--join", &a.gossip, "--tag", "zone=west"]);
     eventually("all have joined", || (a.sees("b", "alive") && a.sees("c", "alive")).then_some(()));
-    for key in ["kv/one", "kv/two", "kv/gone", "other/one"] {
-        assert_eq!(a.put(&format!("/v1/tidings/kv/{key}"), b"v").status, 200);
-    }
-    assert_eq!(a.request("DELETE", "/v1/kv/gone", b"").status, 200);
-    register(&a, "api", "api", "v1", "passing");
-    register(&a, "web", "web", "v1", "warning");
     c.kill();
-    let overview = eventually("c has failed", || {
-        let overview = get(&a, "overview");
-        let members = json!({ "alive": 2, "suspect": 0, "failed": 1, "left": 0 });
-        let services = json!({ "total": 2, "unhealthy": 1 });
-        (overview["members"] == members && overview["services"] == services).then_some(overview)
-    });
-    assert_eq!(column(&overview["zones"], "zone"), json!(["west", "", "east"]));
-    assert_eq!(column(&overview["zones"], "failed"), json!([1, 0, 0]));
-    assert_eq!((&overview["keys"], &overview["keyspaces"]), (&json!(3), &json!(["kv", "other"])));
+    eventually("c has failed", || a.sees("c", "failed").then_some(()));
     assert!(print(&a, &["status"]).contains("west: 0 alive  0 suspect  1 failed  0 left"));
 
-    let first = a.get("/v1/tidings/members?limit=1");
-    assert_eq!(column(&first.json(), "name"), json!(["c"]));
-    assert_eq!(first.header("x-tidings-total"), Some("3"));
-    eventually("b is measured", || get(&a, "members?limit=9&search=role")[0]["rtt_ms"].as_f64());
-    assert_eq!(column(&get(&a, "members?offset=1"), "name"), json!(["b", "c"]));
     for (filter, value, names) in [
         ("search", "ROLE=w", json!(["b"])),
         ("search", c.gossip.as_str(), json!(["c"])),
@@ -75,12 +56,8 @@ fn the_overview_and_the_members_show_trouble_first() {
         ("zone", "east", json!(["b"])),
         ("zone", "", json!(["a"])),
     ] {
-        assert_eq!(column(&get(&a, &format!("members?{filter}={value}")), "name"), names);
         let printed = print(&a, &["members", "--json", &format!("--{filter}"), value]);
         assert_eq!(column(&serde_json::from_str(&printed).unwrap(), "name"), names);
-    }
-    for query in ["members?status=dead", "members?limit=x", "services?offset=-1"] {
-        assert_eq!(a.get(&format!("/v1/tidings/{query}")).status, 400, "{query}");
     }
 }
 
@@ -203,7 +180,7 @@ fn why_explains_a_service_with_the_name_of_a_member_also_after_its_node_has_fail
 }
 
 #[test]
-fn services_are_searched_and_show_the_last_results_of_their_checks() {
+fn commands_search_services_and_show_the_results_of_checks() {
     let a = start_with("a", SLOW_VERDICTS, &[]);
     let b = Agent::start("b", &["--join", &a.gossip]);
     register(&a, "api", "api", "Blue", "passing");
@@ -220,30 +197,11 @@ fn services_are_searched_and_show_the_last_results_of_their_checks() {
         let services = get(&a, "services?limit=9");
         (column(&services, "passing") == json!([23, 1])).then_some(())
     });
-    assert_eq!(column(&get(&a, "services?search=bLUE"), "name"), json!(["api"]));
     assert_eq!(print(&a, &["services", "--search", "blue"]).lines().count(), 2);
     assert_eq!(print(&a, &["services", "web", "--search", "WEB-1"]).lines().count(), 11);
-    let found = a.get("/v1/tidings/services/web?search=WEB-1&limit=3&offset=9");
-    assert_eq!(column(&found.json(), "id"), json!(["web-19"]));
-    assert_eq!(found.header("x-tidings-total"), Some("10"));
 
-    for agent in [&a, &b] {
-        let page = eventually("all instances have a report", || {
-            let page = get(agent, "services/web?limit=20&history");
-            page.as_array()?.iter().all(|it| it["error"].is_null()).then_some(page)
-        });
-        assert_eq!((&page[0]["id"], &page[0]["tags"]), (&json!("web-07"), &json!(["green"])));
-        let history = &page[0]["checks"][0]["history"];
-        assert_eq!(column(history, "status"), json!(["passing", "passing", "critical"]));
-        assert_eq!(column(history, "output"), json!(["fine", "", "disk\x1bfull"]));
-        assert_eq!(page[1]["checks"][0]["output"], "well");
-    }
     let printed = print(&b, &["why", "web", "--history", "--search", "07"]);
     assert!(printed.ends_with("critical  disk\\u{1b}full\n"), "{printed}");
     let unknown = run(&["why", "nobody", "--history", "--http-addr", &a.http]);
     assert!(one_line_failure(&unknown, 1).contains("no member and no service"));
-
-    b.signal("STOP");
-    let silent = get(&a, "services/web?search=web-23&history");
-    assert_eq!(silent[0]["error"], "b has not answered within 500ms");
 }

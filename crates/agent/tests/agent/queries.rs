@@ -1,12 +1,11 @@
 //! `tidings query` and its route, against real agents with a keyring.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, one_line_failure, run, tidings, try_request_with};
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 fn query(agent: &Agent, words: &str) -> Output {
     let words: Vec<&str> = words.split(' ').collect();
@@ -83,21 +82,4 @@ fn a_query_that_makes_no_sense_is_refused() {
     let mut endless = tidings();
     endless.args(["--http-addr", &agent.http, "query", "ping", "-"]);
     one_line_failure(&endless.stdin(fs::File::open("/dev/zero").unwrap()).output().unwrap(), 2);
-    assert_eq!(agent.put("/v1/tidings/query/ping", &[0; 16_384]).json()["answered"], 1);
-    assert_eq!(agent.put("/v1/tidings/query/ping", &[0; 16_385]).status, 413);
-    assert_eq!(agent.put("/v1/tidings/query/ping?nodes=a", b"").status, 400);
-    assert_eq!(agent.get("/v1/tidings/query/ping").status, 405);
-}
-
-#[test]
-fn a_query_needs_a_write_token() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, "read only-for-reading\nwrite also-for-writing\n").unwrap();
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    let agent = Agent::start("a", &["--http-tokens", file.path().to_str().unwrap()]);
-    for (token, status) in [("only-for-reading", 403), ("also-for-writing", 200)] {
-        let headers = format!("Host: localhost\r\nAuthorization: Bearer {token}");
-        let answer = try_request_with(&agent.http, "PUT", "/v1/tidings/query/ping", &headers, b"");
-        assert_eq!(answer.unwrap().status, status);
-    }
 }

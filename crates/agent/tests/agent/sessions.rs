@@ -1,6 +1,6 @@
 //! Tests client sessions and declared keyspaces over HTTP and on the command line.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
@@ -56,15 +56,6 @@ fn an_agent_reports_which_writes_it_lacks() {
     let expired = "000000000000000000000000000000a7:9@1";
     let line = one_line_failure(&run_with(&a, &["kv", "get", "n", "--session", expired]), 1);
     assert!(line.contains("start a new one"), "{line}");
-    let url = format!("http://{}/v1/tidings/kv/kv/name?session-wait=10ms", a.http);
-    let header = format!("X-Tidings-Session: {session}");
-    let curl = std::process::Command::new("curl").args(["-s", "-i", "-H", &header, &url]).output();
-    if let Ok(answer) = curl {
-        let answer = text(&answer.stdout);
-        assert!(answer.starts_with("HTTP/1.1 409"), "{answer}");
-        let body: Value = serde_json::from_str(answer.rsplit("\r\n\r\n").next().unwrap()).unwrap();
-        assert_eq!(body["missing"], json!(["000000000000000000000000000000a7:9"]));
-    }
 }
 
 /// Each start of an agent is another writer.
@@ -140,17 +131,6 @@ fn what_needs_consensus_is_refused_with_the_reason() {
     let line =
         one_line_failure(&run_with(&a, &["keyspace", "set", "x", "--consistency", "strong"]), 2);
     assert!(line.contains(reason) && line.contains("consensus"), "{line}");
-    for (method, path) in [
-        ("GET", "/v1/tidings/kv/kv/k?consistency=linearizable"),
-        ("PUT", "/v1/tidings/kv/kv/k?cas=0"),
-        ("PUT", "/v1/tidings/kv/kv/k?lock"),
-        ("PUT", "/v1/kv/k?acquire=s"),
-    ] {
-        let answer = a.request(method, path, b"v");
-        assert_eq!(answer.status, 501, "{path}: {}", answer.text());
-        assert!(answer.text().contains(reason), "{path}: {}", answer.text());
-    }
-    assert_eq!(a.get("/v1/kv/k").status, 404, "nothing was stored");
     let file = std::env::temp_dir().join(format!("tidings-strong-{}.toml", std::process::id()));
     std::fs::write(&file, "[keyspace.money]\nconsistency = \"linearizable\"\n").unwrap();
     let output = tidings().args(["agent", "--config"]).arg(&file).output().unwrap();

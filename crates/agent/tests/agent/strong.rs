@@ -1,19 +1,14 @@
-//! Tests Consul's sessions, locks and transactions, and keys under strong prefixes.
+//! Tests locks, transactions and strong keys where they need a socket or a command.
 
 mod browse;
 mod keys;
 mod outage;
-mod sessions;
-mod spanning;
 mod txn;
 
 use std::io::Write;
 use std::net::TcpStream;
-use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::support::{Agent, Answer, PATIENCE, read_answer};
+use crate::support::{Agent, Answer, PATIENCE};
 use crate::voters::{Voters, with_quorum};
 
 const NOBODY: &str = "00000000-0000-0000-0000-000000000000";
@@ -41,10 +36,6 @@ fn change(agent: &Agent, method: &str, key: &str, value: &str) -> bool {
     answer.json().as_bool().unwrap()
 }
 
-fn entry(agent: &Agent, key: &str) -> Value {
-    get(agent, &format!("/v1/kv/{key}")).json()[0].take()
-}
-
 fn session(agent: &Agent, body: &str) -> String {
     put(agent, "/v1/session/create", body).json()["ID"].as_str().unwrap().to_owned()
 }
@@ -54,35 +45,4 @@ fn assert_refused(answer: Answer, status: u16, words: &str) {
     let text = answer.text();
     assert!(answer.status == status && text.contains(words), "{}: {text}", answer.status);
     assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
-}
-
-/// A blocking query for the index that a path has now.
-struct Parked(TcpStream);
-
-impl Parked {
-    fn at(agent: &Agent, path: &str) -> Parked {
-        Parked::with_index(agent, path, get(agent, path).index())
-    }
-
-    fn with_index(agent: &Agent, path: &str, index: u64) -> Parked {
-        let mut stream = TcpStream::connect(&agent.http).unwrap();
-        let target = format!("{path}{}index={index}", if path.contains('?') { '&' } else { '?' });
-        write!(stream, "GET {target} HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
-        let parked = Parked(stream);
-        parked.assert_waits();
-        parked
-    }
-
-    /// A slow machine can only hide a wrong answer.
-    #[track_caller]
-    fn assert_waits(&self) {
-        self.0.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        let mut early = [0; 500];
-        assert!(self.0.peek(&mut early).is_err(), "{}", String::from_utf8_lossy(&early));
-    }
-
-    fn answer(self) -> Answer {
-        self.0.set_read_timeout(Some(PATIENCE)).unwrap();
-        read_answer(self.0).expect("the query wakes")
-    }
 }

@@ -1,5 +1,8 @@
 //! Helpers that run the program and send it HTTP requests.
 
+#[path = "../../../http/tests/routes/support/shared.rs"]
+mod shared;
+
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddrV4, TcpListener, TcpStream, UdpSocket};
@@ -10,6 +13,8 @@ use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+
+pub(crate) use self::shared::{Answer, Dice};
 
 /// The limit for every wait. It is long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -36,30 +41,7 @@ pub(crate) fn skip(reason: &str) {
     say(&format!("skipped: {reason}"));
 }
 
-/// Random numbers from a seed (SplitMix64): equal seeds, equal choices.
-pub(crate) struct Dice(u64);
-
 impl Dice {
-    pub(crate) fn new(seed: u64) -> Dice {
-        Dice(seed)
-    }
-
-    pub(crate) fn roll(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        (self.roll() % bound as u64) as usize
-    }
-
-    pub(crate) fn one_in(&mut self, chances: usize) -> bool {
-        self.below(chances) == 0
-    }
-
     pub(crate) fn millis(&mut self, from: usize, to: usize) -> Duration {
         Duration::from_millis((from + self.below(to - from)) as u64)
     }
@@ -263,32 +245,6 @@ impl Watch {
 
     pub(crate) fn event(&mut self) -> Value {
         serde_json::from_str(&self.line()).expect("one object per line")
-    }
-}
-
-/// An answer over HTTP.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
-}
-
-impl Answer {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_str())
-    }
-
-    pub(crate) fn text(&self) -> String {
-        String::from_utf8_lossy(&self.body).into_owned()
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|e| panic!("{e}: {self:?}"))
-    }
-
-    pub(crate) fn index(&self) -> u64 {
-        self.header("x-consul-index").expect("an index").parse().expect("a number")
     }
 }
 

@@ -1,11 +1,11 @@
-//! Tests what clients get without a quorum, without voters, and without a log.
+//! Tests what clients of HTTP and DNS get without voters.
 
 use hickory_proto::rr::RecordType;
 use serde_json::json;
 
 use super::*;
 use crate::dns;
-use crate::support::{eventually, free_address};
+use crate::support::eventually;
 
 /// Every kind of strong request that needs a quorum.
 fn strong_requests(id: &str) -> Vec<(&'static str, String, &'static str)> {
@@ -34,35 +34,6 @@ fn assert_all_fail(agent: &Agent, requests: &[(&str, String, &str)], words: &str
 }
 
 #[test]
-fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
-    let mut voters = Voters::found(3, &["--strong", "s/"]);
-    let x = voters.join("x", &[]);
-    eventually("the write succeeds", || (x.put("/v1/kv/s/k", b"v").status == 200).then_some(()));
-    assert!(change(&x, "PUT", "plain", "v"));
-    let stale = |agent: &Agent| agent.get("/v1/kv/s/k?stale&raw").text();
-    eventually("the survivor has the key", || (stale(&voters.agents[0]) == "v").then_some(()));
-    let parked = Parked::at(&x, "/v1/kv/s/k");
-    voters.agents[1..].iter_mut().for_each(Agent::kill);
-
-    assert_refused(parked.answer(), 500, "no quorum");
-    for agent in [&x, &voters.agents[0]] {
-        assert_all_fail(agent, &strong_requests(NOBODY), r#""b", "c""#);
-    }
-    eventually("the survivor answers", || (stale(&x) == "v").then_some(()));
-    assert_eq!(get(&x, "/v1/kv/?keys").json(), json!(["plain", "s/k"]));
-    for path in ["/v1/kv/s/k?stale", "/v1/kv/?keys&stale", "/v1/session/list?stale"] {
-        eventually("the answer admits its age", || {
-            let answer = x.get(path);
-            let age: u64 = answer.header("x-consul-lastcontact")?.parse().unwrap();
-            (age > 1000 && answer.header("x-consul-knownleader") == Some("false")).then_some(())
-        });
-    }
-
-    voters.restart(1);
-    eventually("the quorum is back", || (x.put("/v1/kv/s/k", b"w").status == 200).then_some(()));
-}
-
-#[test]
 fn with_all_voters_dead_discovery_and_ordinary_keys_work() {
     let mut voters = Voters::found(3, &["--strong", "s/"]);
     let (x, y) = (voters.join("x", &[]), voters.join("y", &["--dns", "127.0.0.1:0"]));
@@ -88,11 +59,4 @@ fn with_all_voters_dead_discovery_and_ordinary_keys_work() {
     requests.extend(["s/k?stale", "?keys"].map(|key| ("GET", format!("/v1/kv/{key}"), "")));
     assert_all_fail(&y, &requests, r#""a", "b", "c""#);
     assert_eq!(y.get("/v1/kv/app/k").status, 200, "the spanning delete has stopped");
-}
-
-#[test]
-fn an_agent_that_reaches_nobody_serves_no_configured_prefix_from_gossip() {
-    let alone = Agent::start("x", &["--strong", "s/", "--join", &free_address()]);
-    assert_eq!(alone.get("/v1/kv/plain").status, 503);
-    assert_all_fail(&alone, &strong_requests(NOBODY), "tidings consensus init");
 }

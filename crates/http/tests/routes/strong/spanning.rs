@@ -6,8 +6,8 @@ use super::*;
 use crate::support::eventually;
 
 fn add_prefix(agent: &Agent, prefix: &str) {
-    let add = ["--http-addr", &agent.http, "consensus", "prefix", "add", prefix, "--import"];
-    eventually("the prefix opens", || crate::support::run(&add).status.success().then_some(()));
+    let add = format!("/v1/tidings/consensus/prefix?prefix={prefix}&import");
+    eventually("the prefix opens", || (agent.put(&add, b"").status == 200).then_some(()));
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_watcher_of_both_kinds_wakes_for_either_and_for_nothing_else() {
     for key in ["app/s/k", "app/k"] {
         let index = get(a, path).index();
         assert!(change(a, "PUT", "busy/k", key));
-        let parked = Parked::with_index(a, path, index);
+        let parked = park_with_index(a, path, index);
         assert!(change(a, "PUT", key, "v"));
         let woken = parked.answer();
         assert!(woken.index() > index && woken.text().contains(key), "{woken:?}");
@@ -47,8 +47,8 @@ fn a_query_that_waits_on_gossip_leaves_it_when_its_key_becomes_strong() {
     let (_voters, x) = cluster();
     assert!(change(&x, "PUT", "new/k", "old"));
     // Nothing happens to this key on gossip, so only the prefix can wake the query.
-    let parked = Parked::at(&x, "/v1/kv/new/none");
-    let elsewhere = Parked::at(&x, "/v1/kv/other");
+    let parked = park(&x, "/v1/kv/new/none");
+    let elsewhere = park(&x, "/v1/kv/other");
     add_prefix(&x, "new/");
     let woken = parked.answer();
     let is_strong = woken.header("x-consul-effective-consistency") == Some("consistent");

@@ -9,7 +9,7 @@ use crate::support::eventually;
 fn a_session_is_listed_and_renewed_until_it_is_destroyed() {
     let (voters, x) = cluster();
     let a = &voters.agents[0];
-    let parked = Parked::at(a, "/v1/session/list");
+    let parked = park(a, "/v1/session/list");
     let patroni =
         r#"{"name":"p","checks":[],"lockdelay":"0.001s","behavior":"delete","ttl":"900.0s"}"#;
     let id = session(&x, patroni);

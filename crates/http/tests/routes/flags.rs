@@ -1,0 +1,31 @@
+//! Tests feature flags.
+
+use serde_json::{Value, json};
+
+use crate::support::Agent;
+
+fn put(agent: &Agent, path: &str, body: &Value) -> (u16, String) {
+    let answer = agent.put(&format!("/v1/tidings/flags/{path}"), body.to_string().as_bytes());
+    (answer.status, answer.text())
+}
+
+#[test]
+fn a_wrong_request_is_refused_with_a_reason() {
+    let agent = Agent::start("a", &[]);
+    assert_eq!(put(&agent, "on", &json!({ "value": "true", "type": "bool" })).0, 200);
+    for (path, body, status, reason) in [
+        ("on", json!({ "value": "maybe" }), 400, "expected true or false"),
+        ("on", json!({ "value": 1, "type": "colour" }), 400, "expected one of bool"),
+        ("on", json!({ "value": "{", "type": "json" }), 400, "expected a JSON document"),
+        ("on", json!({ "valu": 1 }), 400, "valu"),
+        ("on/stage", json!({ "value": false, "percent": 0 }), 400, "expected 0.01 to 100"),
+        ("off/stage", json!({ "value": false, "percent": 1 }), 404, "not set"),
+        ("on/alarm", json!({ "reason": "x" }), 409, "no stage is under way"),
+    ] {
+        let (got, text) = put(&agent, path, &body);
+        assert_eq!(got, status, "{path} {body}: {text}");
+        assert!(text.contains(reason), "{path} {body}: {text}");
+    }
+    let write = agent.put("/v1/tidings/kv/flags/on", b"x");
+    assert_eq!(write.status, 403, "{}", write.text());
+}

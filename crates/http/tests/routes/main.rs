@@ -1,0 +1,34 @@
+//! Sends requests to the routes of agents that run in memory and in virtual time.
+
+mod aggregates;
+mod answers;
+mod blocking;
+mod browse;
+mod catalog;
+mod cluster;
+mod consul_agent;
+mod consul_parameters;
+mod consul_programs;
+mod coordinates;
+mod expiry;
+mod external;
+mod flags;
+mod guard;
+mod http;
+mod key_indexes;
+mod kv;
+mod overload;
+mod overview;
+mod queries;
+mod receipts;
+mod registration;
+mod services;
+mod sessions;
+#[cfg(feature = "store")]
+mod store;
+#[cfg(feature = "consensus")]
+mod strong;
+mod support;
+mod values;
+#[cfg(feature = "consensus")]
+mod voters;

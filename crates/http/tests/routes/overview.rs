@@ -1,0 +1,107 @@
+//! Tests what operators see of a cluster: the overview, searches, and the past of checks.
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, eventually};
+
+/// A suspicion lasts longer than a test waits.
+const SLOW_VERDICTS: &str = "suspicion_alpha = 100.0";
+
+fn get(agent: &Agent, path: &str) -> Value {
+    agent.get(&format!("/v1/tidings/{path}")).json()
+}
+
+/// One field of each item of a list.
+fn column(list: &Value, field: &str) -> Value {
+    list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
+}
+
+fn register(agent: &Agent, name: &str, id: &str, tag: &str, status: &str) {
+    let check = json!({ "TTL": "1h", "Status": status });
+    let service = json!({ "Name": name, "ID": id, "Port": 80, "Tags": [tag], "Check": check });
+    let answer = agent.put("/v1/agent/service/register", service.to_string().as_bytes());
+    assert_eq!(answer.status, 200, "{}", answer.text());
+}
+
+#[test]
+fn the_overview_and_the_members_show_trouble_first() {
+    let a = Agent::start("a", &[]);
+    let _b = Agent::start("b", &["--join", &a.gossip, "--tag", "zone=east", "--tag", "role=Web"]);
+    let mut c = Agent::start("c", &["--join", &a.gossip, "--tag", "zone=west"]);
+    eventually("all have joined", || (a.sees("b", "alive") && a.sees("c", "alive")).then_some(()));
+    for key in ["kv/one", "kv/two", "kv/gone", "other/one"] {
+        assert_eq!(a.put(&format!("/v1/tidings/kv/{key}"), b"v").status, 200);
+    }
+    assert_eq!(a.request("DELETE", "/v1/kv/gone", b"").status, 200);
+    register(&a, "api", "api", "v1", "passing");
+    register(&a, "web", "web", "v1", "warning");
+    c.kill();
+    let overview = eventually("c has failed", || {
+        let overview = get(&a, "overview");
+        let members = json!({ "alive": 2, "suspect": 0, "failed": 1, "left": 0 });
+        let services = json!({ "total": 2, "unhealthy": 1 });
+        (overview["members"] == members && overview["services"] == services).then_some(overview)
+    });
+    assert_eq!(column(&overview["zones"], "zone"), json!(["west", "", "east"]));
+    assert_eq!(column(&overview["zones"], "failed"), json!([1, 0, 0]));
+    assert_eq!((&overview["keys"], &overview["keyspaces"]), (&json!(3), &json!(["kv", "other"])));
+
+    let first = a.get("/v1/tidings/members?limit=1");
+    assert_eq!(column(&first.json(), "name"), json!(["c"]));
+    assert_eq!(first.header("x-tidings-total"), Some("3"));
+    eventually("b is measured", || get(&a, "members?limit=9&search=role")[0]["rtt_ms"].as_f64());
+    assert_eq!(column(&get(&a, "members?offset=1"), "name"), json!(["b", "c"]));
+    for (filter, value, names) in [
+        ("search", "ROLE=w", json!(["b"])),
+        ("search", c.gossip.as_str(), json!(["c"])),
+        ("search", "nothing", json!([])),
+        ("status", "failed", json!(["c"])),
+        ("zone", "east", json!(["b"])),
+        ("zone", "", json!(["a"])),
+    ] {
+        assert_eq!(column(&get(&a, &format!("members?{filter}={value}")), "name"), names);
+    }
+    for query in ["members?status=dead", "members?limit=x", "services?offset=-1"] {
+        assert_eq!(a.get(&format!("/v1/tidings/{query}")).status, 400, "{query}");
+    }
+}
+
+#[test]
+fn services_are_searched_and_show_the_last_results_of_their_checks() {
+    let a = Agent::start_with("a", SLOW_VERDICTS, &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    register(&a, "api", "api", "Blue", "passing");
+    for n in 0..24 {
+        register(&b, "web", &format!("web-{n:02}"), "green", "passing");
+    }
+    for report in ["pass/service:web-07?note=fine", "pass/service:web-07?note=same"]
+        .into_iter()
+        .chain(["fail/service:web-07?note=disk%1Bfull", "pass/service:web-00?note=well"])
+    {
+        assert_eq!(b.put(&format!("/v1/agent/check/{report}"), b"").status, 200);
+    }
+    eventually("a knows the services", || {
+        let services = get(&a, "services?limit=9");
+        (column(&services, "passing") == json!([23, 1])).then_some(())
+    });
+    assert_eq!(column(&get(&a, "services?search=bLUE"), "name"), json!(["api"]));
+    let found = a.get("/v1/tidings/services/web?search=WEB-1&limit=3&offset=9");
+    assert_eq!(column(&found.json(), "id"), json!(["web-19"]));
+    assert_eq!(found.header("x-tidings-total"), Some("10"));
+
+    for agent in [&a, &b] {
+        let page = eventually("all instances have a report", || {
+            let page = get(agent, "services/web?limit=20&history");
+            page.as_array()?.iter().all(|it| it["error"].is_null()).then_some(page)
+        });
+        assert_eq!((&page[0]["id"], &page[0]["tags"]), (&json!("web-07"), &json!(["green"])));
+        let history = &page[0]["checks"][0]["history"];
+        assert_eq!(column(history, "status"), json!(["passing", "passing", "critical"]));
+        assert_eq!(column(history, "output"), json!(["fine", "", "disk\x1bfull"]));
+        assert_eq!(page[1]["checks"][0]["output"], "well");
+    }
+
+    b.pause();
+    let silent = get(&a, "services/web?search=web-23&history");
+    assert_eq!(silent[0]["error"], "b has not answered within 500ms");
+}

@@ -1,0 +1,127 @@
+//! Tests the keys of the partitioned store.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{Agent, Answer, eventually};
+use crate::voters::Voters;
+
+/// The only voter, `a`, which keeps no keys, and the directories of the agents that do.
+struct Cluster {
+    voters: Voters,
+    dir: TempDir,
+}
+
+impl Cluster {
+    /// Starts the members, and commits the first layout.
+    fn with<const N: usize>(names: [&str; N]) -> (Cluster, [Agent; N]) {
+        let cluster = Cluster { voters: Voters::found(1, &[]), dir: tempfile::tempdir().unwrap() };
+        let members = names.map(|name| cluster.offer(name));
+        let committed = cluster.agent().put("/v1/tidings/ring/commit", b"");
+        assert_eq!(committed.status, 200, "{}", committed.text());
+        for member in &members {
+            eventually("the ring spreads", || (member.get(RING).status == 200).then_some(()));
+        }
+        (cluster, members)
+    }
+
+    fn agent(&self) -> &Agent {
+        &self.voters.agents[0]
+    }
+
+    /// Starts an agent with a store, and waits until a plan would include that store.
+    fn offer(&self, name: &str) -> Agent {
+        let (data, seed) = (self.path(name), &self.agent().gossip);
+        let agent = Agent::start(name, &["--store", "--data-dir", &data, "--join", seed]);
+        eventually("the store is offered", || {
+            let plan = self.agent().get("/v1/tidings/ring/plan?force");
+            let plan = (plan.status == 200).then(|| plan.json())?;
+            let is_new = |it: &Value| it["name"] == name && it["fate"] != "stays";
+            plan["members"].as_array()?.iter().any(is_new).then_some(())
+        });
+        agent
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// `key` may have parameters.
+    fn key(&self, method: &str, key: &str, body: &[u8]) -> Answer {
+        self.agent().request(method, &format!("/v1/tidings/store/{key}"), body)
+    }
+
+    fn patch(&self, key: &str, body: &str) -> String {
+        let answer = self.key("PATCH", key, body.as_bytes());
+        assert_eq!(answer.status, 200, "{body}: {}", answer.text());
+        answer.text()
+    }
+}
+
+const RING: &str = "/v1/tidings/ring";
+
+#[test]
+fn bytes_are_kept_as_they_are() {
+    let (cluster, _members) = Cluster::with(["x", "y", "z"]);
+    let written = cluster.key("PUT", "a/%FF%00?ttl=1h&w=3", b"<p>\xff");
+    let headers = ["epoch", "acks", "hints", "quorum", "warning"];
+    let headers = headers.map(|name| written.header(&format!("x-tidings-{name}")));
+    assert_eq!(headers, [Some("1"), Some("3"), Some("0"), Some("strict; r=2; w=3; n=3"), None]);
+    let read = cluster.key("GET", "?key=a/%FF%00&r=1", b"");
+    assert_eq!(read.body, b"<p>\xff");
+    assert_eq!(read.header("content-type"), Some("application/octet-stream"));
+    assert_eq!(read.header("x-tidings-warning"), Some("R + W <= N, so reads may be stale"));
+    let left: u64 = read.header("x-tidings-ttl-ms").unwrap().parse().unwrap();
+    assert!((3_000_000..=3_600_000).contains(&left), "{left}");
+    let deletes = [(); 2].map(|()| cluster.key("DELETE", "a/%FF%00", b"").text());
+    assert_eq!(deletes, ["true", "false"]);
+    assert_eq!(cluster.key("GET", "a/%FF%00", b"").status, 404);
+}
+
+#[test]
+fn counters_sets_and_hashes_are_patched() {
+    let (cluster, _members) = Cluster::with(["x", "y", "z"]);
+    assert_eq!(cluster.patch("visits", r#"{"do":"add","with":5}"#), "5");
+    assert_eq!(cluster.patch("visits", r#"{"do":"add","with":-7}"#), "-2");
+    assert_eq!(cluster.patch("cart", r#"{"do":"insert","with":["tea","jam","egg"]}"#), "3");
+    assert_eq!(cluster.patch("cart", r#"{"do":"remove","with":"jam"}"#), "1");
+    assert_eq!(cluster.patch("cart", r#"{"do":"expire","with":"1h"}"#), "1");
+    assert_eq!(cluster.patch("cart", r#"{"do":"persist"}"#), "1");
+    assert_eq!(cluster.patch("user", r#"{"do":"assign","field":"name","with":"Ada"}"#), "1");
+    assert_eq!(cluster.patch("user", r#"{"do":"assign","field":"age","with":"36"}"#), "1");
+    assert_eq!(cluster.patch("user", r#"{"do":"remove-field","field":"age"}"#), "1");
+    assert_eq!(cluster.key("GET", "user", b"").json(), json!({"name": "Ada"}));
+    assert_eq!(cluster.key("GET", "cart?base64", b"").json(), json!(["ZWdn", "dGVh"]));
+}
+
+#[test]
+fn bad_requests_change_nothing() {
+    let (cluster, _members) = Cluster::with(["x", "y", "z"]);
+    assert_eq!(cluster.patch("visits", r#"{"do":"add","with":-2}"#), "-2");
+    let long = "k".repeat(4097);
+    for (method, key, body, status, text) in [
+        ("PUT", "visits?cas=0", "1", 400, "unknown parameter \"cas\""),
+        ("PUT", "visits?w=4", "1", 400, "expected 1 to 3"),
+        ("PUT", "visits?r=two", "1", 400, "expected a number"),
+        ("PUT", "visits?quorum=lax", "1", 400, "strict or sloppy"),
+        ("PUT", "visits?ttl=0", "1", 400, "expected a duration"),
+        ("PUT", "", "1", 400, "key: expected one"),
+        ("PUT", long.as_str(), "1", 400, "at most 4096"),
+        ("PATCH", "visits?ttl=1s", r#"{"do":"add","with":1}"#, 400, "unknown parameter"),
+        ("PATCH", "visits", r#"{"do":"add","with":"1"}"#, 400, "64-bit integer"),
+        ("PATCH", "visits", r#"{"do":"add","with":1,"field":"f"}"#, 400, "expected none"),
+        ("PATCH", "visits", r#"{"do":"raise","with":1}"#, 400, "expected add, insert"),
+        ("PATCH", "visits", r#"{"do":"insert","with":"x"}"#, 409, "another kind"),
+        ("PATCH", "visits", r#"{"do":"add","with":-9223372036854775807}"#, 409, "64 bits"),
+    ] {
+        let answer = cluster.key(method, key, body.as_bytes());
+        assert!(
+            answer.status == status && answer.text().contains(text),
+            "{key} {body}: {}",
+            answer.text()
+        );
+    }
+    assert_eq!(cluster.key("PUT", "visits", &vec![0; (512 << 10) + 1]).status, 413);
+    assert_eq!(cluster.key("GET", "visits", b"").text(), "-2");
+    assert_eq!(cluster.agent().put("/v1/tidings/ring/commit?remov=x", b"").status, 400);
+}

@@ -1,0 +1,66 @@
+//! Tests what clients get without a quorum, and without a log.
+
+use serde_json::json;
+
+use super::*;
+use crate::support::{NOWHERE, eventually};
+
+/// Every kind of strong request that needs a quorum.
+fn strong_requests(id: &str) -> Vec<(&'static str, String, &'static str)> {
+    vec![
+        ("GET", "/v1/kv/s/k".into(), ""),
+        ("GET", "/v1/kv/?recurse&consistent".into(), ""),
+        ("PUT", "/v1/kv/s/new".into(), "v"),
+        ("PUT", format!("/v1/kv/s/new?acquire={id}"), "v"),
+        ("DELETE", "/v1/kv/?recurse".into(), ""),
+        ("PUT", "/v1/txn".into(), r#"[{"KV":{"Verb":"get","Key":"s/k"}}]"#),
+        ("PUT", "/v1/session/create".into(), ""),
+        ("PUT", format!("/v1/session/renew/{id}"), ""),
+        ("GET", "/v1/session/list".into(), ""),
+    ]
+}
+
+/// Sends the requests together, because each may wait for a leader first.
+fn assert_all_fail(agent: &Agent, requests: &[(&str, String, &str)], words: &str) {
+    let begin =
+        |(method, path, body): &(&str, String, &str)| agent.begin(method, path, body.as_bytes());
+    for pending in Vec::from_iter(requests.iter().map(begin)) {
+        assert_refused(pending.answer(), 500, words);
+    }
+}
+
+#[test]
+fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
+    let mut voters = Voters::found(3, &["--strong", "s/"]);
+    let x = voters.join("x", &[]);
+    eventually("the write succeeds", || (x.put("/v1/kv/s/k", b"v").status == 200).then_some(()));
+    assert!(change(&x, "PUT", "plain", "v"));
+    let stale = |agent: &Agent| agent.get("/v1/kv/s/k?stale&raw").text();
+    eventually("the survivor has the key", || (stale(&voters.agents[0]) == "v").then_some(()));
+    let parked = park(&x, "/v1/kv/s/k");
+    voters.agents[1..].iter_mut().for_each(Agent::kill);
+
+    assert_refused(parked.answer(), 500, "no quorum");
+    for agent in [&x, &voters.agents[0]] {
+        assert_all_fail(agent, &strong_requests(NOBODY), r#""b", "c""#);
+    }
+    eventually("the survivor answers", || (stale(&x) == "v").then_some(()));
+    assert_eq!(get(&x, "/v1/kv/?keys").json(), json!(["plain", "s/k"]));
+    for path in ["/v1/kv/s/k?stale", "/v1/kv/?keys&stale", "/v1/session/list?stale"] {
+        eventually("the answer admits its age", || {
+            let answer = x.get(path);
+            let age: u64 = answer.header("x-consul-lastcontact")?.parse().unwrap();
+            (age > 1000 && answer.header("x-consul-knownleader") == Some("false")).then_some(())
+        });
+    }
+
+    voters.restart(1);
+    eventually("the quorum is back", || (x.put("/v1/kv/s/k", b"w").status == 200).then_some(()));
+}
+
+#[test]
+fn an_agent_that_reaches_nobody_serves_no_configured_prefix_from_gossip() {
+    let alone = Agent::start("x", &["--strong", "s/", "--join", NOWHERE]);
+    assert_eq!(alone.get("/v1/kv/plain").status, 503);
+    assert_all_fail(&alone, &strong_requests(NOBODY), "tidings consensus init");
+}

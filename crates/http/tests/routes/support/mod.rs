@@ -1,0 +1,312 @@
+//! Helpers that run agents on a network in memory, in virtual time, and send requests to their
+//! routers. The names are those of `crates/agent/tests/agent/support.rs`.
+//!
+//! The agents of a test share one network and one clock, which end with the last of them. Time
+//! passes only while the test waits: for an answer, in [`eventually`] or in [`sleep`].
+
+mod shared;
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody, to_bytes};
+use axum::http::Request;
+use axum::response::Response;
+use clap::{Args, FromArgMatches};
+use http_body_util::BodyExt;
+use serde_json::Value;
+use tidings::testing::Network;
+use tidings_http::{AgentInfo, App, Pipeline, Setup};
+use tidings_server::config::{self, Loaded, flags};
+use tokio::runtime::{Handle, Runtime};
+use tokio::task::JoinHandle;
+
+pub(crate) use self::shared::{Answer, Dice};
+
+/// The limit for every wait, in virtual time.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// An address at which no agent runs.
+pub(crate) const NOWHERE: &str = "192.0.2.1:7946";
+
+/// Polls until `look` returns a value.
+#[track_caller]
+pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(150)));
+    }
+}
+
+pub(crate) fn sleep(time: Duration) {
+    World::current().runtime.block_on(async { tokio::time::sleep(time).await });
+}
+
+/// A moment in virtual time.
+pub(crate) struct Instant(tokio::time::Instant);
+
+impl Instant {
+    pub(crate) fn now() -> Instant {
+        Instant(World::current().runtime.block_on(async { tokio::time::Instant::now() }))
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        Instant::now().0 - self.0
+    }
+}
+
+/// A node with its router, killed when dropped. It has no main loop, so it refuses a reload.
+pub(crate) struct Agent {
+    pub(crate) gossip: String,
+    name: String,
+    /// `None` after a kill.
+    router: Option<Arc<Pipeline>>,
+    world: Rc<World>,
+}
+
+impl Agent {
+    /// Takes the flags of `tidings agent`. The node keeps its part of a data directory in memory.
+    pub(crate) fn start(name: &str, flags: &[&str]) -> Agent {
+        let world = World::join();
+        let mut loaded = load(name, flags);
+        // Without any seed, a node of this network would join all the others.
+        if loaded.settings.join.is_empty() && Rc::strong_count(&world) > 1 {
+            loaded.settings.join.push(format!("{name}:7946"));
+        }
+        let (gossip, router) = world.runtime.block_on(within_patience(async {
+            let setup = Setup::read(&loaded).unwrap().with_checks_on(Handle::current());
+            let node = loaded.configure(world.network.node(name)).start().await.unwrap();
+            let gossip = node.addr().to_string();
+            let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
+            let (reloads, _) = tokio::sync::mpsc::channel(1);
+            let app = App::start(node, setup, about, reloads).await.unwrap();
+            (gossip, tidings_http::router(app).await.unwrap())
+        }));
+        Agent { gossip, name: name.to_owned(), router: Some(Arc::new(router)), world }
+    }
+
+    /// `gossip` has the lines of that table in a settings file.
+    pub(crate) fn start_with(name: &str, gossip: &str, flags: &[&str]) -> Agent {
+        let file = private_file(&format!("[gossip]\n{gossip}\n"));
+        Agent::start(name, &[&["--config", file.path().to_str().unwrap()], flags].concat())
+    }
+
+    /// Waits until the agent has synced with its cluster and accepts writes.
+    pub(crate) fn wait_until_ready(&self) {
+        eventually("the agent is ready", || (self.get("/readyz").status == 200).then_some(()));
+    }
+
+    pub(crate) fn kill(&mut self) {
+        // A later agent may have the same name, and must survive the drop of this one.
+        if self.router.take().is_some() {
+            self.world.network.crash(&self.name);
+        }
+    }
+
+    /// Stops the node for good, as SIGSTOP does: it refuses nothing, and answers nothing.
+    pub(crate) fn pause(&self) {
+        self.world.network.pause(&self.name);
+    }
+
+    pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> Answer {
+        self.begin(method, path, body).answer()
+    }
+
+    /// `headers` are whole lines without the end of the last.
+    pub(crate) fn request_with(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> Answer {
+        self.begin_with(method, path, headers, body).answer()
+    }
+
+    pub(crate) fn get(&self, path: &str) -> Answer {
+        self.request("GET", path, b"")
+    }
+
+    pub(crate) fn put(&self, path: &str, body: &[u8]) -> Answer {
+        self.request("PUT", path, body)
+    }
+
+    /// Sends a request, which runs while the test goes on.
+    pub(crate) fn begin(&self, method: &str, path: &str, body: &[u8]) -> Pending {
+        self.begin_with(method, path, "Host: localhost", body)
+    }
+
+    /// `{name: status}` as this agent sees the cluster.
+    pub(crate) fn statuses(&self) -> Vec<(String, String)> {
+        let members = self.get("/v1/tidings/members").json();
+        let text = |m: &Value, name: &str| m[name].as_str().unwrap().to_owned();
+        members.as_array().unwrap().iter().map(|m| (text(m, "name"), text(m, "status"))).collect()
+    }
+
+    pub(crate) fn sees(&self, name: &str, status: &str) -> bool {
+        self.statuses().iter().any(|(n, s)| n == name && s == status)
+    }
+
+    pub(crate) fn watch(&self, query: &str) -> Watch {
+        let response =
+            self.send("GET", &format!("/v1/tidings/watch{query}"), "Host: localhost", b"");
+        let response = self.world.runtime.block_on(within_patience(response));
+        assert_eq!(response.status(), 200);
+        Watch { body: response.into_body(), unread: Vec::new(), world: Rc::clone(&self.world) }
+    }
+
+    fn begin_with(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> Pending {
+        let response = self.send(method, path, headers, body);
+        let task = self.world.runtime.spawn(async { read_answer(response.await).await });
+        Pending { task, request: format!("{method} {path}"), world: Rc::clone(&self.world) }
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> impl Future<Output = Response> + use<> {
+        let mut request = Request::builder().method(method).uri(path);
+        for line in headers.lines() {
+            let (name, value) = line.split_once(": ").expect("a header");
+            request = request.header(name, value);
+        }
+        let request = request.header("content-length", body.len());
+        let request = request.body(Body::from(body.to_vec())).unwrap();
+        let router = Arc::clone(self.router.as_ref().expect("the agent runs"));
+        async move { router.answer(request, SocketAddr::from(([127, 0, 0, 1], 50_000))).await }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// A request whose answer the test has not read yet.
+pub(crate) struct Pending {
+    task: JoinHandle<Answer>,
+    request: String,
+    world: Rc<World>,
+}
+
+impl Pending {
+    /// Lets the request run for a while, and fails if it is answered.
+    #[track_caller]
+    pub(crate) fn assert_waits(&self) {
+        sleep(Duration::from_millis(100));
+        assert!(!self.task.is_finished(), "{} does not wait", self.request);
+    }
+
+    pub(crate) fn answer(self) -> Answer {
+        let answer = async { tokio::time::timeout(PATIENCE, self.task).await };
+        let answer = self.world.runtime.block_on(answer);
+        answer.unwrap_or_else(|_| panic!("not within {PATIENCE:?}: {}", self.request)).unwrap()
+    }
+}
+
+/// A stream of events.
+pub(crate) struct Watch {
+    body: Body,
+    unread: Vec<u8>,
+    world: Rc<World>,
+}
+
+impl Watch {
+    /// The next `data:` line, as it came.
+    pub(crate) fn line(&mut self) -> String {
+        self.world.runtime.block_on(within_patience(async {
+            loop {
+                while let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
+                    let line = String::from_utf8(self.unread.drain(..=end).collect()).unwrap();
+                    if let Some(data) = line.strip_prefix("data:") {
+                        return data.trim().to_owned();
+                    }
+                }
+                let frame = self.body.frame().await.expect("the stream goes on").unwrap();
+                self.unread.extend(frame.into_data().unwrap());
+            }
+        }))
+    }
+
+    pub(crate) fn event(&mut self) -> Value {
+        serde_json::from_str(&self.line()).expect("one object per line")
+    }
+}
+
+/// A file that only its owner can read, as one with tokens has to be.
+pub(crate) fn private_file(text: &str) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    file
+}
+
+/// The network and the clock of one test.
+struct World {
+    network: Network,
+    /// It has no driver for sockets, so no test reaches anything outside.
+    runtime: Runtime,
+}
+
+thread_local! {
+    static WORLD: RefCell<Weak<World>> = const { RefCell::new(Weak::new()) };
+}
+
+impl World {
+    fn current() -> Rc<World> {
+        WORLD.with_borrow(Weak::upgrade).expect("virtual time begins with the first agent")
+    }
+
+    /// That of the other agents of this test, or a new one.
+    fn join() -> Rc<World> {
+        WORLD.with_borrow(Weak::upgrade).unwrap_or_else(|| {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+            let world = Rc::new(World { network: Network::seeded(1), runtime });
+            WORLD.set(Rc::downgrade(&world));
+            world
+        })
+    }
+}
+
+fn load(name: &str, flags: &[&str]) -> Loaded {
+    let command = flags::Agent::augment_args(clap::Command::new("agent"));
+    let words = [&["agent", "--name", name], flags].concat();
+    let mut flags =
+        flags::Agent::from_arg_matches(&command.try_get_matches_from(words).unwrap()).unwrap();
+    flags.profile.get_or_insert_with(|| "local".to_owned());
+    // The addresses of this network are not on loopback, so the settings would ask for a keyring.
+    let seeds = std::mem::take(&mut flags.join);
+    let mut loaded = config::load(&flags).unwrap();
+    loaded.settings.join = seeds;
+    loaded
+}
+
+async fn within_patience<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, work).await.expect("the agent answers in time")
+}
+
+async fn read_answer(response: Response) -> Answer {
+    let (mut head, body) = response.into_parts();
+    // On a connection, hyper adds this header.
+    if let Some(length) = body.size_hint().exact() {
+        head.headers.entry("content-length").or_insert(length.into());
+    }
+    let headers = head.headers.iter();
+    let headers = headers.map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()));
+    let body = to_bytes(body, usize::MAX).await.expect("a whole answer").to_vec();
+    let answer = Answer { status: head.status.as_u16(), headers: headers.collect(), body };
+    if let Some(promised) = answer.header("content-length") {
+        assert_eq!(promised, answer.body.len().to_string(), "the length of the answer");
+    }
+    answer
+}

@@ -1,0 +1,88 @@
+//! Helpers that start voters, found a log, and send requests that elections cannot disturb.
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{Agent, Answer, eventually};
+
+const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Voters named `a`, `b`, `c` and so on, with data directories.
+pub(crate) struct Voters {
+    pub(crate) agents: Vec<Agent>,
+    flags: Vec<String>,
+    dir: TempDir,
+}
+
+impl Voters {
+    /// Starts voters with these flags, such as `--strong locks/`, and founds their log.
+    pub(crate) fn found(count: usize, flags: &[&str]) -> Voters {
+        let mut voters = Voters {
+            agents: Vec::new(),
+            flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            dir: tempfile::tempdir().unwrap(),
+        };
+        for at in 0..count {
+            voters.agents.push(voters.launch(at));
+        }
+        voters.agents.iter().for_each(|agent| voters.wait_until_known(agent));
+        voters.init();
+        voters
+    }
+
+    fn init(&self) {
+        let body = json!({ "voters": NAMES[..self.agents.len()] }).to_string();
+        eventually("the log is founded", || {
+            let answer = self.agents[0].put("/v1/tidings/consensus/init", body.as_bytes());
+            // 500 asks for a repetition, which finds 409 if the first attempt has succeeded.
+            assert!(matches!(answer.status, 200 | 409 | 500), "{}", answer.text());
+            (answer.status != 500).then_some(())
+        });
+        self.agents.iter().for_each(wait_for_log);
+    }
+
+    /// Starts an agent that is no voter, with only these flags, and waits until it reaches the log.
+    pub(crate) fn join(&self, name: &str, flags: &[&str]) -> Agent {
+        let agent = Agent::start(name, &[&["--join", &self.agents[0].gossip], flags].concat());
+        self.wait_until_known(&agent);
+        wait_for_log(&agent);
+        agent
+    }
+
+    /// Kills a voter if it runs, and starts it on the same address and data.
+    pub(crate) fn restart(&mut self, at: usize) {
+        self.agents[at].kill();
+        self.agents[at] = self.launch(at);
+    }
+
+    fn launch(&self, at: usize) -> Agent {
+        let data = self.dir.path().join(NAMES[at]);
+        let data = data.to_str().unwrap();
+        let mut flags = vec!["--voter", "--data-dir", data];
+        if at > 0 {
+            flags.extend(["--join", &self.agents[0].gossip]);
+        }
+        flags.extend(self.flags.iter().map(String::as_str));
+        Agent::start(NAMES[at], &flags)
+    }
+
+    fn wait_until_known(&self, agent: &Agent) {
+        agent.wait_until_ready();
+        let knows_all = || NAMES[..self.agents.len()].iter().all(|name| agent.sees(name, "alive"));
+        eventually("the agent knows all voters", || knows_all().then_some(()));
+    }
+}
+
+/// Repeats a request while it answers that there is no quorum, and so has had no effect.
+pub(crate) fn with_quorum(agent: &Agent, method: &str, path: &str, body: &[u8]) -> Answer {
+    eventually(&format!("a quorum answers {method} {path}"), || {
+        let answer = agent.request(method, path, body);
+        (answer.status != 500 || !answer.text().starts_with("no quorum")).then_some(answer)
+    })
+}
+
+fn wait_for_log(agent: &Agent) {
+    eventually("the agent reaches the log", || {
+        (agent.get("/v1/session/list").status == 200).then_some(())
+    });
+}
