@@ -3,7 +3,10 @@
 use serde_json::json;
 
 use super::*;
-use crate::support::{NOWHERE, eventually};
+use crate::support::eventually;
+
+/// An address at which no agent runs.
+const NOWHERE: &str = "192.0.2.1:7946";
 
 /// Every kind of strong request that needs a quorum.
 fn strong_requests(id: &str) -> Vec<(&'static str, String, &'static str)> {

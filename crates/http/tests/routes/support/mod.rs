@@ -28,8 +28,6 @@ pub(crate) use self::shared::{Answer, Dice};
 
 /// The limit for every wait, in virtual time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// An address at which no agent runs.
-pub(crate) const NOWHERE: &str = "192.0.2.1:7946";
 
 /// Polls until `look` returns a value.
 #[track_caller]
