@@ -4,7 +4,9 @@
 
 use std::path::Path;
 
+use tidings_lab::scenario::document::Document;
 use tidings_lab::scenario::outcome::{Line, Outcome};
+use tidings_lab::scenario::sweep::SweepPlan;
 use tidings_lab::scenario::{self, Scenario};
 use tidings_proto::Config;
 use tidings_sim::work::Work;
@@ -223,6 +225,21 @@ fn file_errors_name_the_line_key_value_and_expected_value() {
         assert!(refusal.contains(expected), "{refusal}\n{text}");
         assert_eq!(refusal.lines().count(), 1, "{refusal}");
     }
+}
+
+#[test]
+fn numbers_that_would_overflow_are_refused() {
+    let head = "nodes = 3\nduration = \"2h\"\n";
+    let long = "[[at]]\nt = \"1h\"\ncrash = \"n1\"\nfor = \"18446744073709549568s\"\n";
+    let refusal = scenario::read("s.toml", &format!("{head}{long}"), &no_files).err().unwrap();
+    assert!(refusal.to_string().contains("at.for: what begins at 1h"), "{refusal}");
+
+    let axes: String = (0..64).map(|n| format!("a{n} = [1, 2]\n")).collect();
+    let text = format!("{head}[sweep]\nseeds = 1\n[sweep.grid]\n{axes}");
+    let document = Document::parse("s.toml", &text).unwrap();
+    let refusal =
+        SweepPlan::read(&document, &text, &|it| Scenario::of(it, &no_files)).err().unwrap();
+    assert!(refusal.to_string().contains("cells: expected at most"), "{refusal}");
 }
 
 #[test]

@@ -245,7 +245,7 @@ impl Action {
 
     /// The time when the action is undone for the last time.
     pub fn over(&self) -> Duration {
-        self.last() + self.lasts.unwrap_or_default()
+        self.last().saturating_add(self.lasts.unwrap_or_default())
     }
 }
 

@@ -71,7 +71,7 @@ impl SweepPlan {
         };
         let seeds = seeds(&section, base.unwrap_or(1))?;
         let axes = axes(&section)?;
-        let points: usize = axes.iter().map(|axis| axis.values.len()).product();
+        let points = axes.iter().map(|axis| axis.values.len()).fold(1, usize::saturating_mul);
         let count = points.saturating_mul(seeds.len());
         if count > CELLS_MAX {
             let what = format!("sweep: {count} cells: expected at most {CELLS_MAX}");
