@@ -386,6 +386,18 @@ mod tests {
     }
 
     #[test]
+    fn a_service_with_deep_fields_is_readable_after_a_restart() {
+        for (levels, is_kept) in [(119, true), (120, false), (125, false)] {
+            let deep = format!("{}{}", "[".repeat(levels), "]".repeat(levels));
+            let text = format!(r#"{{"Name": "web", "Proxy": {{"Config": {deep}}}}}"#);
+            let service = read(&text).unwrap().service;
+            assert_eq!(!service.proxy.is_empty(), is_kept, "{levels}");
+            let stored = json!({ "services": [StoredService::new(&service, [].iter())] });
+            Fields::parse(stored.to_string().as_bytes()).unwrap();
+        }
+    }
+
+    #[test]
     fn errors_name_the_field() {
         let error = |text: &str| read(text).unwrap_err();
         assert_eq!(error("{}"), "Name is missing: expected the name of the service");

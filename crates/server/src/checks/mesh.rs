@@ -9,6 +9,8 @@ use super::document::Fields;
 const LISTS: [&str; 2] = ["Upstreams", "Paths"];
 /// Fields in which users choose the names.
 const OPAQUE: [&str; 3] = ["Config", "Meta", "Arguments"];
+/// The reader of JSON takes 127 levels, and the agent's files and answers add some to a field.
+const DEPTH_MAX: usize = 120;
 
 /// Sets the fields, unless the service and its checks would then be too large. Release 0.2 ignored
 /// them, so no value is an error.
@@ -32,12 +34,24 @@ pub(super) fn read(fields: &Fields, service: &mut Service, fits: impl Fn(&Servic
 
 fn object(fields: &Fields, name: &str) -> Map<String, Value> {
     match fields.value(name).map(|value| spelled(value.into_owned())) {
+        Some(value) if depth(&value) > DEPTH_MAX => {
+            fields.note(format!("{name} is ignored: it has more than {DEPTH_MAX} levels"));
+            Map::new()
+        }
         Some(Value::Object(object)) => object,
         Some(_) => {
             fields.warn(name, "an object; it is ignored");
             Map::new()
         }
         None => Map::new(),
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Object(object) => 1 + object.values().map(depth).max().unwrap_or(0),
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
