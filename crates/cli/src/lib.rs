@@ -116,9 +116,9 @@ pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
         Command::Query(flags) => query::run(&agent?, &flags),
         Command::Monitor(flags) => monitor::run(&agent?, &flags),
         Command::KubernetesReporter(flags) => kubernetes::run(&agent?, &flags),
-        Command::Completions(flags) => manual::completions(&flags),
+        Command::Completions(flags) => manual::completions(&flags, args::definition()),
         Command::Version => help::version(),
-        Command::Man(flags) => manual::pages(&flags),
+        Command::Man(flags) => manual::pages(&flags, args::definition()),
         #[cfg(feature = "lab")]
         Command::Plan(flags) => lab::plan::run(agent, &flags),
         #[cfg(feature = "lab")]

@@ -6,8 +6,6 @@ use std::path::PathBuf;
 use clap_mangen::Man;
 use tidings_server::failure::Failure;
 
-use super::args;
-
 #[derive(clap::Args, Debug)]
 pub(crate) struct Completions {
     #[arg(ignore_case = true)]
@@ -20,15 +18,17 @@ pub(crate) struct Pages {
     dir: PathBuf,
 }
 
-pub(crate) fn completions(flags: &Completions) -> Result<(), Failure> {
+pub(crate) fn completions(
+    flags: &Completions,
+    mut definition: clap::Command,
+) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(flags.shell, &mut args::definition(), "tidings", &mut script);
+    clap_complete::generate(flags.shell, &mut definition, "tidings", &mut script);
     super::print(&script)
 }
 
 /// Writes `tidings.1`, and a page such as `tidings-kv-get.1` for each command.
-pub(crate) fn pages(flags: &Pages) -> Result<(), Failure> {
-    let mut definition = args::definition();
+pub(crate) fn pages(flags: &Pages, mut definition: clap::Command) -> Result<(), Failure> {
     definition.build();
     let cannot = |error| Failure::Failed(format!("{}: {error}", flags.dir.display()));
     write_pages(&definition, &flags.dir).map_err(cannot)

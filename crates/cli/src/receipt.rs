@@ -29,10 +29,14 @@ pub(crate) struct Trace {
 }
 
 /// Waits until all live members have the same state.
-pub(super) fn agreement(agent: &Client, flags: &super::status::Flags) -> Result<(), Failure> {
-    let url = format!("/v1/tidings/agreement?{}", timeout_of(flags.timeout));
-    let receipt: Receipt = ask(agent, flags.timeout, Method::GET, &url, Bytes::new(), flags.json)?;
-    if flags.json {
+pub(super) fn agreement(
+    agent: &Client,
+    timeout: Option<Duration>,
+    json: bool,
+) -> Result<(), Failure> {
+    let url = format!("/v1/tidings/agreement?{}", timeout_of(timeout));
+    let receipt: Receipt = ask(agent, timeout, Method::GET, &url, Bytes::new(), json)?;
+    if json {
         return Ok(());
     }
     let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);

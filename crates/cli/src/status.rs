@@ -18,21 +18,21 @@ use super::{
 pub(crate) struct Flags {
     /// Wait until all live members know the same members and have the same data.
     #[arg(long)]
-    pub(super) wait: bool,
+    wait: bool,
     /// How long to wait, such as 5s [default: three times what an update takes to reach all nodes].
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = timeout)]
-    pub(super) timeout: Option<Duration>,
+    timeout: Option<Duration>,
     /// Show the traffic and the spread time of the last 15 minutes.
     #[arg(long, conflicts_with = "wait")]
     history: bool,
     /// Print JSON.
     #[arg(long)]
-    pub(super) json: bool,
+    json: bool,
 }
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.wait {
-        return receipt::agreement(agent, flags);
+        return receipt::agreement(agent, flags.timeout, flags.json);
     }
     let path = if flags.history { "/v1/tidings/history" } else { "/v1/tidings/status" };
     let json = block_on(agent.get(path))?;

@@ -39,6 +39,13 @@ const LAYERS: &[(&str, &str)] = &[
         "budget errors glob inline replies < arguments refusals requests shape < keys session \
          < cluster table window < scan several < pipeline < connection",
     ),
+    (
+        "crates/cli/src",
+        "lib < client flags < progress < aggregate anomalies backup certificates config consensus \
+         force_leave help join keygen keys keyspace kubernetes lab leave lock manual members \
+         monitor query receipt reload ring rtt services tags validate why \
+         < authority event flag kv publish status < demo store < args",
+    ),
     ("crates/agent/src", "name_service open_files < daemon"),
 ];
 
