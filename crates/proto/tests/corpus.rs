@@ -206,7 +206,6 @@ fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut Rng) {
 fn write_corpus() {
     for target in &TARGETS {
         let folder = corpus_of(target);
-        let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).expect("a writable tree");
         let samples = (target.samples)();
         let write = |name: String, input: &[u8]| {

@@ -589,12 +589,18 @@ impl TreeWalk {
             return Err(Broken::NoProgress);
         }
         let asked = self.open.drain(..answer.handled);
-        let mut allowed: BTreeSet<HashRange> =
-            asked.flat_map(|s| s.children().chain([s])).collect();
+        let mut allowed = BTreeMap::new();
+        for whole in asked {
+            allowed.extend(whole.children().chain([whole]).map(|span| (span, whole)));
+        }
         self.asked = 0;
         for item in &answer.items {
-            if !allowed.remove(&item.span()) {
-                return Err(Broken::NotAsked);
+            let whole = allowed.remove(&item.span()).ok_or(Broken::NotAsked)?;
+            // A range is answered as a whole or by its parts, so that nothing is found twice.
+            if item.span() == whole {
+                whole.children().for_each(|part| _ = allowed.remove(&part));
+            } else {
+                allowed.remove(&whole);
             }
             self.take(tree, item)?;
         }
@@ -687,6 +693,19 @@ mod tests {
     fn found(walk: &TreeWalk) -> (BTreeSet<u32>, BTreeSet<u64>) {
         assert_eq!(walk.ours().iter().collect::<BTreeSet<_>>().len(), walk.ours().len());
         (walk.ours().iter().copied().collect(), walk.theirs().iter().copied().collect())
+    }
+
+    #[test]
+    fn an_answer_for_a_range_and_for_a_part_of_it_is_refused() {
+        let mut tree = tree_of(&random(&mut Rng::from_u64(1), 100));
+        let part = HashRange::ALL.children().next().unwrap();
+        for spans in [[HashRange::ALL, part], [part, HashRange::ALL]] {
+            let mut walk = TreeWalk::new(&tree, HashRange::ALL);
+            walk.request(&mut tree, PAGE);
+            let items = spans.map(|span| Item::Leaf { span, heads: Vec::new() }).to_vec();
+            let answered = walk.answered(&mut tree, &Page { handled: 1, items });
+            assert!(matches!(answered, Err(Broken::NotAsked)));
+        }
     }
 
     #[test]
