@@ -387,7 +387,7 @@ mod tests {
 
     #[test]
     fn a_service_with_deep_fields_is_readable_after_a_restart() {
-        for (levels, is_kept) in [(119, true), (120, false), (125, false)] {
+        for (levels, is_kept) in [(123, true), (124, false), (125, false)] {
             let deep = format!("{}{}", "[".repeat(levels), "]".repeat(levels));
             let text = format!(r#"{{"Name": "web", "Proxy": {{"Config": {deep}}}}}"#);
             let service = read(&text).unwrap().service;

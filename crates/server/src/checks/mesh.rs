@@ -9,8 +9,9 @@ use super::document::Fields;
 const LISTS: [&str; 2] = ["Upstreams", "Paths"];
 /// Fields in which users choose the names.
 const OPAQUE: [&str; 3] = ["Config", "Meta", "Arguments"];
-/// The reader of JSON takes 127 levels, and the agent's files and answers add some to a field.
-const DEPTH_MAX: usize = 120;
+/// The reader of JSON takes 127 levels, and the file of saved services adds three to a field. A
+/// lower limit would drop what earlier releases have saved.
+const DEPTH_MAX: usize = 124;
 
 /// Sets the fields, unless the service and its checks would then be too large. Release 0.2 ignored
 /// them, so no value is an error.
