@@ -15,7 +15,7 @@ TIMED = a_thousand_idle_nodes_run_fast
 
 # tokio gets the features that the tests need, so that `make test` finds it built.
 demo:                       ## five agents on loopback: a key spreads, a node dies and returns
-	@test -e target/debug/tidings || echo "The first build takes one to two minutes on two cores."
+	@test -e target/debug/tidings || echo "The first build takes about three minutes on two cores."
 	$(CARGO) build --locked --no-default-features -p tidings-agent --features tokio/rt-multi-thread,tokio/test-util
 	./target/debug/tidings demo
 
