@@ -136,6 +136,7 @@ fn reply_to(query: &Message, bytes: &[u8]) -> Option<Foreign> {
     let message = Message::from_vec(bytes).ok()?;
     let matches = message.metadata.message_type == MessageType::Response
         && message.metadata.id == query.metadata.id
+        && message.metadata.op_code == query.metadata.op_code
         && message.queries == query.queries;
     matches.then(|| Foreign { bytes: bytes.to_vec(), message })
 }

@@ -77,5 +77,6 @@ fn lifetime_ms(text: &str) -> Result<String, ApiError> {
             "lifetime {text:?}: expected a duration such as 60s, or 0s for no limit"
         ))
     })?;
-    Ok(parsed.as_millis().to_string())
+    // This rounds up, because 0 means that the keys never expire.
+    Ok(parsed.as_nanos().div_ceil(1_000_000).to_string())
 }

@@ -57,7 +57,9 @@ fn without_needless_brackets(target: &str) -> Option<String> {
     let (user, socket) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
     let (host, port) = socket.strip_prefix('[')?.split_once(']')?;
     let ends_there = port.is_empty() || port.starts_with(':');
-    (ends_there && !host.contains(':')).then(|| format!("{user}{host}{port}{path}"))
+    let bare = (ends_there && !host.contains(':')).then(|| format!("{user}{host}{port}{path}"));
+    // An empty target would count as missing when the saved check is read.
+    bare.filter(|bare| !bare.is_empty())
 }
 
 fn unbracketed(host: &str) -> &str {

@@ -398,6 +398,20 @@ mod tests {
     }
 
     #[test]
+    fn a_check_with_an_empty_target_or_the_longest_duration_is_readable_after_a_restart() {
+        for check in [
+            json!({ "TCP": "[]", "Interval": "1s" }),
+            json!({ "GRPC": "[]", "Interval": "1s" }),
+            json!({ "TTL": "18446744073709549568s2047s999ms" }),
+        ] {
+            let first = read(&json!({ "Name": "web", "Check": check }).to_string()).unwrap();
+            let stored = StoredService::new(&first.service, first.checks.iter());
+            let fields = Fields::parse(&serde_json::to_vec(&stored).unwrap()).unwrap();
+            assert_eq!(Definition::read(&fields, Source::Saved), Ok(first));
+        }
+    }
+
+    #[test]
     fn errors_name_the_field() {
         let error = |text: &str| read(text).unwrap_err();
         assert_eq!(error("{}"), "Name is missing: expected the name of the service");

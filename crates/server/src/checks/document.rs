@@ -165,7 +165,7 @@ impl Fields {
             Value::String(text) => duration::parse(&text.to_lowercase().replace(' ', "")),
             value => value.as_u64().map(Duration::from_nanos),
         })?;
-        let found = found.filter(|duration| !duration.is_zero());
+        let found = found.filter(|duration| !duration.is_zero()).map(|it| it.min(DURATION_MAX));
         let is_bare = self.value(name).is_some_and(|value| value.is_number());
         if found.is_some() && is_bare && self.origin != Origin::Program {
             self.warn(name, "a duration with a unit, such as \"10s\"; a number counts nanoseconds");
@@ -357,6 +357,9 @@ fn unexpected(path: &str, value: &Value, expected: &str) -> String {
     format!("{path} = {shown}: expected {expected}")
 }
 
+/// The longest duration of Go, 292 years. A longer one is lowered to this, because the very longest
+/// cannot be read again once they are saved.
+const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX as u64);
 /// Characters of a wrong value that an error repeats.
 const SHOWN_MAX: usize = 60;
 /// Warnings about one document. One more says that others are left out.
