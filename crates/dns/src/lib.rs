@@ -37,8 +37,8 @@ use tidings_server::failure::Failure;
 use self::clients::Clients;
 use self::socket::Socket;
 
-// For the fuzz target of whole queries.
-pub use self::recursors::Recursors;
+// For the fuzz targets of whole queries, and of the replies of recursors.
+pub use self::recursors::{Recursors, trials as recursor_trials};
 pub use self::reply::Transport;
 pub use self::responder::{Outcome, Responder};
 pub use self::zone::Zone;

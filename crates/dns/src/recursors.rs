@@ -1,5 +1,7 @@
 //! Asks other servers for the names outside the agent's domains. Nothing is cached.
 
+pub mod trials;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -99,7 +101,13 @@ impl Turn {
         if foreign.message.metadata.truncation {
             foreign = self.ask(query, Transport::Stream).await?;
         }
-        Some(foreign.message.answers.into_iter().filter(leads_to_address).collect())
+        Some(foreign.addresses())
+    }
+}
+
+impl Foreign {
+    fn addresses(self) -> Vec<Record> {
+        self.message.answers.into_iter().filter(leads_to_address).collect()
     }
 }
 

@@ -28,8 +28,10 @@ use self::server::serve::serve;
 
 #[cfg(feature = "consensus")]
 pub use consul::bodies; // for its fuzz target
+pub use consul::catalog_trials; // for its fuzz target
 pub use consul::filter; // for its fuzz target
 pub use native::ready;
+pub use native::trials as native_trials; // for its fuzz target
 pub use server::guard::Guard;
 pub use server::guard::trials as guard_trials; // for its fuzz target
 pub use server::pipeline::Pipeline;

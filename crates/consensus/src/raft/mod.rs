@@ -17,6 +17,8 @@ pub(crate) use replica::{RaftError, Replica, ReplicaStatus, Timing};
 pub use runtime::{Gate, Tasks};
 #[cfg(feature = "testing")]
 pub use storage::MemoryDisk;
+#[cfg(all(feature = "disk", feature = "_trials"))]
+pub use storage::trials as file_trials;
 pub use storage::{Location, Store};
 
 use crate::Error;

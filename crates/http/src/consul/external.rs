@@ -1,6 +1,8 @@
 //! `/v1/catalog/register` and `/v1/catalog/deregister`: nodes that run no agent, with their services
 //! and checks.
 
+pub mod trials;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -25,9 +27,7 @@ pub(super) async fn register(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (node, fields) = request(&app, &query, body).await?;
-    let registration = registration(node, &fields).map_err(ApiError::bad)?;
-    refuse_unknown(&fields, "a registration")?;
-    app.node.services().external().register(registration).await?;
+    app.node.services().external().register(addition(node, &fields)?).await?;
     json(&true, false)
 }
 
@@ -38,13 +38,8 @@ pub(super) async fn deregister(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (node, fields) = request(&app, &query, body).await?;
-    let id = |name| fields.text(name).map_err(ApiError::bad);
-    let (service, check) = (id("ServiceID")?, id("CheckID")?);
-    ignore(&fields, &["Address"]);
-    // Without this, a misspelt `ServiceID` would remove the whole node.
-    refuse_unknown(&fields, "a deregistration")?;
     let external = app.node.services().external();
-    match (service, check) {
+    match removal(&fields)? {
         (Some(id), _) => external.deregister_service(&node, &id).await?,
         (None, Some(id)) => external.deregister_check(&node, &id).await?,
         (None, None) => external.deregister_node(&node).await?,
@@ -52,22 +47,43 @@ pub(super) async fn deregister(
     json(&true, false)
 }
 
-/// The name of the node, and all fields.
 async fn request(app: &App, query: &Query, body: Body) -> Result<(String, Fields), ApiError> {
     let body = body_within(body, BODY_BYTES_MAX, "request").await?;
-    let fields = Fields::parse(&body).map_err(ApiError::bad)?;
+    let request = parse(&body, app.datacenter())?;
+    may_look_up(app, query).await?;
+    Ok(request)
+}
+
+/// The name of the node, and all fields.
+fn parse(body: &[u8], own_datacenter: &str) -> Result<(String, Fields), ApiError> {
+    let fields = Fields::parse(body).map_err(ApiError::bad)?;
     let Some(node) = fields.text("Node").map_err(ApiError::bad)? else {
         return Err(ApiError::bad(fields.refuse("Node", "the name of the node")));
     };
     let datacenter = fields.text("Datacenter").map_err(ApiError::bad)?;
-    if let Some(other) = datacenter.filter(|name| name != app.datacenter()) {
-        let text = format!("No path to datacenter: {other:?} is not {:?}", app.datacenter());
+    if let Some(other) = datacenter.filter(|name| name != own_datacenter) {
+        let text = format!("No path to datacenter: {other:?} is not {own_datacenter:?}");
         return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }
     check_namespace(&fields, Source::Http).map_err(ApiError::bad)?;
     ignore(&fields, &["WriteRequest", "Token"]); // some clients repeat their token here
-    may_look_up(app, query).await?;
     Ok((node, fields))
+}
+
+fn addition(node: String, fields: &Fields) -> Result<Registration, ApiError> {
+    let registration = registration(node, fields).map_err(ApiError::bad)?;
+    refuse_unknown(fields, "a registration")?;
+    Ok(registration)
+}
+
+/// The ids of the service and of the check.
+fn removal(fields: &Fields) -> Result<(Option<String>, Option<String>), ApiError> {
+    let id = |name| fields.text(name).map_err(ApiError::bad);
+    let ids = (id("ServiceID")?, id("CheckID")?);
+    ignore(fields, &["Address"]);
+    // Without this, a misspelt `ServiceID` would remove the whole node.
+    refuse_unknown(fields, "a deregistration")?;
+    Ok(ids)
 }
 
 fn registration(name: String, fields: &Fields) -> Result<Registration, String> {

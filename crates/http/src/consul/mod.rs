@@ -32,6 +32,7 @@ use axum::{Router, middleware};
 use super::kv;
 use super::server::{App, gzip};
 
+pub use external::trials as catalog_trials;
 pub(super) use parameters::check as check_parameters;
 pub(super) use unimplemented::no_endpoint;
 

@@ -107,7 +107,7 @@ pub(super) fn uuid(number: u128) -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
-fn as_registered(service: &Service, created: u64, modified: u64) -> api::Service {
+pub(super) fn as_registered(service: &Service, created: u64, modified: u64) -> api::Service {
     let address = |(tag, (address, port)): (&String, &(String, u16))| {
         (tag.clone(), api::Address { address: address.clone(), port: *port })
     };
@@ -135,7 +135,7 @@ fn as_registered(service: &Service, created: u64, modified: u64) -> api::Service
     }
 }
 
-fn check(node: &str, check: &Check, service: Option<&Service>) -> api::Check {
+pub(super) fn check(node: &str, check: &Check, service: Option<&Service>) -> api::Check {
     api::Check {
         node: node.to_owned(),
         id: check.id.clone(),

@@ -54,8 +54,7 @@ pub(super) async fn put(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "aggregate").await?;
-    let asked: Contribution = serde_json::from_slice(&body)
-        .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"value\":…}}")))?;
+    let asked = parse(&body)?;
     let aggregate = app.node.aggregate(name);
     let aggregate = if asked.quantiles { aggregate.with_quantiles() } else { aggregate };
     aggregate.put(asked.value).await?;
@@ -68,6 +67,11 @@ pub(super) async fn withdraw(
 ) -> Result<Response, ApiError> {
     app.node.aggregate(name).withdraw().await?;
     Ok(StatusCode::OK.into_response())
+}
+
+pub(super) fn parse(body: &[u8]) -> Result<Contribution, ApiError> {
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::bad(format!("body: {error}: expected {{\"value\":…}}")))
 }
 
 fn record(

@@ -174,10 +174,13 @@ where
 }
 
 async fn request<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
-    let body = body_within(body, REQUEST_BYTES_MAX, "request").await?;
+    parse(&body_within(body, REQUEST_BYTES_MAX, "request").await?)
+}
+
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let expected = r#"expected JSON such as {"voters":["a","b","c"]}"#;
     let bad = |error: &dyn std::fmt::Display| ApiError::bad(format!("{error}: {expected}"));
-    let body = text::read_from(&body[..], REQUEST_BYTES_MAX as u64).map_err(|it| bad(&it))?;
+    let body = text::read_from(body, REQUEST_BYTES_MAX as u64).map_err(|it| bad(&it))?;
     serde_json::from_str(&body).map_err(|it| bad(&it))
 }
 

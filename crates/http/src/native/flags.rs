@@ -42,16 +42,9 @@ pub(super) async fn set(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: SetRequest = parse(body, "{\"value\":…,\"type\":…}").await?;
+    let body = body_within(body, BODY_MAX, "flag").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
-    let kind = match asked.r#type {
-        Some(text) => ValueType::parse(&text).ok_or_else(|| {
-            let types = ValueType::ALL.map(ValueType::as_str).join(", ");
-            ApiError::bad(format!("type {text:?}: expected one of {types}"))
-        })?,
-        None => held.unwrap_or_else(|| natural(&asked.value)),
-    };
-    change(&app, name, FlagChange::Set { kind, value: text_of(&asked.value, kind)? }, &query).await
+    change(&app, name, parse_set(&body, held)?, &query).await
 }
 
 pub(super) async fn stage(
@@ -60,16 +53,9 @@ pub(super) async fn stage(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}").await?;
-    let basis_points = (asked.percent * 100.0).round();
-    if !(1.0..=10_000.0).contains(&basis_points) {
-        let percent = asked.percent;
-        return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
-    }
+    let body = body_within(body, BODY_MAX, "flag").await?;
     let held = app.node.flags().get(&name).map(|flag| flag.kind);
-    let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
-    let share = Share { basis_points: basis_points as u16, zone: asked.zone };
-    change(&app, name, FlagChange::Stage { value, share }, &query).await
+    change(&app, name, parse_stage(&body, held)?, &query).await
 }
 
 pub(super) async fn alarm(
@@ -78,8 +64,8 @@ pub(super) async fn alarm(
     query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let asked: AlarmRequest = parse(body, "{\"reason\":…}").await?;
-    change(&app, name, FlagChange::Stop { reason: asked.reason }, &query).await
+    let body = body_within(body, BODY_MAX, "flag").await?;
+    change(&app, name, parse_alarm(&body)?, &query).await
 }
 
 pub(super) async fn promote(
@@ -118,9 +104,38 @@ async fn change(
     written(app, &token, wanted, query.pretty()).await
 }
 
-async fn parse<T: DeserializeOwned>(body: Body, expected: &str) -> Result<T, ApiError> {
-    let body = body_within(body, BODY_MAX, "flag").await?;
-    serde_json::from_slice(&body)
+/// `held` is the type of the flag, if it exists.
+pub(super) fn parse_set(body: &[u8], held: Option<ValueType>) -> Result<FlagChange, ApiError> {
+    let asked: SetRequest = parse(body, "{\"value\":…,\"type\":…}")?;
+    let kind = match asked.r#type {
+        Some(text) => ValueType::parse(&text).ok_or_else(|| {
+            let types = ValueType::ALL.map(ValueType::as_str).join(", ");
+            ApiError::bad(format!("type {text:?}: expected one of {types}"))
+        })?,
+        None => held.unwrap_or_else(|| natural(&asked.value)),
+    };
+    Ok(FlagChange::Set { kind, value: text_of(&asked.value, kind)? })
+}
+
+pub(super) fn parse_stage(body: &[u8], held: Option<ValueType>) -> Result<FlagChange, ApiError> {
+    let asked: StageRequest = parse(body, "{\"value\":…,\"percent\":…,\"zone\":…}")?;
+    let basis_points = (asked.percent * 100.0).round();
+    if !(1.0..=10_000.0).contains(&basis_points) {
+        let percent = asked.percent;
+        return Err(ApiError::bad(format!("percent {percent}: expected 0.01 to 100")));
+    }
+    let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
+    let share = Share { basis_points: basis_points as u16, zone: asked.zone };
+    Ok(FlagChange::Stage { value, share })
+}
+
+pub(super) fn parse_alarm(body: &[u8]) -> Result<FlagChange, ApiError> {
+    let asked: AlarmRequest = parse(body, "{\"reason\":…}")?;
+    Ok(FlagChange::Stop { reason: asked.reason })
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, ApiError> {
+    serde_json::from_slice(body)
         .map_err(|error| ApiError::bad(format!("body: {error}: expected {expected}")))
 }
 

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use tidings::Error;
 use tidings::errors::CommandError;
-use tidings::kv::Values;
+use tidings::kv::{Policy, Values};
 use tidings_server::api::keyspace::{Declaration, Keyspace};
 use tidings_settings::duration;
 
@@ -43,13 +43,22 @@ pub(super) async fn declare(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, DECLARATION_BYTES_MAX, "declaration").await?;
-    let declaration: Declaration = serde_json::from_slice(&body).map_err(|error| {
-        let expected = r#"JSON such as {"kind":"lww","consistency":"causal","lifetime":"60s"}"#;
-        ApiError::bad(format!("declaration: {error}: expected {expected}"))
-    })?;
+    let declaration = parse(&body)?;
     let all = app.node.keyspaces().await?;
     let before = all.into_iter().find(|(known, _)| *known == name);
-    let mut policy = before.and_then(|(_, policy)| policy).unwrap_or_default();
+    let policy = applied(declaration, before.and_then(|(_, policy)| policy).unwrap_or_default())?;
+    app.node.declare(&name, policy).await?;
+    json(&Keyspace::of(&name, Some(policy)), query.pretty())
+}
+
+pub(super) fn parse(body: &[u8]) -> Result<Declaration, ApiError> {
+    serde_json::from_slice(body).map_err(|error| {
+        let expected = r#"JSON such as {"kind":"lww","consistency":"causal","lifetime":"60s"}"#;
+        ApiError::bad(format!("declaration: {error}: expected {expected}"))
+    })
+}
+
+pub(super) fn applied(declaration: Declaration, mut policy: Policy) -> Result<Policy, ApiError> {
     let lifetime = declaration.lifetime.as_deref().map(lifetime_ms).transpose()?;
     let words = [
         ("kind", declaration.kind),
@@ -67,8 +76,7 @@ pub(super) async fn declare(
         let kind = kind.as_str();
         return Err(ApiError::bad(format!("lifetime: a {kind} cannot expire: expected 0s")));
     }
-    app.node.declare(&name, policy).await?;
-    json(&Keyspace::of(&name, Some(policy)), query.pretty())
+    Ok(policy)
 }
 
 fn lifetime_ms(text: &str) -> Result<String, ApiError> {
@@ -79,4 +87,17 @@ fn lifetime_ms(text: &str) -> Result<String, ApiError> {
     })?;
     // This rounds up, because 0 means that the keys never expire.
     Ok(parsed.as_nanos().div_ceil(1_000_000).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lifetime_of_zero_means_no_limit() {
+        for (text, ms) in [("0s", None), ("500us", Some(1)), ("1.1s", Some(1100))] {
+            let declaration = parse(format!(r#"{{"lifetime":"{text}"}}"#).as_bytes()).unwrap();
+            assert_eq!(applied(declaration, Policy::default()).unwrap().lifetime_ms, ms, "{text}");
+        }
+    }
 }

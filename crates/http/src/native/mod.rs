@@ -31,6 +31,7 @@ mod status;
 #[cfg(feature = "store")]
 mod store;
 mod tags;
+pub mod trials;
 mod watch;
 
 use std::sync::Arc;

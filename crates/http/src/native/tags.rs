@@ -26,17 +26,7 @@ pub(super) async fn set_tags(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, TAGS_BODY_MAX, "tags").await?;
-    let changes: BTreeMap<String, Option<String>> =
-        serde_json::from_slice(&body).map_err(|error| {
-            ApiError::bad(format!("tags: {error}: expected an object such as {{\"role\":\"web\"}}"))
-        })?;
-    let (mut set, mut unset) = (Vec::new(), Vec::new());
-    for (key, value) in changes {
-        match value {
-            Some(value) => set.push((key, value)),
-            None => unset.push(key),
-        }
-    }
+    let (set, unset) = parse(&body)?;
     app.node.set_tags(set, unset).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -47,4 +37,20 @@ pub(super) async fn unset_tag(
 ) -> Result<Response, ApiError> {
     app.node.set_tags(Vec::new(), vec![key]).await?;
     Ok(StatusCode::OK.into_response())
+}
+
+/// The tags to set, and those to remove.
+pub(super) fn parse(body: &[u8]) -> Result<(Vec<(String, String)>, Vec<String>), ApiError> {
+    let changes: BTreeMap<String, Option<String>> =
+        serde_json::from_slice(body).map_err(|error| {
+            ApiError::bad(format!("tags: {error}: expected an object such as {{\"role\":\"web\"}}"))
+        })?;
+    let (mut set, mut unset) = (Vec::new(), Vec::new());
+    for (key, value) in changes {
+        match value {
+            Some(value) => set.push((key, value)),
+            None => unset.push(key),
+        }
+    }
+    Ok((set, unset))
 }

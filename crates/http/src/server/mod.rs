@@ -17,6 +17,8 @@ pub(super) mod keys;
 pub(super) mod leave;
 pub(super) mod lines;
 pub(super) mod listing;
+#[cfg(test)]
+pub(super) mod mutations;
 pub(super) mod page;
 pub(super) mod pass;
 pub(super) mod pipeline;

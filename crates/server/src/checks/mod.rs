@@ -41,6 +41,7 @@ pub use registrar::Registrar;
 pub use results::Unreported;
 pub use store::Saved;
 pub use store::StoredService; // for its fuzz target
+pub use store::trials as saved_trials; // for its fuzz target
 pub use unsupported::check_namespace;
 pub use views::CheckView;
 

@@ -32,6 +32,8 @@ use std::time::Duration;
 use openraft::LogIdOptionExt;
 
 use self::disk::{Change, Disk, Opened, Opening, Slot};
+#[cfg(all(feature = "disk", feature = "_trials"))]
+pub use self::file::trials;
 pub(crate) use self::log::Log;
 #[cfg(feature = "testing")]
 pub use self::memory::MemoryDisk;

@@ -1,6 +1,5 @@
 //! Tests the readers with examples, with random requests, and with mutations of the corpus.
 
-use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine;
@@ -11,6 +10,7 @@ use tidings_consensus::state;
 use tidings_proto::base::rng::Rng;
 
 use super::{Refusal, session, txn};
+use crate::server::mutations;
 
 fn spec(body: &str) -> Result<SessionSpec, Refusal> {
     session::parse(body.as_bytes(), "own")
@@ -199,23 +199,9 @@ fn random_transactions_are_read_as_they_were_written() {
 /// The same property as in the fuzz target.
 #[test]
 fn the_log_takes_whatever_mutation_of_the_corpus_is_accepted() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/consul_bodies");
-    let files = std::fs::read_dir(folder).unwrap();
-    let mut inputs: Vec<_> = files.map(|it| std::fs::read(it.unwrap().path()).unwrap()).collect();
-    inputs.sort();
-    let rounds = if std::env::var_os("SOAK").is_some() { 250_000 } else { 5000 };
-    let (mut sessions, mut transactions) = (0, 0);
-    for seed in 0..rounds {
-        let rng = &mut Rng::from_u64(seed);
-        let mut body = inputs[rng.index(inputs.len())].clone();
-        for _ in 0..rng.below(3) {
-            let (from, to) = (rng.index(body.len()), rng.index(body.len()));
-            match rng.below(3) {
-                0 => body[to] ^= 1 << rng.below(8),
-                1 => drop(body.remove(to)),
-                _ => body.insert(to, body[from]),
-            }
-        }
+    let bodies = mutations::of("consul_bodies", 5000);
+    let (rounds, mut sessions, mut transactions) = (bodies.len(), 0, 0);
+    for (seed, body) in bodies.enumerate() {
         if let Ok(spec) = session::parse(&body, "own") {
             let command = Command::CreateSession { id: SessionId([0; 16]), spec };
             assert_eq!(state::check(&command), Ok(()), "seed {seed}");

@@ -3,7 +3,7 @@
 mod backup;
 mod level;
 mod metrics;
-mod patch;
+pub(super) mod patch;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,6 +7,8 @@
 //! The first line of the journal has its version, and the time in the file that it continues. A journal
 //! that continues another file is left over from a crash. Each further line is one write.
 
+pub mod trials;
+
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};

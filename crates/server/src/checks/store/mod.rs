@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::CheckDefinition;
 use disk::Disk;
-pub use disk::Saved;
+pub use disk::{Saved, trials};
 pub use shape::StoredService;
 
 /// What has to survive a restart of one service, or of the node. An empty record deletes.

@@ -6,6 +6,8 @@ mod directory;
 mod mark;
 mod place;
 mod snapshot;
+#[cfg(feature = "_trials")]
+pub mod trials;
 mod watch;
 
 use std::ops::Range;

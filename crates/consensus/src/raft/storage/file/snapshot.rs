@@ -31,12 +31,9 @@ record!(Format for Head { voter, meta, checksum });
 
 pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> io::Result<()> {
     let data = &snapshot.snapshot;
-    let head = Head { voter, meta: snapshot.meta.clone(), checksum: data.checksum() }.encode();
-    let (format, length) = (FORMAT.to_le_bytes(), (head.len() as u32).to_le_bytes());
-    let front = [&MAGIC[..], &format, &length, &head, blake3::hash(&head).as_bytes()].concat();
     let draft = directory::replacement(directory, SNAPSHOT)?;
     let mut file = draft.file();
-    file.write_all(&front)?;
+    file.write_all(&front(voter, snapshot))?;
     for (number, part) in data.bytes().chunks(FLUSH_BYTES).enumerate() {
         if number > 0 {
             file.sync_data()?;
@@ -47,10 +44,24 @@ pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> io:
 }
 
 pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>, String> {
-    let mut file = match File::open(directory.join(SNAPSHOT)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(text)?,
-    };
+    match File::open(directory.join(SNAPSHOT)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => read(file.map_err(text)?, voter).map(Some),
+    }
+}
+
+/// All of the file before the state.
+pub(super) fn front(voter: VoterId, snapshot: &Snapshot) -> Vec<u8> {
+    let checksum = snapshot.snapshot.checksum();
+    sealed(&Head { voter, meta: snapshot.meta.clone(), checksum }.encode())
+}
+
+pub(super) fn sealed(head: &[u8]) -> Vec<u8> {
+    let (format, length) = (FORMAT.to_le_bytes(), (head.len() as u32).to_le_bytes());
+    [&MAGIC[..], &format, &length, head, blake3::hash(head).as_bytes()].concat()
+}
+
+pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, String> {
     if take(&mut file)? != *MAGIC {
         return Err(damaged("it is no snapshot"));
     }
@@ -60,7 +71,7 @@ pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>,
         return Err(damaged(format_args!("it has format {format}, expected {FORMAT}")));
     }
     let (length, mut head) = (u32::from_le_bytes(take(&mut file)?), Vec::new());
-    (&file).take(length.into()).read_to_end(&mut head).map_err(text)?;
+    file.by_ref().take(length.into()).read_to_end(&mut head).map_err(text)?;
     if blake3::hash(&head) != take::<32>(&mut file)? {
         return Err(damaged("its head has the wrong checksum"));
     }
@@ -74,10 +85,10 @@ pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>,
     if data.checksum() != head.checksum {
         return Err(damaged("its state has the wrong checksum"));
     }
-    Ok(Some(Snapshot { meta: head.meta, snapshot: data }))
+    Ok(Snapshot { meta: head.meta, snapshot: data })
 }
 
-fn take<const N: usize>(file: &mut File) -> Result<[u8; N], String> {
+fn take<const N: usize>(file: &mut impl Read) -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     match file.read_exact(&mut bytes) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(damaged("it ends early")),

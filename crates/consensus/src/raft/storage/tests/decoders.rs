@@ -73,6 +73,30 @@ proptest! {
     }
 
     #[test]
+    fn what_the_files_hold_is_read_back_and_damage_is_refused_or_stable(
+        entry in entries(),
+        (last, voters) in (entry_ids(), memberships()),
+        damage in vec(any::<(Index, u8)>(), 1..4),
+    ) {
+        let last_membership = StoredMembership::new(Some(last), voters);
+        let framed = |entry: Entry| [vec![entry.encode().len() as u8], entry.encode()].concat();
+        for mut bytes in [
+            entry.encode(),
+            Vote::new(last.index, VoterId(1)).encode(),
+            founding().encode(),
+            crate::model::Loss::Damaged { reason: "why".to_owned() }.encode(),
+            SnapshotMeta { last_log_id: Some(last), last_membership }.encode(),
+            history(9).into_iter().flat_map(framed).collect(),
+        ] {
+            prop_assert!(crate::raft::file_trials::run(&bytes));
+            for (at, byte) in &damage {
+                *at.get_mut(&mut bytes) = *byte;
+                crate::raft::file_trials::run(&bytes);
+            }
+        }
+    }
+
+    #[test]
     fn parts_make_a_snapshot_only_with_its_checksum(parts in vec(vec(any::<u8>(), 1..99), 1..5)) {
         let whole = SnapshotData::new(parts.concat());
         for skipped in [0, 1] {
