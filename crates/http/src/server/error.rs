@@ -125,7 +125,9 @@ impl From<tidings_consensus::Error> for ApiError {
             | Error::Blocked { .. }
             | Error::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        ApiError::new(status, error.to_string())
+        // Clients tell by the first words whether they may simply repeat a write.
+        let doubt = if error == Error::Stopped { "outcome unknown: " } else { "" };
+        ApiError::new(status, format!("{doubt}{error}"))
     }
 }
 
@@ -194,4 +196,16 @@ pub(super) fn explain_method(method: &Method, path: &str, mut response: Response
         refusal.headers_mut().insert(header::ALLOW, allowed);
     }
     refusal
+}
+
+#[cfg(all(test, feature = "consensus"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_strong_request_that_a_stop_interrupts_has_an_unknown_outcome() {
+        let error = ApiError::from(tidings_consensus::Error::Stopped);
+        assert_eq!(error.status, StatusCode::INTERNAL_SERVER_ERROR);
+        assert_eq!(error.text, "outcome unknown: the node has stopped");
+    }
 }
