@@ -32,7 +32,7 @@ use std::sync::Arc;
 use tidings::Node;
 use tidings_server::config::Loaded;
 use tidings_server::config::dns::DnsAnswers;
-use tidings_server::failure::Failure;
+use tidings_server::failure::{Failure, bind_reason};
 
 use self::clients::Clients;
 use self::socket::Socket;
@@ -58,15 +58,7 @@ impl Dns {
     pub fn bind(loaded: &Loaded) -> Result<Option<Dns>, Failure> {
         let settings = &loaded.settings;
         let Some(addr) = settings.dns else { return Ok(None) };
-        if !addr.ip().to_canonical().is_loopback() && settings.dns_clients.is_empty() {
-            let expected = "`dns_clients` as well, the networks that may ask, such as 10.0.0.0/8, \
-                or a loopback address";
-            return Err(loaded.refuse("dns", &addr.to_string(), expected));
-        }
-        if let Some(own) = settings.dns_answers.recursors.iter().find(|r| reaches(**r, addr)) {
-            let expected = "another server than this agent";
-            return Err(loaded.refuse("dns_recursors", &own.to_string(), expected));
-        }
+        loaded.check_dns()?;
         // The TCP port that the system picks may be taken for UDP.
         let tries = if addr.port() == 0 { BIND_TRIES } else { 1 };
         match (1..tries).fold(sockets(addr), |bound, _| bound.or_else(|_| sockets(addr))) {
@@ -82,7 +74,10 @@ impl Dns {
                 tracing::info!("no DNS: {addr}: {error}; --dns sets another address");
                 Ok(None)
             }
-            Err(error) => Err(Failure::Failed(format!("dns {addr}: {error}"))),
+            Err(error) => {
+                let reason = bind_reason(&error, "Consul", "--dns");
+                Err(Failure::Failed(format!("dns {addr}: {reason}")))
+            }
         }
     }
 
@@ -122,10 +117,4 @@ fn sockets(addr: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
     streams.set_nonblocking(true)?;
     datagrams.set_nonblocking(true)?;
     Ok((datagrams, streams))
-}
-
-/// Whether a query to `server` certainly arrives at a socket that is bound to `bound`.
-fn reaches(server: SocketAddr, bound: SocketAddr) -> bool {
-    let is_local = server.ip().is_loopback() && server.is_ipv4() == bound.is_ipv4();
-    server == bound || (is_local && bound.ip().is_unspecified() && server.port() == bound.port())
 }

@@ -1,5 +1,7 @@
 //! Why a command or the agent ends early, and how that is printed.
 
+use std::io;
+
 /// Why a command ended early.
 #[derive(Debug)]
 pub enum Failure {
@@ -31,9 +33,22 @@ impl std::fmt::Display for Failure {
     }
 }
 
+/// Why a port could not be bound.
+/// `other` is the program that has the same default port, and `flag` sets another one.
+pub fn bind_reason(error: &io::Error, other: &str, flag: &str) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!(
+            "the port is taken, perhaps by another agent or by {other}; {flag} sets another one"
+        ),
+        io::ErrorKind::AddrNotAvailable => "this host does not have the address".to_owned(),
+        io::ErrorKind::PermissionDenied => "no permission for this port".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
 /// Prints a text as one line on standard error.
 pub fn print_error(text: &str) {
     use std::io::Write;
     let line: Vec<&str> = text.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
-    let _ = writeln!(std::io::stderr(), "tidings: {}", line.join("; "));
+    let _ = writeln!(io::stderr(), "tidings: {}", line.join("; "));
 }

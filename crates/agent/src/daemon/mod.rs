@@ -21,7 +21,7 @@ use tidings_server::api::reload::Reloaded;
 use tidings_server::checks::{Defined, check_services};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
-use tidings_server::failure::Failure;
+use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::handlers::Handlers;
 use tidings_server::log::{self, Log};
 use tidings_server::os;
@@ -112,6 +112,10 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     let http = listener.local_addr().unwrap_or(wanted);
     #[cfg(feature = "dns")]
     let dns = Dns::bind(&loaded)?;
+    #[cfg(not(feature = "dns"))]
+    if loaded.settings.dns.is_some() && !loaded.is_default("dns") {
+        tracing::warn!("this build has no DNS: run `make build`, then use target/release/tidings");
+    }
     #[cfg(feature = "store")]
     let redis = loaded.settings.redis.map(listen_for_redis).transpose()?;
     let node = tokio::select! {
@@ -390,16 +394,4 @@ fn listen_for_redis(addr: std::net::SocketAddr) -> Result<tokio::net::TcpListene
     tidings_http::listen(addr).map_err(|error| {
         Failure::Failed(format!("redis {addr}: {}", bind_reason(&error, "Redis", "--redis")))
     })
-}
-
-/// `other` is the program that has the same default port, and `flag` sets another one.
-fn bind_reason(error: &io::Error, other: &str, flag: &str) -> String {
-    match error.kind() {
-        io::ErrorKind::AddrInUse => format!(
-            "the port is taken, perhaps by another agent or by {other}; {flag} sets another one"
-        ),
-        io::ErrorKind::AddrNotAvailable => "this host does not have the address".to_owned(),
-        io::ErrorKind::PermissionDenied => "no permission for this port".to_owned(),
-        _ => error.to_string(),
-    }
 }

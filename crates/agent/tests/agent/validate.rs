@@ -171,3 +171,16 @@ fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
     let all = out + &problems + &within(&dir, "validate . --json").1;
     assert!(!all.contains("SECRET"), "{all}");
 }
+
+#[test]
+fn settings_of_dns_that_stop_an_agent_are_errors() {
+    let dir = folder(&[
+        ("open.toml", "dns = '0.0.0.0:8600'"),
+        ("circle.toml", "dns = '127.0.0.1:8600'\ndns_recursors = ['127.0.0.1:8600']"),
+    ]);
+    for (file, expected) in [("open.toml", "`dns_clients`"), ("circle.toml", "another server")] {
+        let (code, _, problems) = within(&dir, &format!("validate {file}"));
+        assert_eq!(code, 1, "{problems}");
+        expect_all(&problems, &[expected]);
+    }
+}

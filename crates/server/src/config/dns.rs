@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tidings_settings::duration;
 
-use super::{Settings, bare_ip};
+use super::{Loaded, Settings, bare_ip};
+use crate::failure::Failure;
 
 /// What the agent answers, as opposed to where it listens and who may ask.
 #[derive(Clone, Debug)]
@@ -38,6 +39,30 @@ impl Default for DnsAnswers {
             recursor_timeout: Duration::from_secs(2),
         }
     }
+}
+
+impl Loaded {
+    /// Refuses a port that is open to everybody, and an agent that would ask itself.
+    pub fn check_dns(&self) -> Result<(), Failure> {
+        let settings = &self.settings;
+        let Some(addr) = settings.dns else { return Ok(()) };
+        if !addr.ip().to_canonical().is_loopback() && settings.dns_clients.is_empty() {
+            let expected = "`dns_clients` as well, the networks that may ask, such as 10.0.0.0/8, \
+                or a loopback address";
+            return Err(self.refuse("dns", &addr.to_string(), expected));
+        }
+        if let Some(own) = settings.dns_answers.recursors.iter().find(|r| reaches(**r, addr)) {
+            let expected = "another server than this agent";
+            return Err(self.refuse("dns_recursors", &own.to_string(), expected));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a query to `server` certainly arrives at a socket that is bound to `bound`.
+fn reaches(server: SocketAddr, bound: SocketAddr) -> bool {
+    let is_local = server.ip().is_loopback() && server.is_ipv4() == bound.is_ipv4();
+    server == bound || (is_local && bound.ip().is_unspecified() && server.port() == bound.port())
 }
 
 /// A key, the values that it accepts, and how it is read and shown.
