@@ -15,7 +15,10 @@ pub fn remedy(alarm: &str) -> &'static str {
         "clock_ahead" => "correct the clock of that host, or of this one; no restart is needed",
         "paused" => "look for swapping, suspended machines, or a lack of CPU",
         "state_fault" => "report it: it is a bug or damaged data",
-        "disk_failed" | "disk_recovered" => "free space on the disk",
+        "disk_failed" | "disk_recovered" => {
+            "free space on the disk. If the log says that the directory was deleted or replaced, \
+             restart the agent"
+        }
         "full" => "delete what you do not need; `tidings status` shows the numbers",
         "two_values" => "look for a copied data directory, or a defective or foreign program",
         "policy_conflict" => "use the same settings on all nodes",
