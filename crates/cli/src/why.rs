@@ -30,6 +30,8 @@ pub(crate) struct Flags {
 
 /// The latest round trips that are printed one by one.
 const ROUND_TRIPS_SHOWN: usize = 10;
+const AVOIDED: &str = "several members cannot reach it, so lookups prefer other instances until it \
+                       answers (gossip.avoid_suspects)";
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.service {
@@ -92,8 +94,12 @@ fn find(agent: &Client, path: &str) -> Result<Option<Bytes>, Failure> {
 /// The instances, and the output of the checks that do not pass. With `history`, that of all checks.
 fn describe_service(instances: &[Instance], history: bool) -> String {
     let mut lines = Vec::new();
-    for Instance { node, alive, id, status, checks, error, .. } in instances {
-        let reason = if *alive { "" } else { ": its node has failed" };
+    for Instance { node, alive, avoided, id, status, checks, error, .. } in instances {
+        let reason = match (alive, avoided) {
+            (false, _) => ": its node has failed",
+            (true, true) => ", but its node is silent, so lookups prefer other instances",
+            (true, false) => "",
+        };
         lines.push(format!("{} on {} is {status}{reason}", plain(id), plain(node)));
         // The checks of a failed node do not run, and their output is out of reach.
         for check in checks.iter().filter(|it| (history && *alive) || it.status != "passing") {
@@ -117,6 +123,7 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
 /// Round trips, services, and a time line of suspicions and changes.
 fn describe_details(details: &Details) -> Vec<String> {
     let mut lines = Vec::from_iter(details.uncertified.clone());
+    lines.extend(details.avoided.then(|| AVOIDED.to_owned()));
     let latest =
         &details.round_trips[details.round_trips.len().saturating_sub(ROUND_TRIPS_SHOWN)..];
     if !latest.is_empty() {

@@ -61,6 +61,7 @@ impl Directory {
         let usable = |i: &&Arc<Instance>| i.health() <= self.health_max && has_tag(i);
         let listing = self.catalog.service_in_any_case(service);
         let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
+        tidings::services::avoid_suspects(&mut instances);
         fastrand::shuffle(&mut instances);
         if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
             self.measure(&instances).await;

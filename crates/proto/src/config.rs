@@ -58,6 +58,65 @@ impl FromStr for Detector {
     }
 }
 
+/// How a node chooses the member that it probes in a period. The nodes of a cluster may differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub enum ProbeOrder {
+    /// From the member list and the time of day, so that every member is probed in every period.
+    Paired,
+    /// In an order of its own, as in SWIM. In each period, about a third of the members are not
+    /// probed.
+    Random,
+}
+
+const PROBE_ORDERS: [(&str, ProbeOrder); 2] =
+    [("paired", ProbeOrder::Paired), ("random", ProbeOrder::Random)];
+
+impl fmt::Display for ProbeOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = PROBE_ORDERS.iter().find(|(_, order)| order == self);
+        f.write_str(named.expect("every order has a name").0)
+    }
+}
+
+impl FromStr for ProbeOrder {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<ProbeOrder, ()> {
+        PROBE_ORDERS.iter().find(|(name, _)| *name == text).map(|(_, order)| *order).ok_or(())
+    }
+}
+
+/// Whether lookups of services leave out a silent member before it is declared failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
+pub enum Avoidance {
+    /// Only while `pause_tolerated` is at most five probe periods.
+    Auto,
+    /// As soon as several members confirm a suspicion.
+    On,
+    /// Never.
+    Off,
+}
+
+const AVOIDANCES: [(&str, Avoidance); 3] =
+    [("auto", Avoidance::Auto), ("on", Avoidance::On), ("off", Avoidance::Off)];
+
+impl fmt::Display for Avoidance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = AVOIDANCES.iter().find(|(_, avoidance)| avoidance == self);
+        f.write_str(named.expect("every choice has a name").0)
+    }
+}
+
+impl FromStr for Avoidance {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Avoidance, ()> {
+        AVOIDANCES.iter().find(|(name, _)| *name == text).map(|(_, choice)| *choice).ok_or(())
+    }
+}
+
 /// How a sync finds the differences between the states of two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "_exhaustive"), non_exhaustive)]
@@ -286,6 +345,8 @@ pub struct Config {
     /// Interval between probes; each probes one member. Detecting a failure takes about two periods
     /// plus the suspicion. Idle traffic is four datagrams per period.
     pub probe_period: Duration,
+    /// How the member is chosen that is probed in a period.
+    pub probe_order: ProbeOrder,
     /// Longest wait for a direct ack before helpers are asked. Measured round trips shorten it.
     /// Must be shorter than `probe_period`.
     pub probe_timeout: Duration,
@@ -297,6 +358,9 @@ pub struct Config {
     /// How long a member may pause without being declared failed. Choose the longest garbage
     /// collection or migration pause that you want to tolerate.
     pub pause_tolerated: Duration,
+    /// Whether lookups of services leave out a member that several others cannot reach, before the
+    /// verdict. That takes about three periods, so a shorter pause than the tolerated one can cause it.
+    pub avoid_suspects: Avoidance,
     /// A silent member is declared failed after `suspicion_alpha * log10 n` periods, but not before
     /// `pause_tolerated`.
     pub suspicion_alpha: f64,
@@ -515,10 +579,12 @@ impl Config {
     const LAN: Config = Config {
         cluster: String::new(),
         probe_period: Duration::from_secs(1),
+        probe_order: ProbeOrder::Random,
         probe_timeout: Duration::from_millis(500),
         indirect_probes: 3,
         stream_probe: true,
         pause_tolerated: Duration::from_secs(5),
+        avoid_suspects: Avoidance::Off,
         suspicion_alpha: 2.0,
         suspicion_beta: 6.0,
         suspicion_confirmations: 3,
@@ -731,6 +797,14 @@ impl Config {
         ((probes + beats) as f64 / self.probe_period.as_secs_f64()).ceil() as usize
     }
 
+    pub(crate) fn avoids_suspects(&self) -> bool {
+        match self.avoid_suspects {
+            Avoidance::Auto => self.pause_tolerated <= self.probe_period * 5,
+            Avoidance::On => true,
+            Avoidance::Off => false,
+        }
+    }
+
     /// Whether the node chooses its gossip interval, fanout and number of sends by itself.
     #[doc(hidden)]
     pub fn adapts(&self) -> bool {
@@ -788,6 +862,7 @@ takes_effect! {
     split_policy: Live, split_quorum: Live, zone_crossing: Live, zones: Live, peer_allowance: Live, peer_writes: Live, state_bytes_max: Live, keyspace_bytes_max: Live, member_retention: Live, gc_interval: Live, anti_entropy: Live,
     gossip: Live, syncs_max: Live, reconciliation: Live, scrub_cycle: Live, event_window: Live,
     tombstone_bytes_max: Live, events_per_origin: Live, clock_bound: Live, durable: Restart,
+    probe_order: Live, avoid_suspects: Live,
 }
 
 const fn ms(ms: u64) -> Duration {

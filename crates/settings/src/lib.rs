@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::config::{
-    Broadcast, Damping, Detector, PeerChoice, Reconciliation, SplitPolicy, Zones,
+    Avoidance, Broadcast, Damping, Detector, PeerChoice, ProbeOrder, Reconciliation, SplitPolicy,
+    Zones,
 };
 
 /// One setting of [`Config`].
@@ -61,7 +62,7 @@ pub const SETTINGS: &[Setting] = settings! {
     syncs_max: usize, reconciliation: Reconciliation, scrub_cycle: Duration, event_window: Duration, events_per_origin: usize,
     clock_bound: Duration, gc_interval: Duration, peer_choice: PeerChoice, broadcast: Broadcast,
     hot_threshold: u32, hot_window: Duration, hot_bias: f64, hot_shed: usize,
-    zone_crossing: f64, zones: Zones,
+    zone_crossing: f64, zones: Zones, probe_order: ProbeOrder, avoid_suspects: Avoidance,
 };
 
 pub fn find(name: &str) -> Option<&'static Setting> {
@@ -106,6 +107,7 @@ parsed! {
     usize: "a whole number", u32: "a whole number", f64: "a number", bool: "true or false",
     Detector: "swim, heartbeat, phi, phi-normal, phi-akka or phi-exponential",
     Reconciliation: "auto, sketch, merkle or digest", Damping: "sends, counter, coin or age", PeerChoice: "uniform, shuffled or zoned", Broadcast: "gossip or tree",
+    ProbeOrder: "paired or random", Avoidance: "auto, on or off",
     Zones: "names of zones with commas between, none empty, none twice",
     SplitPolicy: "none, keep-majority, static-quorum, keep-oldest or lease"
 }

@@ -2,6 +2,7 @@
 
 mod adaptation;
 mod aggregates;
+mod avoiding;
 mod basics;
 mod chitchat;
 mod choice_of_peers;
@@ -29,6 +30,7 @@ mod membership;
 mod modes;
 mod names;
 mod overload;
+mod pairing;
 mod reach;
 mod receipts;
 mod reconcile;

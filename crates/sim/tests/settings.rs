@@ -7,7 +7,8 @@ use tidings_proto::Config;
 use tidings_proto::base::hash::HashKey;
 use tidings_proto::base::policy::{Mode, Policy};
 use tidings_proto::config::{
-    Broadcast, Damping, Detector, PeerChoice, PhiForm, Reconciliation, SplitPolicy,
+    Avoidance, Broadcast, Damping, Detector, PeerChoice, PhiForm, ProbeOrder, Reconciliation,
+    SplitPolicy,
 };
 use tidings_proto::io::{Command, Contribution, Ownership};
 use tidings_proto::wire::packet::begin;
@@ -47,6 +48,12 @@ const ROWS: &[Row] = &[
         measure: |c| idle(c, |w, h| w.traffic(h).datagrams_sent),
     },
     Row {
+        setting: "probe_order",
+        low: |c| c.probe_order = ProbeOrder::Paired,
+        high: |_| {},
+        measure: |c| crate::pairing::unprobed_share(World::converged(1, Default::default(), 20, c)),
+    },
+    Row {
         setting: "probe_timeout",
         low: |c| c.probe_timeout = ms(800),
         high: |c| c.probe_timeout = ms(50),
@@ -69,6 +76,12 @@ const ROWS: &[Row] = &[
         low: |_| {},
         high: |c| c.pause_tolerated = secs(15),
         measure: silence_until_verdict,
+    },
+    Row {
+        setting: "avoid_suspects",
+        low: |c| c.avoid_suspects = Avoidance::Auto,
+        high: |_| {},
+        measure: |c| crate::avoiding::until_left_out(1, c),
     },
     Row {
         setting: "suspicion_alpha",

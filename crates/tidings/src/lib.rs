@@ -166,8 +166,8 @@ pub use {
 /// ```
 pub mod config {
     pub use tidings_proto::config::{
-        Broadcast, Config, ConfigError, Damping, Detector, PeerChoice, PhiForm, Reconciliation,
-        SplitPolicy, Zones,
+        Avoidance, Broadcast, Config, ConfigError, Damping, Detector, PeerChoice, PhiForm,
+        ProbeOrder, Reconciliation, SplitPolicy, Zones,
     };
 }
 

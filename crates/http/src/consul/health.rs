@@ -42,9 +42,16 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 
 /// The instances of a service.
 fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let (passing, instances) = (wanted.passing()?, wanted.instances());
-    let fitting = instances.iter().filter(|it| !passing || it.health() == Health::Passing);
-    wanted.list(fitting.map(|instance| shape::health_entry(instance, wanted.app.datacenter())))
+    let (mut instances, datacenter) = (wanted.instances(), wanted.app.datacenter());
+    if wanted.passing()? {
+        instances.retain(|it| it.health() == Health::Passing);
+        if instances.iter().any(|it| it.host.avoided) {
+            // The filter comes first, because the last instance that it admits has to stay.
+            instances.retain(|it| wanted.filter.admits(&shape::health_entry(it, datacenter)));
+            tidings::services::avoid_suspects(&mut instances);
+        }
+    }
+    wanted.list(instances.iter().map(|instance| shape::health_entry(instance, datacenter)))
 }
 
 /// The checks of all instances of a service.

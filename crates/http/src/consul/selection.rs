@@ -136,7 +136,7 @@ impl<'a> Selection<'a> {
         let Member { id, name, addr, mut tags, status, .. } = member.clone();
         tags.retain(|name, _| !name.starts_with('.')); // those are not the user's
         let (alive, checks) = (status != Status::Failed, self.app.catalog.node_checks(id));
-        Arc::new(Host { id, name, addr, tags, alive, checks, external: None })
+        Arc::new(Host { id, name, addr, tags, alive, avoided: false, checks, external: None })
     }
 }
 

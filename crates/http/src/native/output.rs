@@ -93,6 +93,7 @@ fn describe(instance: &Instance, history: bool) -> api::Instance {
     api::Instance {
         node: host.name.clone(),
         alive: host.alive,
+        avoided: host.avoided,
         id: service.id.clone(),
         address: target(instance),
         tags: service.tags.clone(),

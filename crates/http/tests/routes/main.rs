@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod answers;
+mod avoiding;
 mod blocking;
 mod browse;
 mod catalog;

@@ -80,6 +80,7 @@ pub mod domain {
     pub const ENTRY_DELTA: u8 = 13;
     pub const ZONE: u8 = 14;
     pub const FORWARDED: u8 = 15;
+    pub const PAIRING: u8 = 16;
 }
 
 /// An incremental hash of a set that does not depend on order: the sum modulo 2^128 of the keyed

@@ -13,6 +13,7 @@ pub mod coordinates;
 pub mod heartbeat;
 pub mod local_health;
 pub mod message;
+pub mod pairing;
 pub mod phi;
 pub mod probe;
 pub mod suspicion;

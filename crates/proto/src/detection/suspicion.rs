@@ -160,6 +160,10 @@ impl Suspicions {
         closed
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (Slot, &Suspicion)> {
+        self.open.iter().map(|(&slot, suspicion)| (slot, suspicion))
+    }
+
     pub fn slots(&self) -> Vec<Slot> {
         self.open.keys().copied().collect()
     }

@@ -105,6 +105,10 @@ impl TreeAck {
 #[derive(Debug, Default)]
 pub struct Order {
     members: Vec<Slot>,
+    /// The position of this node.
+    own: usize,
+    /// The sum of all places.
+    digest: u64,
     as_of: Option<u64>,
 }
 
@@ -142,19 +146,34 @@ impl Order {
         }
     }
 
+    /// A number that is equal on nodes that have the same order.
+    pub fn digest(&mut self, table: &Table) -> u64 {
+        self.refresh(table);
+        self.digest
+    }
+
+    /// The member at this distance after this node. The first member follows the last.
+    pub fn after_me(&mut self, table: &Table, distance: usize) -> Slot {
+        self.refresh(table);
+        self.members[(self.own + distance) % self.members.len()]
+    }
+
     fn refresh(&mut self, table: &Table) {
         if self.as_of.replace(table.layout()) != Some(table.layout()) {
             self.members.clear();
             self.members.reserve_exact(table.size());
             self.members.extend(table.live().iter().copied().chain([ME]));
             self.members.sort_by_cached_key(|&slot| table.facts(slot).place);
+            self.own = self.members.iter().position(|&slot| slot == ME).expect("added above");
+            let places = self.members.iter().map(|&slot| table.facts(slot).place);
+            self.digest = places.fold(0, u64::wrapping_add);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::sync::Arc;
 
     use proptest::prelude::*;
@@ -165,6 +184,7 @@ mod tests {
     use crate::base::id::NodeId;
     use crate::base::rng::Rng;
     use crate::base::time::Time;
+    use crate::detection::pairing::distance;
     use crate::membership::facts::Facts;
     use crate::membership::record::{Precedence, Standing};
     use crate::wire::frame::Frames;
@@ -183,6 +203,34 @@ mod tests {
         let mut rng = Rng::fork(&[0; 32], "test");
         all.for_each(|facts| _ = table.insert(facts, alive, Time::ZERO, &mut rng));
         table
+    }
+
+    /// Each of 40 nodes lacks one of `variants` members. Returns the share of periods in which a
+    /// member that all know is nobody's target.
+    fn unprobed_share(variants: u16) -> f64 {
+        let (key, periods) = (HashKey::for_cluster("c"), 500);
+        let mut probed = BTreeSet::new();
+        for own in 0..40 {
+            let others = (0..40 + variants).filter(|&it| it != own && it != 40 + own % variants);
+            let members: Vec<_> = [own].into_iter().chain(others).map(|it| (it, 0)).collect();
+            let (table, mut order) = (table(&members), Order::default());
+            for period in 0..periods {
+                let distance = distance(&key, order.digest(&table), members.len() - 1, period);
+                let (target, _) = members[order.after_me(&table, distance) as usize];
+                probed.extend((target < 40).then_some((period, target)));
+            }
+        }
+        1.0 - probed.len() as f64 / (40 * periods) as f64
+    }
+
+    #[test]
+    fn different_lists_leave_no_more_members_unprobed_than_random_targets() {
+        assert_eq!(unprobed_share(1), 0.0);
+        for variants in [2, 5] {
+            let random = (1.0 - 1.0 / f64::from(38 + variants)).powi(39);
+            let share = unprobed_share(variants);
+            assert!(share < random, "{variants} lists: {share}, and {random} at random");
+        }
     }
 
     /// Every edge of the tree: the member that sends, if it is not the writer, and the receiver.

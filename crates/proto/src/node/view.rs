@@ -172,6 +172,12 @@ impl<'a> View<'a> {
         self.node.swim.table().find(id).map(|slot| Arc::clone(self.node.swim.table().facts(slot)))
     }
 
+    /// The suspects that lookups should leave out although they have not failed; see
+    /// [`Config::avoid_suspects`].
+    pub fn avoided(&self) -> Vec<NodeId> {
+        self.node.swim.avoided(&self.node.env)
+    }
+
     pub fn evidence(&self, id: NodeId) -> Option<Evidence> {
         self.node.swim.evidence(id)
     }

@@ -67,6 +67,9 @@ pub struct Details {
     pub services_total: usize,
     pub suspicions: Vec<PastSuspicion>,
     pub changes: Vec<Change>,
+    /// Whether lookups leave it out although it has not failed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub avoided: bool,
     /// Why `signatures = require` refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncertified: Option<String>,

@@ -20,6 +20,9 @@ pub struct ServiceSummary {
 pub struct Instance {
     pub node: String,
     pub alive: bool,
+    /// Whether lookups leave it out, if another instance passes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub avoided: bool,
     pub id: String,
     /// `HOST:PORT`
     pub address: String,

@@ -61,6 +61,8 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "peer_choice" => ["shuffled", "zoned"][rng.index(2)].to_owned(),
         "zone_crossing" => hundredths(rng, 0, 100),
         "zones" => "a,b".to_owned(),
+        "probe_order" => "paired".to_owned(),
+        "avoid_suspects" => any(rng, &["on", "auto"]),
         "broadcast" => "gossip".to_owned(),
         "pull_interval" => ms(scaled(rng, 100, 20_000)),
         "datagram_bytes" => whole(rng, 1200, 9000).to_string(),

@@ -30,6 +30,8 @@ pub(super) struct Follower {
     /// over the name under a new identity.
     members: BTreeSet<NodeId>,
     names: BTreeSet<String>,
+    /// The suspects that lookups leave out. No event announces them.
+    avoided: BTreeSet<NodeId>,
     /// Whether a change of a member concerns readers. Suspicions do not.
     members_changed: bool,
     /// Rises when another process has changed an entry of this node, such as an earlier one whose
@@ -80,7 +82,7 @@ impl Follower {
                 members.contains(id) || host.is_none_or(named)
             };
             hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
-            hosts.into_iter().for_each(|id| update.put_host(id, host(view, id)));
+            hosts.into_iter().for_each(|id| update.put_host(id, host(view, id, &self.avoided)));
             self.externals.refresh(view, update);
         });
         self.catalog.is_behind.send_if_modified(std::mem::take);
@@ -128,6 +130,9 @@ impl Attachment for Follower {
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
+        let avoided = BTreeSet::from_iter(view.avoided());
+        self.members.extend(avoided.symmetric_difference(&self.avoided));
+        self.avoided = avoided;
         if self.is_behind() {
             self.refresh(view, host.wall_ms());
         }
@@ -159,12 +164,12 @@ fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Servic
 }
 
 /// The node as a host of services, unless it has left.
-fn host(view: &View<'_>, id: NodeId) -> Option<Host> {
+fn host(view: &View<'_>, id: NodeId, avoided: &BTreeSet<NodeId>) -> Option<Host> {
     let Member { name, addr, mut tags, status, .. } = view.member_by_id(id)?;
     if matches!(status, Status::Left | Status::Leaving) {
         return None;
     }
     tags.retain(|tag, _| !tag.starts_with('.')); // the others are for this library
-    let alive = status != Status::Failed;
-    Some(Host { id, name, addr, tags, alive, checks: Vec::new(), external: None })
+    let (alive, avoided) = (status != Status::Failed, avoided.contains(&id));
+    Some(Host { id, name, addr, tags, alive, avoided, checks: Vec::new(), external: None })
 }

@@ -23,6 +23,9 @@ pub struct Host {
     pub tags: BTreeMap<String, String>,
     /// False once this node considers it failed.
     pub alive: bool,
+    /// Several members cannot reach it, and the verdict is still open. Its health does not show
+    /// that, but [`avoid_suspects`] leaves it out.
+    pub avoided: bool,
     /// Checks that concern all services of the node.
     pub checks: Vec<Check>,
     /// What was registered for it, if it is not a member. Then `id` is derived from its name, `addr`
@@ -41,7 +44,7 @@ impl Host {
 
     /// Whether both are the same apart from their health.
     pub(super) fn is_registered_as(&self, other: &Host) -> bool {
-        let Host { id, name, addr, tags, external, alive: _, checks: _ } = self;
+        let Host { id, name, addr, tags, external, alive: _, avoided: _, checks: _ } = self;
         (id, name, addr, tags, external)
             == (&other.id, &other.name, &other.addr, &other.tags, &other.external)
     }
@@ -78,6 +81,13 @@ impl Instance {
     pub fn target(&self) -> (String, u16) {
         let own = Some(self.service.address.clone()).filter(|address| !address.is_empty());
         (own.unwrap_or_else(|| self.host.address()), self.service.port)
+    }
+}
+
+/// Removes the instances whose host is [avoided](Host::avoided), unless no passing one would be left.
+pub fn avoid_suspects(instances: &mut Vec<Arc<Instance>>) {
+    if instances.iter().any(|it| !it.host.avoided && it.health() == Health::Passing) {
+        instances.retain(|it| !it.host.avoided);
     }
 }
 

@@ -46,7 +46,7 @@ use crate::mutex::locked;
 
 pub use catalog::Catalog;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
-pub use instance::{Host, Instance, Listing, Names};
+pub use instance::{Host, Instance, Listing, Names, avoid_suspects};
 pub use record::{Check, Health, Service, Weights};
 
 pub(crate) use publisher::Publisher;
@@ -237,7 +237,7 @@ impl Discovery {
         Discovery { catalog, name, healthy: false }
     }
 
-    /// Only instances whose checks all pass.
+    /// Only instances whose checks all pass, without [those on silent hosts](avoid_suspects).
     pub fn healthy(mut self) -> Discovery {
         self.healthy = true;
         self
@@ -256,7 +256,11 @@ impl Discovery {
 
     fn select(&self, listing: &Listing) -> Vec<Arc<Instance>> {
         let wanted = |i: &&Arc<Instance>| !self.healthy || i.health() == Health::Passing;
-        listing.instances.iter().filter(wanted).cloned().collect()
+        let mut instances = listing.instances.iter().filter(wanted).cloned().collect();
+        if self.healthy {
+            avoid_suspects(&mut instances);
+        }
+        instances
     }
 }
 

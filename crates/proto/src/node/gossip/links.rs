@@ -27,7 +27,7 @@ const UNHEARD_PACKETS_MAX: u8 = 16;
 /// The links to all members that this node has served lately.
 #[derive(Debug)]
 pub(super) struct Links {
-    order: Order,
+    pub(super) order: Order,
     children: BTreeMap<Slot, Child>,
     /// The deadline of each busy link.
     timers: BTreeSet<(Time, Slot)>,

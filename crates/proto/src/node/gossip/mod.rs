@@ -28,6 +28,7 @@ use crate::convergence::message::Delivery;
 use crate::dissemination::queue::{Encoded, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
 use crate::dissemination::trail::Provenance;
+use crate::dissemination::tree::Order;
 use crate::io::{Output, Path, RequestId, Stats};
 use crate::limits::{FORWARDED_MAX, MEMBERS_MAX, RELAY_BYTES_MAX, REQUESTS_MAX};
 use crate::membership::table::{Slot, Table};
@@ -330,6 +331,11 @@ impl Gossip {
     /// The random numbers with which peers are chosen.
     pub(crate) fn peer_rng(&mut self) -> &mut Rng {
         &mut self.choice.rng
+    }
+
+    /// The order of the members in the tree. Probes are paired by it too.
+    pub(crate) fn order(&mut self) -> &mut Order {
+        &mut self.links.order
     }
 
     /// A random share of the interval between pulls.

@@ -12,6 +12,7 @@
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
+//! | `avoiding` | names the suspects that lookups leave out |
 //! | `vetting` | signs this node's record and accusations, and checks those of others |
 //! | `flapping` | announces members less often if they restart again and again |
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
@@ -20,6 +21,7 @@
 //! | `past` | keeps recent suspicions and round trips for operators |
 
 mod acks;
+mod avoiding;
 mod detector;
 mod flapping;
 pub(crate) mod joiners;
@@ -54,6 +56,7 @@ use crate::config::Config;
 use crate::detection::coordinates::Coordinates;
 use crate::detection::local_health::LocalHealth;
 use crate::detection::message::{Fingerprints, put_accusation, put_verdict};
+use crate::detection::pairing::Pairing;
 use crate::detection::probe::{Probes, Purpose};
 use crate::detection::suspicion::Suspicions;
 use crate::flow;
@@ -87,6 +90,7 @@ pub(crate) struct Swim {
     rng_probe: Rng,
     probes: Probes,
     next_probe: Time,
+    pairing: Pairing,
     /// The next contact to lost members and seeds. Unlike `next_probe`, a node in bad local health
     /// does not delay it.
     next_contact: Time,
@@ -187,6 +191,7 @@ impl Swim {
             rng_probe,
             probes: Probes::new(Rng::fork(seed, "probe numbers").u32() as u16),
             next_probe: first,
+            pairing: Pairing::default(),
             next_contact: first,
             next_reported_probe: Time::ZERO,
             health: LocalHealth::new(config.local_health_max),

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::ProbeOrder;
 use crate::detection::message::{Ack, Ping, PingReq, StateSummary, put_answer};
+use crate::detection::pairing;
 use crate::detection::probe::{Probe, Purpose, Timer, direct_timeout, nack_after};
 use crate::flow::RECALLS_MAX;
 use crate::io::{Alarm, RequestId, Status};
@@ -41,7 +43,7 @@ impl SwimCx<'_> {
         if self.swim.next_probe <= now {
             let period = self.swim.health.stretch(self.env.config.probe_period);
             self.swim.next_probe = now + period;
-            match self.swim.table.next_to_probe(&mut self.swim.rng_probe) {
+            match self.next_target() {
                 Some(slot) => {
                     self.probe(slot, Purpose::Round, period);
                     self.retry_blocked_streams(slot, period);
@@ -58,6 +60,22 @@ impl SwimCx<'_> {
             self.recontact_lost();
             self.check_unconfirmed_failures();
             self.contact_seed();
+        }
+    }
+
+    /// The member that this node probes in this period.
+    fn next_target(&mut self) -> Option<Slot> {
+        let (swim, env) = (&mut *self.swim, &*self.env);
+        let peers = swim.table.live().len();
+        let period = swim.pairing.advance(env.now.wall_ms, env.config.probe_period);
+        match period.filter(|_| env.config.probe_order == ProbeOrder::Paired && peers > 0) {
+            Some(period) => {
+                let order = self.gossip.order();
+                let distance =
+                    pairing::distance(&env.key, order.digest(&swim.table), peers, period);
+                Some(order.after_me(&swim.table, distance))
+            }
+            None => swim.table.next_to_probe(&mut swim.rng_probe),
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::Config;
 use crate::detection::message::{Accusation, Refutation};
 use crate::detection::probe::Purpose;
 use crate::detection::suspicion::{Suspicion, Timeouts, is_witness, required_accusers};
@@ -56,6 +57,19 @@ const ASKING_MAX: usize = PROBES_MAX * 3 / 4;
 pub(crate) const INCARNATION_JUMP: u64 = 1 << 20;
 
 impl Swim {
+    pub(super) fn timeouts(&self, config: &Config) -> Timeouts {
+        let min = flow::suspicion_min(config, self.table.size());
+        // Members that could confirm a suspicion: all except this node and the suspect.
+        let eligible = self.table.size().saturating_sub(2);
+        Timeouts {
+            min,
+            max: min.mul_f64(config.suspicion_beta),
+            confirmations: config.suspicion_confirmations.min(eligible),
+            required: required_accusers(config.accusers_required, eligible),
+            refused_wait: config.refused_wait,
+        }
+    }
+
     /// Whether this node is the only accuser and has often been wrong recently. Then it keeps the
     /// suspicion to itself: even the suspect would make all members spread a refutation.
     pub(crate) fn is_suppressed_suspicion(&self, accusers: &Accusers) -> bool {
@@ -196,6 +210,7 @@ impl SwimCx<'_> {
             return;
         }
         let (mut changed, reported) = (opened, accusers);
+        let before = self.swim.suspicions.get(slot).map_or(0, |it| it.accusers.len());
         for (accuser, cause, signature) in reported.signed() {
             let has_accused = |it: &Suspicion| self.swim.has_accused(accuser, &it.accusers);
             if self.env.requires_signatures()
@@ -218,7 +233,7 @@ impl SwimCx<'_> {
         if self.swim.is_suppressed_suspicion(reported) {
             self.env.stats.suspicions_withheld += 1;
         } else {
-            self.broadcast_accusers(slot, &accusers, opened);
+            self.broadcast_accusers(slot, &accusers, opened, before);
         }
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
             case.own |= accusers.contains(self.env.id);
@@ -231,14 +246,18 @@ impl SwimCx<'_> {
     }
 
     /// Broadcasts accusers as long as they help other members: the first one, those that are needed
-    /// for a verdict, and those that shorten the suspicion timeout.
-    fn broadcast_accusers(&mut self, slot: Slot, accusers: &Accusers, opened: bool) {
+    /// for a verdict, and those that shorten the suspicion timeout. `before` is their earlier number.
+    fn broadcast_accusers(&mut self, slot: Slot, accusers: &Accusers, opened: bool, before: usize) {
         if !self.may_broadcast(slot, Topic::Accusation) {
             return;
         }
         let required = self.env.config.accusers_required;
         let refusals = accusers.refusals();
         let storm = self.swim.suspicions.len() > PROMPT_SUSPICIONS;
+        // One more round misses some members, whose lookups would then wait for the verdict.
+        let begins_avoidance = self.env.config.avoids_suspects()
+            && (before + 1..=accusers.len())
+                .contains(&self.swim.accusers_to_avoid(&self.env.config));
         let key = u64::from(slot);
         if refusals > required {
             // A verdict needs no more accusers than were broadcast already.
@@ -248,7 +267,7 @@ impl SwimCx<'_> {
             self.gossip().broadcast(Topic::Accusation, key, Provenance::NONE);
         } else if opened && storm {
             self.gossip().relay_accusers(slot);
-        } else if refusals > 0 || opened {
+        } else if refusals > 0 || opened || begins_avoidance && !storm {
             self.gossip().repeat(Topic::Accusation, key);
         } else if accusers.len() <= (self.env.config.suspicion_confirmations + 1).max(required) {
             self.gossip().relay_accusers(slot);
@@ -478,16 +497,7 @@ impl SwimCx<'_> {
     }
 
     pub(crate) fn timeouts(&self) -> Timeouts {
-        let min = flow::suspicion_min(&self.env.config, self.swim.table.size());
-        // Members that could confirm a suspicion: all except this node and the suspect.
-        let eligible = self.swim.table.size().saturating_sub(2);
-        Timeouts {
-            min,
-            max: min.mul_f64(self.env.config.suspicion_beta),
-            confirmations: self.env.config.suspicion_confirmations.min(eligible),
-            required: required_accusers(self.env.config.accusers_required, eligible),
-            refused_wait: self.env.config.refused_wait,
-        }
+        self.swim.timeouts(&self.env.config)
     }
 
     /// Handles a failure verdict about a member that is live here. The accusers may have lost
@@ -650,7 +660,6 @@ impl SwimCx<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
     use crate::node::alone::{Alone, addr};
 
     fn accusation(node: &Alone, subject: Slot, accuser: Slot, cause: Cause) -> Accusation {

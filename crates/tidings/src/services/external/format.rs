@@ -51,6 +51,7 @@ impl ExternalNode {
             addr: SocketAddr::new(ip, 0),
             tags: self.meta.clone(),
             alive: true,
+            avoided: false,
             checks: Vec::new(),
             external: Some(self.clone()),
         }

@@ -1,0 +1,63 @@
+//! Lookups of passing instances leave out a silent host before it is declared failed.
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, Answer, eventually};
+
+fn nodes(answer: &Answer) -> Vec<String> {
+    let name = |entry: &Value| entry["Node"]["Node"].as_str().unwrap().to_owned();
+    answer.json().as_array().unwrap().iter().map(name).collect()
+}
+
+/// Four agents that offer `web`, each with its name as a tag and in its metadata.
+fn cluster(gossip: &str) -> Vec<Agent> {
+    let mut agents = vec![Agent::start_with("a", gossip, &[])];
+    for name in ["b", "c", "d"] {
+        let seed = agents[0].gossip.to_string();
+        agents.push(Agent::start_with(name, gossip, &["--join", &seed]));
+    }
+    for (agent, name) in agents.iter().zip(["a", "b", "c", "d"]) {
+        agent.wait_until_ready();
+        let service = json!({ "Name": "web", "Tags": [name], "Meta": { "host": name } });
+        let answer = agent.put("/v1/agent/service/register", service.to_string().as_bytes());
+        assert_eq!(answer.status, 200);
+    }
+    eventually("all offer it", || (nodes(&agents[0].get(PASSING)).len() == 4).then_some(()));
+    agents
+}
+
+/// Stops `d`, and returns the answer of a blocking query at `a`.
+fn silence(agents: &[Agent]) -> Answer {
+    let index = agents[0].get(PASSING).index();
+    let waiting = agents[0].begin("GET", &format!("{PASSING}&index={index}&wait=30s"), b"");
+    agents[3].pause();
+    waiting.answer()
+}
+
+const PASSING: &str = "/v1/health/service/web?passing";
+
+#[test]
+fn a_blocking_query_wakes_without_a_silent_host_before_the_verdict() {
+    let agents = cluster("avoid_suspects = \"auto\"");
+    assert_eq!(nodes(&silence(&agents)), ["a", "b", "c"]);
+    let a = &agents[0];
+    assert!(a.sees("d", "suspect"));
+    assert_eq!(a.get("/v1/tidings/why/d").json()["avoided"], true);
+    assert_eq!(a.get("/v1/tidings/why/c").json()["avoided"], Value::Null);
+    assert_eq!(nodes(&a.get("/v1/health/service/web")), ["a", "b", "c", "d"]);
+    assert_eq!(a.get("/v1/health/state/critical").json(), json!([]));
+
+    let only_d = ["tag=d", "filter=Service.Meta.host==d"].map(|it| format!("{PASSING}&{it}"));
+    for path in &only_d {
+        assert_eq!(nodes(&a.get(path)), ["d"], "the last instance of {path} stays");
+    }
+    eventually("the verdict", || a.sees("d", "failed").then_some(()));
+    assert_eq!(a.get(&only_d[0]).json(), json!([]));
+}
+
+#[test]
+fn without_avoidance_a_blocking_query_waits_for_the_verdict() {
+    let agents = cluster("avoid_suspects = \"off\"");
+    assert_eq!(nodes(&silence(&agents)), ["a", "b", "c"]);
+    assert!(agents[0].sees("d", "failed"));
+}

@@ -1,0 +1,112 @@
+//! Names the suspects that lookups leave out before a verdict.
+
+use crate::base::id::NodeId;
+use crate::config::Config;
+use crate::node::env::Env;
+use crate::node::swim::Swim;
+
+/// With this many accusers, the fault is hardly theirs.
+const ACCUSERS: usize = 3;
+
+impl Swim {
+    /// The members whose suspicion several others confirm, the oldest suspicion first.
+    ///
+    /// They are at most a third of the members: if more are silent, this node may be the one that
+    /// is cut off. A member that flaps is not among them, because clients would follow each change.
+    pub(crate) fn avoided(&self, env: &Env) -> Vec<NodeId> {
+        if self.suspicions.is_empty() || !env.config.avoids_suspects() {
+            return Vec::new();
+        }
+        let needed = self.accusers_to_avoid(&env.config);
+        let confirmed = self.suspicions.iter().filter(|(_, it)| it.accusers.len() >= needed);
+        let mut confirmed: Vec<_> = confirmed
+            .filter(|&(slot, _)| !self.is_suppressed(slot, env))
+            .map(|(slot, it)| (it.started, slot))
+            .collect();
+        confirmed.sort_unstable();
+        confirmed.truncate(self.table.size() / 3);
+        confirmed.into_iter().map(|(_, slot)| self.table.id(slot)).collect()
+    }
+
+    /// A small cluster has fewer witnesses, but one accuser is never enough.
+    pub(super) fn accusers_to_avoid(&self, config: &Config) -> usize {
+        let terms = self.timeouts(config);
+        (terms.confirmations + 1).clamp(2, ACCUSERS).max(terms.required)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::config::{Avoidance, Config};
+    use crate::membership::record::{Accusers, Cause};
+    use crate::membership::table::Slot;
+    use crate::node::alone::Alone;
+
+    fn avoiding() -> Config {
+        Config { avoid_suspects: Avoidance::Auto, ..Config::lan() }
+    }
+
+    /// A node among nine members, and the other eight.
+    fn cluster(config: Config) -> (Alone, Vec<Slot>) {
+        let mut node = Alone::new(config);
+        let members = (2..10).map(|number| node.add_member(number)).collect();
+        (node, members)
+    }
+
+    fn accuse(node: &mut Alone, subject: Slot, by: &[Slot]) {
+        let mut accusers = Accusers::default();
+        for &slot in by {
+            accusers.add(node.swim.table.id(slot), Cause::Silence);
+        }
+        let incarnation = node.swim.table.incarnation(subject);
+        node.swim().suspect(subject, incarnation, &accusers);
+        node.wait(Duration::from_millis(1));
+    }
+
+    fn avoided(node: &Alone) -> Vec<Slot> {
+        node.swim.avoided(&node.env).iter().filter_map(|&id| node.swim.table.find(id)).collect()
+    }
+
+    #[test]
+    fn a_member_is_avoided_from_its_third_accuser_until_the_suspicion_ends() {
+        let (mut node, members) = cluster(avoiding());
+        accuse(&mut node, members[0], &members[1..3]);
+        assert_eq!(avoided(&node), []);
+        accuse(&mut node, members[0], &members[3..4]);
+        assert_eq!(avoided(&node), [members[0]]);
+        node.swim().end_suspicion(members[0], "refuted");
+        assert_eq!(avoided(&node), []);
+    }
+
+    #[test]
+    fn only_the_first_third_of_the_members_is_avoided() {
+        let (mut node, members) = cluster(avoiding());
+        for subject in [4, 2, 3, 0, 1] {
+            accuse(&mut node, members[subject], &members[5..]);
+        }
+        assert_eq!(avoided(&node), [members[4], members[2], members[3]]);
+    }
+
+    #[test]
+    fn a_member_that_flaps_is_not_avoided() {
+        let (mut node, members) = cluster(avoiding());
+        (0..3).for_each(|_| node.swim().on_flap(members[0]));
+        accuse(&mut node, members[0], &members[5..]);
+        accuse(&mut node, members[1], &members[5..]);
+        assert_eq!(avoided(&node), [members[1]]);
+    }
+
+    #[test]
+    fn a_longer_tolerated_pause_turns_it_off_unless_it_is_asked_for() {
+        let cases = [(Avoidance::Auto, 6, 0), (Avoidance::On, 6, 1), (Avoidance::Off, 5, 0)];
+        for (avoid_suspects, seconds, expected) in cases {
+            let pause_tolerated = Duration::from_secs(seconds);
+            let (mut node, members) =
+                cluster(Config { avoid_suspects, pause_tolerated, ..Config::lan() });
+            accuse(&mut node, members[0], &members[5..]);
+            assert_eq!(avoided(&node).len(), expected, "{avoid_suspects}, {seconds} s");
+        }
+    }
+}
