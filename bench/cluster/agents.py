@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -26,13 +27,14 @@ class Agent(ABC):
 
     def __init__(self, binary: Path, number: int, side: Side) -> None:
         self.binary, self.side = binary, side
+        self.environment: dict[str, str] = {}
         self.name, self.host = f"n{number:04}", side.address(number)
         self.gossip, self.control = f"{self.host}:{GOSSIP_PORT}", f"{self.host}:{CONTROL_PORT}"
 
     async def start(self) -> None:
         """Returns when the agent has listed its members for the first time."""
         self.process = await asyncio.create_subprocess_exec(
-            self.binary, *self.arguments(), stdout=self.log, stderr=self.log, env={},
+            self.binary, *self.arguments(), stdout=self.log, stderr=self.log, env=self.environment,
             user=self.side.user, group=self.side.user, cwd=self.binary.parent,
         )  # fmt: skip
         async with asyncio.timeout(60):
@@ -117,6 +119,20 @@ class Tidings(Agent):
 
     def deliveries(self) -> AsyncIterator[Report]:
         return self.changes()
+
+    async def offer_service(self) -> None:
+        await self.call("PUT /v1/agent/service/register", json.dumps({"Name": "web", "Port": 80}))
+
+    async def lookups(self) -> AsyncIterator[set[str]]:
+        """The nodes with a passing instance of that service, after each change."""
+        index = 0
+        while True:
+            lines = self.lines(f"GET /v1/health/service/web?passing&index={index}")
+            answer = b"".join([line async for line in lines]).decode()
+            if not (header := re.search(r"(?i)x-consul-index: (\d+)", answer)):
+                raise Refused(f"{self.name}: a lookup has no index")
+            index = int(header[1])
+            yield set(re.findall(r'"Node":"(\w+)"', answer))
 
     async def list_members(self) -> None:
         await self.call("GET /v1/agent/members")

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from time import monotonic
 
-from agents import Agent, Refused
+from agents import Agent, Refused, Tidings
 
 
 class Cluster:
@@ -14,6 +14,7 @@ class Cluster:
         self.agents, self.tasks = agents, tasks
         self.running: set[Agent] = set()
         self.views: dict[Agent, set[str]] = {}  # the members that each agent lists as alive
+        self.found: dict[Agent, set[str]] = {}  # the nodes that its lookups return
         self.failures: Counter[str] = Counter()  # how often each member was reported as failed
         self.awaited: set[tuple[Agent, str, str]] = set()  # who has yet to report what about whom
         self.last_awaited = self.last_join = 0.0
@@ -69,6 +70,17 @@ class Cluster:
             self.tasks.create_task(self.follow_deliveries(agent))
         await asyncio.sleep(2)
 
+    async def offer_service(self, agents: Iterable[Agent]) -> None:
+        """Returns when all lookups list every agent. Serf has no services."""
+        for agent in agents:
+            if isinstance(agent, Tidings):
+                await agent.offer_service()
+                self.found[agent] = set()
+                self.tasks.create_task(self.follow_lookups(agent))
+        names = {agent.name for agent in self.agents}
+        if not await until(lambda: all(it == names for it in self.found.values()), 30):
+            raise RuntimeError("some lookups lack an instance")
+
     def behind(self) -> list[Agent]:
         return [agent for agent in self.agents if len(self.views[agent]) < len(self.agents)]
 
@@ -122,6 +134,14 @@ class Cluster:
         with contextlib.suppress(ConnectionResetError):
             async for kind, name in agent.deliveries():
                 self.note_report(agent, kind, name)
+        self.expect_ended(agent)
+
+    async def follow_lookups(self, agent: Tidings) -> None:
+        with contextlib.suppress(ConnectionError, Refused):
+            async for names in agent.lookups():
+                for name in self.found[agent] - names:
+                    self.note_report(agent, "left out", name)
+                self.found[agent] = names
         self.expect_ended(agent)
 
     def expect_ended(self, agent: Agent) -> None:

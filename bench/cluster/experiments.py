@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from time import monotonic
 
 import network
-from agents import Agent
+from agents import Agent, Tidings
 from cluster import Cluster
 
 from tests.harness import usage
@@ -16,6 +16,7 @@ from tests.harness import usage
 Values = AsyncIterator[tuple[str, float]]
 FALSE_FAILURES = "false_failed_events_count"
 PAYLOAD = "x" * 32
+AVOIDING = {"TIDINGS_GOSSIP_PROBE_ORDER": "paired", "TIDINGS_GOSSIP_AVOID_SUSPECTS": "auto"}
 AFTERMATH = 20  # seconds after a fault in which its verdicts still count
 
 
@@ -78,6 +79,32 @@ async def crashes(cluster: Cluster, options: Namespace) -> Values:
         await cluster.join(victims)
         await asyncio.sleep(2)
         await cluster.complete()
+
+
+async def silences(cluster: Cluster, options: Namespace) -> Values:
+    async def cut_power(victim: Agent) -> None:
+        network.silence(victim.host)
+        await cluster.kill([victim])
+
+    for agent in cluster.agents:
+        agent.environment = AVOIDING
+    await cluster.form()
+    await cluster.offer_service(cluster.agents)
+    for victim in random.sample(cluster.agents[1:], options.trials):
+        await asyncio.sleep(random.uniform(2, 3.5))  # any phase of the probes
+        cluster.failures.clear()
+        kind = "left out" if isinstance(victim, Tidings) else "failed"
+        yield (
+            "unused_s",
+            await cluster.time_until_reported(cut_power(victim), kind, [victim.name], 60),
+        )
+        yield FALSE_FAILURES, cluster.false_failures([victim])
+        network.heal()
+        await cluster.start([victim])
+        await cluster.join([victim])
+        await asyncio.sleep(1)
+        await cluster.complete()
+        await cluster.offer_service([victim])
 
 
 async def freezes(cluster: Cluster, options: Namespace) -> Values:
@@ -169,4 +196,5 @@ EXPERIMENTS = {
     "e7": tags,
     "e8": starts,
     "e9": leaves,
+    "e10": silences,
 }

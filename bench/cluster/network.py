@@ -74,6 +74,10 @@ def partition() -> None:
     run("nft -f -", rule.format(first, second) + rule.format(second, first))
 
 
+def silence(host: str) -> None:
+    run(f"nft add rule inet bench faults ip daddr {host} drop")
+
+
 def heal() -> None:
     run("nft flush chain inet bench faults")
 
