@@ -84,8 +84,7 @@ impl Report {
         self.errors.extend(failures.iter().map(ToString::to_string));
         self.warnings.extend(loaded.doubts());
         self.notes.push(format!("{}: settings of an agent", file.display()));
-        let refused =
-            [(daemon.check_http)(&loaded).err(), loaded.check_dns().err(), keyring_fault(&loaded)];
+        let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
         let signing_fault = signing_fault(&loaded.settings);
         self.errors.extend(signing_fault.clone());
         self.errors.extend(refused.iter().flatten().map(ToString::to_string));

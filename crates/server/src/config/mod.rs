@@ -141,13 +141,7 @@ pub fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
     let mut failures = Vec::new();
     let loaded =
         load_all(&Agent { config: Some(path.to_owned()), ..Agent::default() }, &mut failures);
-    if let Some(dns) = loaded.settings.dns
-        && !dns.ip().is_loopback()
-        && loaded.settings.dns_clients.is_empty()
-    {
-        let expected = "`dns_clients` as well, or a loopback address";
-        failures.push(loaded.refuse("dns", &dns.to_string(), expected));
-    }
+    failures.extend(loaded.check_dns().err());
     (loaded, failures)
 }
 
