@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
-use tidings_proto::io::{Command, CommandError, CommandId, Reply};
+use tidings_proto::io::{Command, CommandError, CommandId, MemberChange, Reply};
 use tidings_sim::network::Transport;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
@@ -121,4 +121,25 @@ fn writes_that_wait_for_the_disk_when_the_leave_begins_are_handed_over() {
     assert_eq!(leave(&mut world, 0), Ok(Reply::Done));
     world.run_for(secs(20));
     assert_eq!(world.view(1).entry_counts().0, 1000);
+}
+
+/// In about one run of eight, some node hears of a successor before it hears that the member has left.
+#[test]
+fn a_rolling_restart_under_new_identities_reports_no_failure() {
+    let (n, step) = (20, Duration::from_millis(1));
+    for seed in 0..60 {
+        let mut world = World::converged(seed, WorldConfig::default(), n, &Config::lan());
+        world.run_for(secs(2));
+        for host in 0..n {
+            let name = world.view(host).me().name;
+            assert_eq!(leave(&mut world, host), Ok(Reply::Done));
+            world.run_for(step * 30);
+            let successor = world.add_node(&name, Config::lan());
+            world.join(successor, &[host + 1]);
+            assert!(world.run_while(secs(5), step, |w| !w.view(successor).synced()).is_some());
+            world.run_for(step * 10);
+        }
+        world.run_for(secs(5));
+        assert_eq!(world.seen().counts.of(MemberChange::Failed), 0, "seed {seed}");
+    }
 }

@@ -779,7 +779,8 @@ fn change_of(standing: Standing, was: Before, renewed: bool) -> Option<MemberCha
         Standing::Leaving => (was.live && !was.leaving).then_some(MemberChange::Leave),
         Standing::Failed => was.live.then_some(MemberChange::Failed),
         Standing::Left => (!was.leaving).then_some(MemberChange::Leave),
-        Standing::Retired if was.live => Some(MemberChange::Failed),
+        // A successor can retire a leaving member before the last record of that member arrives.
+        Standing::Retired if was.live && !was.leaving => Some(MemberChange::Failed),
         Standing::Retired => was.listed.then_some(MemberChange::Reap),
     }
 }
