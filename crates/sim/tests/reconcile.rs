@@ -264,3 +264,22 @@ fn what_stands_ready() {
     println!("an overwrite among 10^6: {:?}", started.elapsed() / 100_000);
     assert!(prefix.len() == 1000 && decoder.is_done());
 }
+
+/// The third node leaves every sync to its peers, which see only one live entry that they lack.
+#[test]
+fn a_write_that_has_lost_to_a_delete_is_repaired_by_the_sync_of_a_peer() {
+    for seed in 0..10 {
+        let mut world = World::converged(seed, WorldConfig::default(), 3, &Config::lan());
+        let seldom = Config { probe_period: Duration::from_secs(600), ..Config::lan() };
+        world.configure(2, seldom).unwrap();
+        world.set(0, "other", "stays");
+        world.run_for(Duration::from_secs(2));
+        world.split_off([2]);
+        world.set(2, "key", "lost");
+        world.run_for(Duration::from_secs(1));
+        world.delete(0, "key");
+        world.run_for(Duration::from_secs(60));
+        world.net.heal();
+        settle(&mut world, Duration::from_secs(10));
+    }
+}

@@ -284,6 +284,9 @@ impl ReplicaCx<'_> {
                     let fingerprint = entry.fingerprint(&self.env.key) as u64;
                     comparison.difference.add_found(&[fingerprint], std::iter::empty());
                     self.request_exchange(peer, addr, comparison);
+                } else if !comparison.returned.is_empty() {
+                    // A delete has won over it. The peer may leave every sync to this node.
+                    self.request_exchange(peer, addr, comparison);
                 } else {
                     self.env.stats.syncs_single += 1;
                 }
