@@ -27,14 +27,13 @@ class Agent(ABC):
 
     def __init__(self, binary: Path, number: int, side: Side) -> None:
         self.binary, self.side = binary, side
-        self.environment: dict[str, str] = {}
         self.name, self.host = f"n{number:04}", side.address(number)
         self.gossip, self.control = f"{self.host}:{GOSSIP_PORT}", f"{self.host}:{CONTROL_PORT}"
 
     async def start(self) -> None:
         """Returns when the agent has listed its members for the first time."""
         self.process = await asyncio.create_subprocess_exec(
-            self.binary, *self.arguments(), stdout=self.log, stderr=self.log, env=self.environment,
+            self.binary, *self.arguments(), stdout=self.log, stderr=self.log, env={},
             user=self.side.user, group=self.side.user, cwd=self.binary.parent,
         )  # fmt: skip
         async with asyncio.timeout(60):

@@ -16,7 +16,6 @@ from tests.harness import usage
 Values = AsyncIterator[tuple[str, float]]
 FALSE_FAILURES = "false_failed_events_count"
 PAYLOAD = "x" * 32
-AVOIDING = {"TIDINGS_GOSSIP_PROBE_ORDER": "paired", "TIDINGS_GOSSIP_AVOID_SUSPECTS": "auto"}
 AFTERMATH = 20  # seconds after a fault in which its verdicts still count
 
 
@@ -86,8 +85,6 @@ async def silences(cluster: Cluster, options: Namespace) -> Values:
         network.silence(victim.host)
         await cluster.kill([victim])
 
-    for agent in cluster.agents:
-        agent.environment = AVOIDING
     await cluster.form()
     await cluster.offer_service(cluster.agents)
     for victim in random.sample(cluster.agents[1:], options.trials):

@@ -8,7 +8,8 @@ use std::time::Duration;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::config::{Broadcast, Reconciliation};
 use tidings_proto::io::{
-    Command, CommandError, CommandId, Event, Input, JoinFailure, Outbox, Output, Reply, Stats,
+    Command, CommandError, CommandId, Event, Input, JoinFailure, Outbox, Output, Reply,
+    RequestError, Stats,
 };
 use tidings_proto::membership::facts::FactStore;
 use tidings_proto::{Config, Identity, Node, NodeId, Now, Snapshot, Time};
@@ -85,7 +86,11 @@ impl Hands {
                         queue.push_back((to, next));
                     }
                     Output::Request { to, id, bytes, .. } => {
-                        let Some(to) = self.listener(to) else { continue };
+                        let Some(to) = self.listener(to) else {
+                            let input = Input::Response { id, result: Err(RequestError::Timeout) };
+                            queue.push_back((from, handle(&mut self.nodes, from, input)));
+                            continue;
+                        };
                         let bytes = &out.bytes[bytes];
                         let input = Input::Request { from: addr(from), sender: None, id, bytes };
                         let mut served = handle(&mut self.nodes, to, input);

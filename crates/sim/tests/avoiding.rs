@@ -16,10 +16,6 @@ fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
 }
 
-fn avoiding() -> Config {
-    Config { avoid_suspects: Avoidance::Auto, ..crate::pairing::paired() }
-}
-
 /// How many of the other nodes leave this host out.
 fn avoiders(world: &World, host: usize) -> usize {
     world.up().filter(|&it| world.view(it).avoided().contains(&world.id(host))).count()
@@ -44,8 +40,9 @@ pub(crate) fn until_left_out(seed: u64, config: &Config) -> f64 {
 #[test]
 fn a_silent_host_is_left_out_within_three_seconds() {
     let trials = if soak() { 1000 } else { 20 };
-    let unpaired = Config { probe_order: ProbeOrder::Random, ..avoiding() };
-    let [paired, random, verdict] = [avoiding(), unpaired, Config::lan()].map(|it| {
+    let unpaired = Config { probe_order: ProbeOrder::Random, ..Config::lan() };
+    let waiting = Config { avoid_suspects: Avoidance::Off, ..unpaired.clone() };
+    let [paired, random, verdict] = [Config::lan(), unpaired, waiting].map(|it| {
         let times: Vec<_> = (0..trials).map(|seed| until_left_out(seed, &it)).collect();
         let figures = [0.5, 0.99, 1.0].map(|share| percentile(&times, share));
         println!("{}, {}: median, p99, worst {figures:.2?} s", it.probe_order, it.avoid_suspects);
@@ -57,7 +54,7 @@ fn a_silent_host_is_left_out_within_three_seconds() {
 
 #[test]
 fn a_member_returns_with_its_refutation_and_never_fails() {
-    let mut world = World::converged(2, WorldConfig::default(), 50, &avoiding());
+    let mut world = World::converged(2, WorldConfig::default(), 50, &Config::lan());
     world.run_for(secs(3));
     world.pause(7);
     world.run_for(Duration::from_millis(4500));
@@ -81,14 +78,14 @@ fn run_and_watch(world: &mut World, span: Duration, healthy: usize) {
 fn five_percent_loss_leaves_nobody_out() {
     let conditions = Conditions { loss: 0.05, ..Conditions::lan() };
     let lossy = WorldConfig { conditions, ..WorldConfig::default() };
-    let mut world = World::converged(3, lossy, 100, &avoiding());
+    let mut world = World::converged(3, lossy, 100, &Config::lan());
     run_and_watch(&mut world, secs(if soak() { 3600 } else { 300 }), 0);
     assert_eq!(world.seen().counts.of(MemberChange::Failed), 0);
 }
 
 #[test]
 fn no_healthy_member_is_left_out_while_thirty_freeze() {
-    let mut world = World::converged(4, WorldConfig::default(), 100, &avoiding());
+    let mut world = World::converged(4, WorldConfig::default(), 100, &Config::lan());
     world.run_for(secs(3));
     for _ in 0..if soak() { 12 } else { 3 } {
         (0..30).for_each(|host| world.pause(host));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
+use tidings_proto::config::ProbeOrder;
 use tidings_proto::io::Command;
 use tidings_proto::limits::{HOT_KEYS_MAX, HOT_READERS_MAX};
 use tidings_sim::setup::gossiping;
@@ -64,7 +65,9 @@ struct Delays {
 
 /// Measures this many writes, each for this long.
 fn run(hot: bool, mode: Mode, writes: u32, watched: Duration) -> Delays {
-    let mut world = World::converged(1, WorldConfig::default(), NODES, &gossiping());
+    // With either order, some seeds have no late reader by chance, and then gain less.
+    let config = Config { probe_order: ProbeOrder::Random, ..gossiping() };
+    let mut world = World::converged(1, WorldConfig::default(), NODES, &config);
     world.run_for(ms(1000));
     let policy = Policy { hot, mode, ..Policy::default() };
     world.command(0, Command::Declare { keyspace: "kv".to_owned(), policy });

@@ -29,6 +29,7 @@ mod limits;
 mod membership;
 mod modes;
 mod names;
+mod outage;
 mod overload;
 mod pairing;
 mod reach;

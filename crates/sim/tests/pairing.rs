@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// With random targets, a member misses a period with probability 1/e. The rest allows for chance.
 const RANDOM_SHARE: std::ops::Range<f64> = 0.34..0.39;
 
-pub(crate) fn paired() -> Config {
+fn paired() -> Config {
     Config { probe_order: ProbeOrder::Paired, ..Config::lan() }
 }
 

@@ -49,8 +49,8 @@ const ROWS: &[Row] = &[
     },
     Row {
         setting: "probe_order",
-        low: |c| c.probe_order = ProbeOrder::Paired,
-        high: |_| {},
+        low: |_| {},
+        high: |c| c.probe_order = ProbeOrder::Random,
         measure: |c| crate::pairing::unprobed_share(World::converged(1, Default::default(), 20, c)),
     },
     Row {
@@ -79,8 +79,8 @@ const ROWS: &[Row] = &[
     },
     Row {
         setting: "avoid_suspects",
-        low: |c| c.avoid_suspects = Avoidance::Auto,
-        high: |_| {},
+        low: |_| {},
+        high: |c| c.avoid_suspects = Avoidance::Off,
         measure: |c| crate::avoiding::until_left_out(1, c),
     },
     Row {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
-use tidings_proto::config::PeerChoice;
+use tidings_proto::config::{PeerChoice, ProbeOrder};
 use tidings_proto::io::Command;
 use tidings_sim::network::Latency;
 use tidings_sim::region::Regions;
@@ -88,7 +88,9 @@ fn few_bytes_leave_a_zone_and_updates_are_hardly_later() {
     for (name, sizes) in [("even", &even[..]), ("uneven", &uneven)] {
         for mode in [Mode::Push, Mode::Pull, Mode::PushPull] {
             let round = if mode == Mode::Pull { 1.0 } else { tick };
-            let run = |choice| measure(sizes, &by_rounds(choice), mode, 6);
+            // With either order, the share for pulls varies by seed between 0.18 and 0.21.
+            let config = |choice| Config { probe_order: ProbeOrder::Random, ..by_rounds(choice) };
+            let run = |choice| measure(sizes, &config(choice), mode, 6);
             let (uniform, zoned) = (run(PeerChoice::Uniform), run(PeerChoice::Zoned));
             let p99 = |costs: &Costs| percentile(&costs.took, 0.99) / round;
             let share = zoned.far / uniform.far.max(1.0);

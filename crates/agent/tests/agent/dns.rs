@@ -14,7 +14,7 @@ use hickory_proto::rr::{RData, RecordType};
 
 pub(crate) use self::client::address_of;
 use self::client::{over_tcp, over_udp, query};
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, run, tidings};
 
 /// An agent that answers DNS, and the address for queries.
 fn start(name: &str, flags: &[&str]) -> (Agent, String) {
@@ -71,6 +71,37 @@ fn a_service_of_another_node_is_found_until_its_agent_dies() {
     eventually("the service is gone", || {
         answers(&dns, "web.service.consul.", RecordType::A).is_empty().then_some(())
     });
+}
+
+#[test]
+fn a_silent_host_is_left_out_before_the_verdict_and_returns_when_it_answers() {
+    let start_patient = |name: &str, flags: &[&str]| {
+        let mut command = tidings();
+        command.env("TIDINGS_GOSSIP_PAUSE_TOLERATED", "10m"); // no verdict during this test
+        command.env("TIDINGS_GOSSIP_AVOID_SUSPECTS", "on");
+        Agent::start_by(command, name, flags)
+    };
+    let first = start_patient("a", &["--dns", "127.0.0.1:0"]);
+    let others = ["b", "c", "d"].map(|name| start_patient(name, &["--join", &first.gossip]));
+    for (n, agent) in others.iter().enumerate() {
+        let web = format!(r#"{{"Name": "web", "Address": "10.0.0.{n}"}}"#);
+        assert_eq!(agent.put("/v1/agent/service/register", web.as_bytes()).status, 200);
+    }
+    let dns = address_of(&first);
+    let wait_for = |expected: &[&str]| {
+        eventually(&format!("DNS answers {expected:?}"), || {
+            let mut found = answers(&dns, "web.service.consul.", RecordType::A);
+            found.sort();
+            (found == expected).then_some(())
+        });
+    };
+    wait_for(&["10.0.0.0", "10.0.0.1", "10.0.0.2"]);
+    others[2].signal("STOP");
+    wait_for(&["10.0.0.0", "10.0.0.1"]);
+    let why = String::from_utf8(run(&["why", "d", "--http-addr", &first.http]).stdout).unwrap();
+    assert!(why.contains("suspect") && why.contains("lookups prefer other instances"), "{why}");
+    others[2].signal("CONT");
+    wait_for(&["10.0.0.0", "10.0.0.1", "10.0.0.2"]);
 }
 
 /// Each small datagram holds the same part of the instances. TCP returns all of them, even if

@@ -38,7 +38,7 @@ const PASSING: &str = "/v1/health/service/web?passing";
 
 #[test]
 fn a_blocking_query_wakes_without_a_silent_host_before_the_verdict() {
-    let agents = cluster("avoid_suspects = \"auto\"");
+    let agents = cluster("");
     assert_eq!(nodes(&silence(&agents)), ["a", "b", "c"]);
     let a = &agents[0];
     assert!(a.sees("d", "suspect"));

@@ -12,6 +12,7 @@ use tidings_sim::statistics::{deviation, mean};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
+use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
@@ -61,7 +62,7 @@ impl Protection {
     }
 
     fn config(self, helpers: usize) -> Config {
-        let mut config = Config { indirect_probes: helpers, ..Config::lan() };
+        let mut config = Config { indirect_probes: helpers, ..lan_with_random_probes() };
         if self < Protection::Stream {
             config.stream_probe = false;
         }
@@ -313,7 +314,7 @@ fn delay_rows(found: &[(Trial, AlarmCounts)], table: &mut Table) {
         };
         // The formula, the probe's own period, and the longest suspicion with two accusers; loss
         // adds a tick or two for an accusation.
-        let config = Config::lan();
+        let config = lan_with_random_probes();
         let bound = super::swim_detection::LAW
             + 1.0
             + config.pause_tolerated.as_secs_f64() * (1.0 + 4.0 * cell.loss);

@@ -14,6 +14,8 @@ pub mod swim_detection;
 pub mod swim_figure4;
 pub mod swim_load;
 
+use tidings_proto::Config;
+use tidings_proto::config::ProbeOrder;
 use tidings_sim::work::Work;
 
 use crate::report::table::Table;
@@ -26,6 +28,11 @@ pub struct Paper {
     /// The publication.
     pub source: &'static str,
     pub run: fn(&Work<'_>) -> Table,
+}
+
+/// The profile `lan`, except that nodes choose whom to probe as they do in the papers.
+fn lan_with_random_probes() -> Config {
+    Config { probe_order: ProbeOrder::Random, ..Config::lan() }
 }
 
 /// All papers in the order of the list.

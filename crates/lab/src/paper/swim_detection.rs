@@ -9,6 +9,7 @@ use tidings_sim::statistics::Summary;
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
+use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
@@ -254,7 +255,7 @@ fn core_rows(what: &str, n: usize, silent: bool, found: &[DetectionTimes], table
         Tolerance::AtMost(2.0 * n as f64),
     );
     // The formula, the probe's own period, and the duration of the suspicion.
-    let config = Config::lan();
+    let config = lan_with_random_probes();
     let waits = match silent {
         true => 1.0 + suspicion(&config, n),
         false => config.refused_wait.as_secs_f64() + 0.5,
@@ -285,7 +286,7 @@ fn suspicion(config: &Config, n: usize) -> f64 {
 /// Several deaths in one cluster, one after another, at random times.
 fn deaths(seed: u64, n: usize, silent: bool) -> Vec<DetectionTimes> {
     let unwatched = WorldConfig { checks: false, ..WorldConfig::default() };
-    let mut world = World::converged(seed, unwatched, n, &Config::lan());
+    let mut world = World::converged(seed, unwatched, n, &lan_with_random_probes());
     let mut rng = Rng::from_u64(seed);
     let mut found = Vec::new();
     let mut gone = Vec::new();

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_sim::network::Conditions;
 use tidings_sim::statistics::{Summary, mean};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
+use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
@@ -379,7 +379,7 @@ fn core_sizes(seed: u64) -> Vec<(f64, f64)> {
     let mut sizes = Vec::new();
     for step in 0..300 {
         if step < PROCESSES {
-            let host = world.add_node(&format!("n{step}"), Config::lan());
+            let host = world.add_node(&format!("n{step}"), lan_with_random_probes());
             if host > 0 {
                 world.join(host, &[0]);
             }

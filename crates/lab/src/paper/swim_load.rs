@@ -1,11 +1,11 @@
 //! Checks the "constant load" of SWIM (SWIM 2002, section 5 and Fig 2): two datagrams sent and two
 //! received per member and period for any group size, and few members ever send more.
 
-use tidings_proto::Config;
 use tidings_sim::statistics::{deviation, mean};
 use tidings_sim::work::Work;
 use tidings_sim::world::{World, WorldConfig};
 
+use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
@@ -77,7 +77,7 @@ impl Load {
 }
 
 fn measure(seed: u64, n: usize, periods: usize) -> Load {
-    let config = Config::lan();
+    let config = lan_with_random_probes();
     let unwatched = WorldConfig { checks: false, ..WorldConfig::default() };
     let mut world = World::converged(seed, unwatched, n, &config);
     world.run_for(config.probe_period * 3);

@@ -24,6 +24,9 @@ pub struct Suspicion {
     pub refused: Option<Time>,
     /// Another node has declared the member failed, so there is no need to wait for more accusers.
     pub failed_elsewhere: bool,
+    /// It rests on a verdict that a sync has found, which may date from a partition, and this node
+    /// has not found the member silent since.
+    pub is_hearsay: bool,
     /// When this node itself asked the member for a sign of life.
     pub asked: Option<Time>,
     /// Earliest time of a verdict. It is moved when this process was paused.
@@ -217,6 +220,7 @@ mod tests {
             accusers: Accusers::default(),
             refused: None,
             failed_elsewhere: false,
+            is_hearsay: false,
             asked: None,
             not_before: Time::ZERO,
             attempt: 0,

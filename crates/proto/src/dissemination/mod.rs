@@ -8,5 +8,6 @@ pub mod link;
 pub mod pull;
 pub mod queue;
 pub mod rounds;
+pub mod surge;
 pub mod trail;
 pub mod tree;

@@ -190,7 +190,7 @@ impl UpdateQueue {
         let class = &mut self.classes[topic as usize];
         if class.find(key).is_none() {
             let at = class.add(QueuedUpdate { key, trail: Provenance::NONE, ready: Ready::NONE });
-            let sends = sends_max(topic as usize, limit).saturating_sub(copies) as u16;
+            let sends = limit.saturating_sub(copies) as u16;
             class.links[at as usize].sends = sends;
             class.link(at, list_of(sends));
         }
@@ -307,11 +307,11 @@ impl UpdateQueue {
         counts
     }
 
-    /// Records that the packet went to `copies` peers. Updates that reach `limit` sends are
-    /// dropped.
-    pub fn sent(&mut self, copies: u32, limit: u32) {
-        for (topic, class) in self.classes.iter_mut().enumerate() {
-            class.sent(copies, sends_max(topic, limit));
+    /// Records that the packet went to `copies` peers. Updates that reach the limit of their topic
+    /// are dropped.
+    pub fn sent(&mut self, copies: u32, limits: [u32; 4]) {
+        for (class, limit) in self.classes.iter_mut().zip(limits) {
+            class.sent(copies, limit);
         }
     }
 }
@@ -321,11 +321,6 @@ impl UpdateQueue {
 struct Room {
     first: usize,
     end: usize,
-}
-
-/// Accusations are sent half as often, because each further accuser queues them again.
-fn sends_max(topic: usize, limit: u32) -> u32 {
-    if topic == Topic::Accusation as usize { limit.div_ceil(2) } else { limit }
 }
 
 fn list_of(sends: u16) -> u16 {
@@ -580,7 +575,7 @@ mod tests {
             }
             let spread = sends.iter().max().unwrap() - sends.iter().min().unwrap();
             assert!(spread <= 3, "{sends:?}");
-            q.sent(3, 9);
+            q.sent(3, [9; 4]);
             if q.is_empty() {
                 break;
             }
@@ -594,7 +589,7 @@ mod tests {
         let sent_now = |q: &mut UpdateQueue| {
             let mut out = Vec::new();
             q.fill(&mut out, 100, POLICY, encode);
-            q.sent(1, 9);
+            q.sent(1, [9; 4]);
             out
         };
         let longest = [7; READY_BYTES_MAX];
@@ -626,7 +621,7 @@ mod tests {
         for _ in 0..3 {
             let mut out = Vec::new();
             let counts = q.fill(&mut out, 100, POLICY, encode);
-            q.sent(1, 100);
+            q.sent(1, [100; 4]);
             for i in 0..4 {
                 seen[i] += counts[i];
             }
@@ -641,12 +636,12 @@ mod tests {
         let mut out = Vec::new();
         q.fill(&mut out, 100, POLICY, encode);
         assert_eq!(q.fill(&mut out, 100, POLICY, encode), [0; 4]);
-        q.sent(3, 5);
+        q.sent(3, [5; 4]);
         assert!(!q.has_fresh() && q.len() == 1);
         q.push(Topic::State, 7, Provenance::NONE, 10_000);
         assert!(q.has_fresh());
         q.fill(&mut out, 100, POLICY, encode);
-        q.sent(5, 5);
+        q.sent(5, [5; 4]);
         assert!(q.is_empty());
     }
 
@@ -658,7 +653,7 @@ mod tests {
         let mut out = Vec::new();
         (0..4).for_each(|key| assert!(!q.push(Topic::Event, key, Provenance::NONE, 6)));
         q.fill(&mut out, 20, POLICY, encode);
-        q.sent(1, 9);
+        q.sent(1, [9; 4]);
         let sent_now: Vec<u8> = out.chunks(10).map(|item| item[9]).collect();
         assert_eq!(sent_now.len(), 2);
         let shed = (4..10).filter(|&key| q.push(Topic::Event, key, Provenance::NONE, 6)).count();

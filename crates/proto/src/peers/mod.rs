@@ -5,6 +5,7 @@
 
 pub mod hot;
 mod preferred;
+mod recent;
 mod refused;
 mod shuffled;
 pub mod unheard;
@@ -16,6 +17,7 @@ use crate::base::time::Time;
 use crate::config::{Config, PeerChoice};
 use crate::membership::table::{ME, Slot, Table};
 
+pub use recent::recent;
 pub use uniform::uniform;
 
 use preferred::Preferred;
@@ -53,12 +55,20 @@ pub struct Round {
     /// [`PeerChoice::Zoned`]: the share of sends to other zones that remains, compared with random
     /// choice.
     pub crossing: f64,
+    /// Many members are suspected, so the peers that were heard last are chosen in any case.
+    pub in_outage: bool,
     pub now: Time,
 }
 
 impl Round {
     pub fn by(config: &Config, peers: usize, now: Time) -> Round {
-        Round { way: config.peer_choice, peers, crossing: config.zone_crossing, now }
+        Round {
+            way: config.peer_choice,
+            peers,
+            crossing: config.zone_crossing,
+            in_outage: false,
+            now,
+        }
     }
 }
 
@@ -105,6 +115,7 @@ impl Choice {
         let never = |slot| is_me(slot) || unheard.reached_limit(table, slot, round.now);
         let skip = |slot| refused.contains(slot, round.now) || never(slot);
         match round.way {
+            _ if round.in_outage => recent(table, round.peers, &mut self.rng, skip, out),
             PeerChoice::Uniform => uniform(table, round.peers, &mut self.rng, skip, out),
             PeerChoice::Shuffled => self.pass.pick(table, round.peers, &mut self.rng, skip, out),
             PeerChoice::Zoned => self.sides.pick(table, round, &mut self.rng, skip, out),
@@ -155,7 +166,7 @@ mod tests {
     }
 
     fn round(peers: usize) -> Round {
-        Round { way: PeerChoice::Uniform, peers, crossing: 0.08, now: Time::ZERO }
+        Round { way: PeerChoice::Uniform, peers, crossing: 0.08, in_outage: false, now: Time::ZERO }
     }
 
     /// Chi-square test over a million picks, p > 0.01.

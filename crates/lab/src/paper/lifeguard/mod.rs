@@ -18,6 +18,7 @@ use tidings_sim::world::{World, WorldConfig};
 
 use self::grid::{ANOMALOUS, Combination, Tally, cells};
 use self::rules::CONFIGURATIONS;
+use crate::paper::lan_with_random_probes;
 use crate::report::chart::{Axis, Chart, Series, Style};
 use crate::report::table::{Row, Table, Tolerance};
 
@@ -208,7 +209,7 @@ fn configurations_of_ours(quick: bool) -> Vec<(&'static str, Config, Bars)> {
     let mut all = vec![
         ("ours at alpha=5", ours::matched(5.0), with(100.0)),
         ("ours at alpha=4", ours::matched(4.0), with(84.0)),
-        ("ours, LAN profile", Config::lan(), with(84.0)),
+        ("ours, LAN profile", lan_with_random_probes(), with(84.0)),
     ];
     if quick {
         all.remove(1);
@@ -244,7 +245,7 @@ fn an_hour_of_loss(work: &Work<'_>) -> Row {
     let dead = work.map("ten percent loss", &[work.seed], |&seed| {
         let conditions = Conditions { loss: 0.1, ..Conditions::lan() };
         let config = WorldConfig { conditions, checks: false, ..WorldConfig::default() };
-        let mut world = World::converged(seed, config, n, &Config::lan());
+        let mut world = World::converged(seed, config, n, &lan_with_random_probes());
         world.run_for(Duration::from_secs(seconds));
         world.seen().counts.of(MemberChange::Failed)
     });

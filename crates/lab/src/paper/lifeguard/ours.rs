@@ -9,10 +9,11 @@ use tidings_sim::world::{World, WorldConfig};
 
 use super::grid::{CRASH_AT, Combination, LASTS, Tally};
 use super::rules::{HANDLING, LATENCY, MEMBERS};
+use crate::paper::lan_with_random_probes;
 
 /// The LAN profile with suspicions as long as those of memberlist with this alpha.
 pub fn matched(alpha: f64) -> Config {
-    Config { suspicion_alpha: alpha, ..Config::lan() }
+    Config { suspicion_alpha: alpha, ..lan_with_random_probes() }
 }
 
 /// Runs one combination with the core.

@@ -24,6 +24,20 @@ impl GossipCx<'_> {
         flow::transmit_limit(self.env.config.transmit_factor, self.table.size())
     }
 
+    /// How often an update of each topic is sent. Accusations are sent half as often, because each
+    /// further accuser queues them again. So are updates about members in a surge: one sync then
+    /// fetches the few that a node has missed.
+    pub(super) fn transmit_limits(&self) -> [u32; 4] {
+        let limit = self.transmit_limit();
+        let halved = |is_halved| if is_halved { limit.div_ceil(2) } else { limit };
+        [halved(!self.members.has_urgent_accusation(self.env)), halved(self.surges()), limit, limit]
+    }
+
+    /// Without syncs, nothing would repair what fewer copies miss.
+    pub(crate) fn surges(&self) -> bool {
+        self.gossip.surge.is_on(self.env.now.mono) && self.env.config.anti_entropy
+    }
+
     /// Appends updates to the packet that starts at `start` and goes to `peers` receivers. Returns
     /// false if there were none.
     pub(crate) fn add_updates(&mut self, start: usize, peers: usize) -> bool {
@@ -104,7 +118,8 @@ impl GossipCx<'_> {
             self.gossip.queue.clear(Topic::Event);
         }
         let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
-        let k = if prompt { self.env.config.eager_fanout } else { self.env.config.fanout };
+        let is_eager = prompt && !self.surges();
+        let k = if is_eager { self.env.config.eager_fanout } else { self.env.config.fanout };
         let peers = self.gossip_to(k, prompt);
         let fresh_left = self.gossip.queue.has_fresh();
         let left = if self.gossip.queue.is_empty() || peers == 0 {
@@ -132,7 +147,7 @@ impl GossipCx<'_> {
             return; // no other peer is left; the next round tries them all again
         }
         if let Some(first_update) = self.gossip.choice.last_update {
-            let limit = self.transmit_limit();
+            let limit = self.transmit_limits()[usize::from(first_update.0)];
             self.gossip.queue.unsend(first_update, limit);
             self.env.stats.peers_replaced += 1;
             self.gossip_to(1, false);
@@ -144,7 +159,8 @@ impl GossipCx<'_> {
     fn gossip_to(&mut self, k: usize, fresh: bool) -> usize {
         let now = self.env.now.mono;
         let first_update = self.gossip.queue.first().map(|(topic, key)| (topic as u8, key));
-        let round = Round::by(&self.env.config, k, now);
+        let in_outage = self.members.sees_outage();
+        let round = Round { in_outage, ..Round::by(&self.env.config, k, now) };
         let mut peers = std::mem::take(&mut self.gossip.choice.picked);
         self.gossip.choice.round(self.table, round, &mut peers);
         let by_chance = peers.len() as u32;
@@ -164,8 +180,7 @@ impl GossipCx<'_> {
                     self.send_to_peer(start, to);
                 }
             }
-            let limit = self.transmit_limit();
-            self.gossip.queue.sent(by_chance, limit);
+            self.gossip.queue.sent(by_chance, self.transmit_limits());
         }
         let sent = peers.len();
         self.gossip.choice.sent_to(self.table, first_update, &peers, now);
@@ -229,6 +244,9 @@ impl GossipCx<'_> {
     /// often is dropped and counted; a sync delivers it where it is missing.
     fn enqueue(&mut self, topic: Topic, key: u64, provenance: Provenance, ready: Ready) {
         self.gossip.pace.counted.changes += 1;
+        if topic == Topic::Member {
+            self.gossip.surge.note(self.env.now.mono);
+        }
         if self.gossip.queue.push_ready(topic, key, provenance, self.env.config.queue_max, ready) {
             self.count_shed(topic);
         }
@@ -247,12 +265,14 @@ impl GossipCx<'_> {
         }
     }
 
-    /// Queues a failure verdict for two rounds only. Nearly all members know the accusers and reach
-    /// the verdict themselves; sending it as often as other updates would dominate the traffic when
-    /// a whole rack dies.
+    /// Queues a failure verdict for two rounds only, or one in a surge. Nearly all members know the
+    /// accusers and reach the verdict themselves; sending it as often as other updates would
+    /// dominate the traffic when a whole rack dies.
     pub(crate) fn relay_verdict(&mut self, slot: Slot) {
-        let copies = 2 * self.env.config.fanout as u32;
-        let limit = self.transmit_limit();
+        self.gossip.surge.note(self.env.now.mono);
+        let rounds = if self.surges() { 1 } else { 2 };
+        let copies = rounds * self.env.config.fanout as u32;
+        let limit = self.transmit_limits()[Topic::Member as usize];
         self.gossip.queue.remove(Topic::Member, u64::from(slot));
         self.gossip.queue.remind(Topic::Member, u64::from(slot), copies, limit);
         self.gossip.rounds.at_next_round(self.env.now.mono, self.env.config.tick);
@@ -262,7 +282,7 @@ impl GossipCx<'_> {
     /// it was sent already.
     pub(crate) fn relay_accusers(&mut self, slot: Slot) {
         let copies = self.env.config.fanout as u32;
-        let limit = self.transmit_limit();
+        let limit = self.transmit_limits()[Topic::Accusation as usize];
         self.gossip.queue.remind(Topic::Accusation, u64::from(slot), copies, limit);
         self.gossip.rounds.at_next_round(self.env.now.mono, self.env.config.tick);
     }

@@ -27,6 +27,7 @@ use crate::convergence::delay::{self, Delays};
 use crate::convergence::message::Delivery;
 use crate::dissemination::queue::{Encoded, Topic, UpdateQueue};
 use crate::dissemination::rounds::Rounds;
+use crate::dissemination::surge::Surge;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::Order;
 use crate::io::{Output, Path, RequestId, Stats};
@@ -54,6 +55,8 @@ pub(crate) const REFUTATION_FLAG: u64 = 1 << 32;
 pub(crate) struct Gossip {
     queue: UpdateQueue,
     rounds: Rounds,
+    /// Of updates about members.
+    surge: Surge,
     relay: Relay,
     links: Links,
     choice: Choice,
@@ -82,6 +85,16 @@ pub(crate) trait Updates {
         false
     }
 
+    /// Whether this component suspects many members at once.
+    fn sees_outage(&self) -> bool {
+        false
+    }
+
+    /// Whether lookups depend on an accusation, so that it must miss no member.
+    fn has_urgent_accusation(&self, _env: &Env) -> bool {
+        false
+    }
+
     /// The expected round trip to a member, if this component knows it.
     fn round_trip(&self, _member: Slot) -> Option<Duration> {
         None
@@ -101,6 +114,7 @@ impl Gossip {
         Gossip {
             queue: UpdateQueue::default(),
             rounds: Rounds::default(),
+            surge: Surge::default(),
             choice: Choice::new(seed),
             admission: Admission::default(),
             limits: RateLimits::default(),
@@ -253,8 +267,7 @@ impl<'a> GossipCx<'a> {
     pub(crate) fn fill_and_send(&mut self, start: usize, to: SocketAddr) {
         let first_update = self.env.out.bytes.len();
         if !self.gossip.queue.is_empty() && self.add_updates(start, 1) {
-            let limit = self.transmit_limit();
-            self.gossip.queue.sent(1, limit);
+            self.gossip.queue.sent(1, self.transmit_limits());
         }
         self.count_since(BytesFor::Gossip, first_update);
         self.send_bare(start, to);

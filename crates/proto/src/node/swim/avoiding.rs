@@ -2,6 +2,8 @@
 
 use crate::base::id::NodeId;
 use crate::config::Config;
+use crate::detection::suspicion::Suspicion;
+use crate::membership::table::Slot;
 use crate::node::env::Env;
 use crate::node::swim::Swim;
 
@@ -14,18 +16,26 @@ impl Swim {
     /// They are at most a third of the members: if more are silent, this node may be the one that
     /// is cut off. A member that flaps is not among them, because clients would follow each change.
     pub(crate) fn avoided(&self, env: &Env) -> Vec<NodeId> {
-        if self.suspicions.is_empty() || !env.config.avoids_suspects() {
-            return Vec::new();
-        }
-        let needed = self.accusers_to_avoid(&env.config);
-        let confirmed = self.suspicions.iter().filter(|(_, it)| it.accusers.len() >= needed);
-        let mut confirmed: Vec<_> = confirmed
+        let mut confirmed: Vec<_> = self
+            .confirmed_suspects(&env.config)
             .filter(|&(slot, _)| !self.is_suppressed(slot, env))
             .map(|(slot, it)| (it.started, slot))
             .collect();
         confirmed.sort_unstable();
         confirmed.truncate(self.table.size() / 3);
         confirmed.into_iter().map(|(_, slot)| self.table.id(slot)).collect()
+    }
+
+    /// The suspects with enough recent accusers, if lookups avoid any.
+    pub(super) fn confirmed_suspects<'a>(
+        &'a self,
+        config: &'a Config,
+    ) -> impl Iterator<Item = (Slot, &'a Suspicion)> {
+        let mut needed = None;
+        self.suspicions.iter().take_while(|_| config.avoids_suspects()).filter(move |(_, it)| {
+            let needed = *needed.get_or_insert_with(|| self.accusers_to_avoid(config));
+            it.accusers.len() >= needed && !it.is_hearsay
+        })
     }
 
     /// A small cluster has fewer witnesses, but one accuser is never enough.
@@ -43,10 +53,6 @@ mod tests {
     use crate::membership::record::{Accusers, Cause};
     use crate::membership::table::Slot;
     use crate::node::alone::Alone;
-
-    fn avoiding() -> Config {
-        Config { avoid_suspects: Avoidance::Auto, ..Config::lan() }
-    }
 
     /// A node among nine members, and the other eight.
     fn cluster(config: Config) -> (Alone, Vec<Slot>) {
@@ -71,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_member_is_avoided_from_its_third_accuser_until_the_suspicion_ends() {
-        let (mut node, members) = cluster(avoiding());
+        let (mut node, members) = cluster(Config::lan());
         accuse(&mut node, members[0], &members[1..3]);
         assert_eq!(avoided(&node), []);
         accuse(&mut node, members[0], &members[3..4]);
@@ -82,7 +88,7 @@ mod tests {
 
     #[test]
     fn only_the_first_third_of_the_members_is_avoided() {
-        let (mut node, members) = cluster(avoiding());
+        let (mut node, members) = cluster(Config::lan());
         for subject in [4, 2, 3, 0, 1] {
             accuse(&mut node, members[subject], &members[5..]);
         }
@@ -91,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_member_that_flaps_is_not_avoided() {
-        let (mut node, members) = cluster(avoiding());
+        let (mut node, members) = cluster(Config::lan());
         (0..3).for_each(|_| node.swim().on_flap(members[0]));
         accuse(&mut node, members[0], &members[5..]);
         accuse(&mut node, members[1], &members[5..]);

@@ -13,6 +13,7 @@
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
 //! | `verdicts` | accusations, suspicions, refutations and failure verdicts |
 //! | `avoiding` | names the suspects that lookups leave out |
+//! | `outage` | what changes while many members are suspected at once |
 //! | `vetting` | signs this node's record and accusations, and checks those of others |
 //! | `flapping` | announces members less often if they restart again and again |
 //! | `partitions` | reports members that were lost together, and which side of a partition may own resources |
@@ -27,6 +28,7 @@ mod flapping;
 pub(crate) mod joiners;
 pub(crate) mod members;
 mod naming;
+mod outage;
 mod partitions;
 pub(crate) mod past;
 mod probing;

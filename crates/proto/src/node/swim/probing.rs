@@ -43,7 +43,7 @@ impl SwimCx<'_> {
         if self.swim.next_probe <= now {
             let period = self.swim.health.stretch(self.env.config.probe_period);
             self.swim.next_probe = now + period;
-            match self.next_target() {
+            match self.next_target().map(|turn| self.unsuspected(turn)) {
                 Some(slot) => {
                     self.probe(slot, Purpose::Round, period);
                     self.retry_blocked_streams(slot, period);
@@ -267,16 +267,13 @@ impl SwimCx<'_> {
     fn ping_through_helpers(&mut self, seq: u16, probe: &Probe) {
         let mut helpers = std::mem::take(&mut self.swim.picked);
         let (table, target) = (&self.swim.table, probe.target);
-        peers::uniform(
-            table,
-            self.env.config.indirect_probes,
-            self.gossip.peer_rng(),
-            |slot| {
-                let not_now = table.is_suspect(slot) || table.addr(slot) == table.addr(ME);
-                table.id(slot) == target || not_now
-            },
-            &mut helpers,
-        );
+        let skip = |slot| {
+            let not_now = table.is_suspect(slot) || table.addr(slot) == table.addr(ME);
+            table.id(slot) == target || not_now
+        };
+        // Helpers behind a partition send no nack, and this node would blame itself for that.
+        let choose = if self.swim.in_outage() { peers::recent } else { peers::uniform };
+        choose(table, self.env.config.indirect_probes, self.gossip.peer_rng(), skip, &mut helpers);
         // Reserve a tenth of the time for the way back, so that a nack arrives while this node
         // still waits.
         let timeout = probe.ends_at.since(self.env.now.mono).mul_f64(0.9);

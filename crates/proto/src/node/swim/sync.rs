@@ -48,8 +48,8 @@ impl SwimCx<'_> {
             self.swim.members_pace.settled();
             return self.undo_all_unconfirmed();
         }
-        let spread = self.swim.spread_time(&self.env.config);
-        let state = self.swim.members_mismatch.compare(theirs, false, now, spread);
+        let tolerated = self.difference_tolerated();
+        let state = self.swim.members_mismatch.compare(theirs, false, now, tolerated);
         if state == FingerprintState::Differs {
             self.env.stats.member_mismatches += 1;
             if self.swim.members_pace.next <= now && self.gossip().crosses(peer) {

@@ -45,6 +45,14 @@ impl Updates for Swim {
         Encoded::Yes
     }
 
+    fn sees_outage(&self) -> bool {
+        self.in_outage()
+    }
+
+    fn has_urgent_accusation(&self, env: &Env) -> bool {
+        !self.in_outage() && self.confirmed_suspects(&env.config).next().is_some()
+    }
+
     /// The measured round trip or, without one, the best guess.
     fn round_trip(&self, member: Slot) -> Option<Duration> {
         let is_near = self.table.facts(member).zone() == self.me().zone();

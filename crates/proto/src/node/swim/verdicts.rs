@@ -41,14 +41,6 @@ pub(crate) struct FailureRecord {
 const VOUCHED: &str = "vouched for";
 const NOT_CONFIRMED: &str = "not confirmed";
 
-/// Up to this many open suspicions are broadcast at once. With more, accusations are collected and
-/// sent once per tick.
-const PROMPT_SUSPICIONS: usize = 4;
-
-/// In a cluster of any size, about this many members probe a suspect on all paths before they
-/// declare it failed.
-const LAST_WITNESSES: usize = 64;
-
 /// No suspect is asked while this many probes are in flight, which leaves room for regular ones.
 const ASKING_MAX: usize = PROBES_MAX * 3 / 4;
 
@@ -97,8 +89,11 @@ impl SwimCx<'_> {
             // The member had announced that it would leave, so this is no failure.
             return self.change_standing(slot, Standing::Left);
         }
-        let accused =
-            self.swim.suspicions.get(slot).is_some_and(|s| s.accusers.contains(self.env.id));
+        let mut accused = false;
+        if let Some(suspicion) = self.swim.suspicions.get_mut(slot) {
+            suspicion.is_hearsay = false;
+            accused = suspicion.accusers.contains(self.env.id);
+        }
         self.env.stats.own_suspicions += u64::from(!accused);
         let incarnation = self.swim.table.incarnation(slot);
         let accusers = self.own_accusation(subject, incarnation, cause);
@@ -205,8 +200,13 @@ impl SwimCx<'_> {
     /// Opens a suspicion or adds accusers to it, and broadcasts what is new. Some members are
     /// chosen at random to probe the suspect as well.
     pub(crate) fn suspect(&mut self, slot: Slot, incarnation: u64, accusers: &Accusers) {
+        self.add_accusers(slot, incarnation, accusers, false);
+    }
+
+    /// Hearsay is not broadcast: after a partition, each side would suspect all of its own members.
+    fn add_accusers(&mut self, slot: Slot, incarnation: u64, accusers: &Accusers, hearsay: bool) {
         let opened = self.swim.suspicions.get(slot).is_none();
-        if opened && !self.open_suspicion(slot, incarnation) {
+        if opened && !self.open_suspicion(slot, incarnation, hearsay) {
             return;
         }
         let (mut changed, reported) = (opened, accusers);
@@ -232,7 +232,7 @@ impl SwimCx<'_> {
         self.swim.past.accuse(self.swim.table.id(slot), &accusers, Some(self.env.now.wall_ms));
         if self.swim.is_suppressed_suspicion(reported) {
             self.env.stats.suspicions_withheld += 1;
-        } else {
+        } else if !hearsay {
             self.broadcast_accusers(slot, &accusers, opened, before);
         }
         if let Some(case) = self.swim.cases.get_mut(&self.swim.table.id(slot)) {
@@ -253,7 +253,8 @@ impl SwimCx<'_> {
         }
         let required = self.env.config.accusers_required;
         let refusals = accusers.refusals();
-        let storm = self.swim.suspicions.len() > PROMPT_SUSPICIONS;
+        // In an outage, accusations are collected and sent once per tick.
+        let storm = self.swim.in_outage();
         // One more round misses some members, whose lookups would then wait for the verdict.
         let begins_avoidance = self.env.config.avoids_suspects()
             && (before + 1..=accusers.len())
@@ -274,7 +275,7 @@ impl SwimCx<'_> {
         }
     }
 
-    fn open_suspicion(&mut self, slot: Slot, incarnation: u64) -> bool {
+    fn open_suspicion(&mut self, slot: Slot, incarnation: u64, is_hearsay: bool) -> bool {
         let now = self.env.now.mono;
         let accusers = self.earlier_accusers(slot, incarnation);
         let suspicion = Suspicion {
@@ -283,6 +284,7 @@ impl SwimCx<'_> {
             accusers: accusers.clone(),
             refused: None,
             failed_elsewhere: false,
+            is_hearsay,
             asked: None,
             not_before: Time::ZERO,
             attempt: 0,
@@ -421,16 +423,19 @@ impl SwimCx<'_> {
             if suspicion.deadline(&terms) <= now {
                 self.decide(slot, &terms);
             } else if suspicion.ask_at(&terms) <= now {
-                self.ask_suspect(slot, LAST_WITNESSES);
+                self.ask_suspect(slot, self.swim.last_witnesses(&self.env.config));
             } else if suspicion.solicit_at <= now {
                 suspicion.attempt += 1;
                 suspicion.solicit_at = now + self.env.config.probe_period * 2;
                 // Nobody else may know of a suspicion that has only this accuser.
                 let alone =
                     suspicion.accusers.len() == 1 && suspicion.accusers.contains(self.env.id);
-                let witnesses =
-                    if alone { self.swim.table.size() } else { self.env.config.witnesses };
-                self.probe_as_witness(slot, witnesses);
+                let is_confirmed = suspicion.accusers.len() > terms.confirmations;
+                if alone {
+                    self.probe_as_witness(slot, self.swim.table.size());
+                } else if !is_confirmed || !self.swim.in_outage() {
+                    self.probe_as_witness(slot, self.env.config.witnesses);
+                }
             }
         }
         // Handle many open suspicions together instead of one by one.
@@ -506,7 +511,11 @@ impl SwimCx<'_> {
     pub(crate) fn suspect_as_reported(&mut self, slot: Slot, record: &Record<'_>, fresh: bool) {
         let opened = self.swim.suspicions.get(slot).is_none();
         self.env.stats.verdicts_reopened += u64::from(opened);
-        self.suspect(slot, record.incarnation, &record.accusers);
+        self.add_accusers(slot, record.incarnation, &record.accusers, !fresh);
+        if opened && !fresh && self.swim.probes.len() < ASKING_MAX {
+            // The ping tells the member of the verdict, and its refutation corrects the peer.
+            self.probe(slot, Purpose::Recontact, self.env.config.probe_period);
+        }
         let terms = self.timeouts();
         let Some(suspicion) = self.swim.suspicions.get_mut(slot) else { return };
         if !fresh || suspicion.accusers.len() < terms.required {
@@ -514,9 +523,8 @@ impl SwimCx<'_> {
         }
         suspicion.failed_elsewhere = true;
         if opened {
-            let few = self.swim.suspicions.len() <= PROMPT_SUSPICIONS;
-            let witnesses = if few { self.swim.table.size() } else { LAST_WITNESSES };
-            self.ask_suspect(slot, witnesses);
+            let (all, some) = (self.swim.table.size(), self.swim.last_witnesses(&self.env.config));
+            self.ask_suspect(slot, if self.swim.in_outage() { some } else { all });
         }
         self.swim.suspicions.attend(slot, &self.timeouts());
     }
