@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
-use tidings::services::{Host, Instance, Service};
+use tidings::services::{Endpoint, Host, PackedInstance};
 
 use super::names::host_name;
 
@@ -33,8 +33,8 @@ impl Address {
     }
 
     /// The address of a service, unless it uses that of its node.
-    pub(super) fn of_service(service: &Service) -> Option<Address> {
-        Address::parse(&service.address)
+    pub(super) fn of_service(service: &Endpoint<'_>) -> Option<Address> {
+        Address::parse(service.address)
     }
 }
 
@@ -46,25 +46,24 @@ impl Addresses {
     pub(super) fn of_host(host: &Host) -> Option<Addresses> {
         let Some(node) = &host.external else { return Some(Addresses::of_ip(host.addr.ip())) };
         let main = Addresses::new(Address::parse(&node.address)?);
-        Some(main.with_tagged(|tag| node.tagged_addresses.get(tag)))
+        Some(main.with_tagged(|tag| node.tagged_addresses.get(tag).map(String::as_str)))
     }
 
     /// `owner` is the name that was asked for. A service that has it as its address means its node.
-    pub(super) fn of_instance(instance: &Instance, owner: &Name) -> Option<Addresses> {
-        let main = match Address::of_service(&instance.service) {
+    pub(super) fn of_instance(instance: &PackedInstance, owner: &Name) -> Option<Addresses> {
+        let service = instance.service.endpoint();
+        let main = match Address::of_service(&service) {
             Some(Address::Alias(name)) if name == *owner => Addresses::of_host(&instance.host)?,
             Some(own) => Addresses::new(own),
             None => Addresses::of_host(&instance.host)?,
         };
-        let tagged = &instance.service.tagged_addresses;
-        Some(main.with_tagged(|tag| tagged.get(tag).map(|(address, _)| address)))
+        Some(main.with_tagged(|tag| service.tagged_address(tag)))
     }
 
     /// The IP addresses that were registered for a service itself.
-    pub(super) fn ips_of_service(service: &Service) -> impl Iterator<Item = IpAddr> {
-        let tagged = [TAG_V4, TAG_V6].into_iter().filter_map(|t| service.tagged_addresses.get(t));
-        let all = [&service.address].into_iter().chain(tagged.map(|(address, _)| address));
-        all.filter_map(|text| ip(text)).filter(|ip| !ip.is_unspecified())
+    pub(super) fn ips_of_service(service: &Endpoint<'_>) -> impl Iterator<Item = IpAddr> {
+        let tagged = [TAG_V4, TAG_V6].into_iter().filter_map(|tag| service.tagged_address(tag));
+        [service.address].into_iter().chain(tagged).filter_map(ip).filter(|ip| !ip.is_unspecified())
     }
 
     pub(super) fn ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
@@ -76,7 +75,7 @@ impl Addresses {
         Addresses { main, v4: ip.filter(IpAddr::is_ipv4), v6: ip.filter(IpAddr::is_ipv6) }
     }
 
-    fn with_tagged<'a>(self, tagged: impl Fn(&str) -> Option<&'a String>) -> Addresses {
+    fn with_tagged<'a>(self, tagged: impl Fn(&str) -> Option<&'a str>) -> Addresses {
         let tagged = |tag| ip(tagged(tag)?).filter(|ip| !ip.is_unspecified());
         let v4 = tagged(TAG_V4).filter(IpAddr::is_ipv4).or(self.v4);
         let v6 = tagged(TAG_V6).filter(IpAddr::is_ipv6).or(self.v6);

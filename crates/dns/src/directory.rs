@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use tidings::services::{Catalog, Health, Host, Instance};
+use tidings::services::{Catalog, Health, Host, PackedInstance};
 use tidings::{Member, Node, NodeId, Status};
 
 use super::addresses::Addresses;
@@ -55,18 +55,22 @@ impl Directory {
     }
 
     /// The healthy instances. The nearest come first, in random order.
-    pub(super) async fn instances(&self, service: &str, tag: Option<&str>) -> Vec<Arc<Instance>> {
+    pub(super) async fn instances(
+        &self,
+        service: &str,
+        tag: Option<&str>,
+    ) -> Vec<Arc<PackedInstance>> {
         let has_tag =
-            |i: &Instance| tag.is_none_or(|tag| i.service.tags.iter().any(|t| same(t, tag)));
-        let usable = |i: &&Arc<Instance>| i.health() <= self.health_max && has_tag(i);
-        let listing = self.catalog.service_in_any_case(service);
+            |i: &PackedInstance| tag.is_none_or(|tag| i.service.tags().any(|t| same(t, tag)));
+        let usable = |i: &&Arc<PackedInstance>| i.health <= self.health_max && has_tag(i);
+        let listing = self.catalog.packed(service);
         let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
-        tidings::services::avoid_suspects(&mut instances);
+        PackedInstance::avoid_suspects(&mut instances);
         fastrand::shuffle(&mut instances);
         if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
             self.measure(&instances).await;
             let known = &locked(&self.distances).known;
-            let distance = |i: &Arc<Instance>| known.get(&i.host.id).copied();
+            let distance = |i: &Arc<PackedInstance>| known.get(&i.host.id).copied();
             let nearest = instances.iter().filter_map(distance).min().unwrap_or_default();
             let near = nearest.saturating_add(EQUALLY_NEAR);
             instances.sort_by_cached_key(|i| distance(i).is_some_and(|d| d > near));
@@ -93,7 +97,7 @@ impl Directory {
     }
 
     /// The nodes of these instances whose names can lead to another node.
-    pub(super) fn ambiguous_hosts(&self, instances: &[Arc<Instance>]) -> HashSet<NodeId> {
+    pub(super) fn ambiguous_hosts(&self, instances: &[Arc<PackedInstance>]) -> HashSet<NodeId> {
         // `machine` always finds a member whose name is in lower case.
         let is_doubtful =
             |host: &&Host| host.external.is_some() || host.name.contains(char::is_uppercase);
@@ -155,8 +159,8 @@ impl Directory {
         }
         let names = self.catalog.names().borrow().clone();
         for name in names.tags.keys() {
-            for instance in &self.catalog.service(name).instances {
-                Addresses::ips_of_service(&instance.service)
+            for instance in self.catalog.packed(name).named(name) {
+                Addresses::ips_of_service(&instance.service.endpoint())
                     .for_each(|ip| add(ip, name, "service"));
             }
         }
@@ -164,7 +168,7 @@ impl Directory {
     }
 
     /// Learns the distances of the members among these hosts. External nodes have none.
-    async fn measure(&self, instances: &[Arc<Instance>]) {
+    async fn measure(&self, instances: &[Arc<PackedInstance>]) {
         let missing: HashSet<NodeId> = {
             let mut distances = locked(&self.distances);
             if distances.since.elapsed() > DISTANCES_KEPT {

@@ -9,7 +9,7 @@ use hickory_proto::rr::rdata::name::CNAME;
 use hickory_proto::rr::rdata::{A, AAAA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::NodeId;
-use tidings::services::{Health, Instance};
+use tidings::services::{Endpoint, Health, Host, PackedInstance};
 
 use super::addresses::{Address, Addresses};
 use super::key::Key;
@@ -68,15 +68,17 @@ impl Question<'_> {
     /// nodes are not used as targets.
     pub(super) fn locations(
         &self,
-        instances: &[Arc<Instance>],
+        instances: &[Arc<PackedInstance>],
         ambiguous: &HashSet<NodeId>,
         ttl: Duration,
     ) -> Found {
         let (mut found, ttl) = (Found::default(), seconds(ttl));
         let mut ports: HashMap<Key<Name>, Vec<u16>> = HashMap::with_capacity(instances.len());
         for instance in instances {
-            let Some((target, addresses)) = self.target(instance, ambiguous) else { continue };
-            let (port, weights) = (instance.service.port, instance.service.weights);
+            let service @ Endpoint { port, weights, .. } = instance.service.endpoint();
+            let Some((target, addresses)) = self.target(&instance.host, &service, ambiguous) else {
+                continue;
+            };
             let known = ports.entry(Key(target.clone())).or_default();
             if known.contains(&port) {
                 continue;
@@ -90,7 +92,7 @@ impl Question<'_> {
                 None => found.unresolved.push(target.clone()),
             }
             known.push(port);
-            let is_passing = instance.health() == Health::Passing;
+            let is_passing = instance.health == Health::Passing;
             let weight = if is_passing { weights.passing } else { weights.warning };
             let srv = RData::SRV(SRV::new(1, weight, port, target));
             found.answers.push(Record::from_rdata(self.name.clone(), ttl, srv));
@@ -101,15 +103,16 @@ impl Question<'_> {
     /// The name for the SRV record of an instance, and its addresses unless it is a host name.
     fn target(
         &self,
-        instance: &Instance,
+        host: &Host,
+        service: &Endpoint<'_>,
         ambiguous: &HashSet<NodeId>,
     ) -> Option<(Name, Option<Addresses>)> {
-        let main = match Address::of_service(&instance.service) {
+        let main = match Address::of_service(service) {
             Some(own) => own,
             None => {
-                let addresses = Addresses::of_host(&instance.host)?;
-                match (&addresses.main, self.domain.name_of(&instance.host.name, "node")) {
-                    (Address::Ip(_), Some(name)) if !ambiguous.contains(&instance.host.id) => {
+                let addresses = Addresses::of_host(host)?;
+                match (&addresses.main, self.domain.name_of(&host.name, "node")) {
+                    (Address::Ip(_), Some(name)) if !ambiguous.contains(&host.id) => {
                         return Some((name, Some(addresses)));
                     }
                     _ => addresses.main,

@@ -44,6 +44,33 @@ async fn names_are_found_exactly_or_in_any_case() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_listing_is_the_same_whenever_it_is_first_asked_for() {
+    let network = Network::seeded(6);
+    let (early, late) = (start(&network, "a").await, start(&network, "B").await);
+    let both =
+        |node: &Node| [node.catalog().service("web"), node.catalog().service_in_any_case("WEB")];
+    assert!(both(&early).iter().all(|listing| listing.instances.is_empty()));
+    let index = late.catalog().follow_index("WEB");
+    for (name, id) in [("web", "x"), ("web", "Y"), ("Web", "z"), ("web", "gone")] {
+        for node in [&early, &late] {
+            node.services().register(Service::new(name, 1).id(id).check(id)).await.unwrap();
+        }
+    }
+    for node in [&early, &late] {
+        node.services().deregister("gone").await.unwrap();
+    }
+    late.services().set_health("x", "x", Health::Passing).await.unwrap();
+    settle().await;
+    // So many unknown names make the catalog remove what is unused.
+    (0..2000).for_each(|name| drop(late.catalog().service(&name.to_string())));
+    let [exact, any] = both(&late);
+    assert_eq!(shown(&exact), ["B/Y critical", "B/x passing", "a/Y critical", "a/x critical"]);
+    assert_eq!(shown(&any)[..3], ["a/x critical", "a/Y critical", "a/z critical"]);
+    assert_eq!(both(&early).map(|listing| shown(&listing)), [shown(&exact), shown(&any)]);
+    assert!(index.has_changed().unwrap() && *index.borrow() == any.index);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_output_appears_with_its_health_and_only_on_its_own_node() {
     let network = Network::seeded(2);
     let (a, b) = (start(&network, "a").await, start(&network, "b").await);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use tidings::services::{Host, Instance};
+use tidings::services::{Host, PackedInstance};
 use tidings_server::api::catalog::{NodeServices, Service};
 
 use super::filter::Element;
@@ -65,17 +65,17 @@ pub(super) async fn datacenters(
 fn services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let (app, names) = (wanted.app, wanted.app.catalog.names().borrow().clone());
     let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    let fits = |instance: &&Arc<Instance>| {
+    let fits = |instance: &&Arc<PackedInstance>| {
         wanted.admits(instance)
-            && wanted.filter.admits(&shape::catalog_entry(instance, app.datacenter()))
+            && wanted.filter.admits(&shape::catalog_entry(&instance.unpack(), app.datacenter()))
     };
     for (name, tags) in &names.tags {
         if !wanted.has_conditions() {
             services.insert(name, tags.clone());
             continue;
         }
-        for instance in app.catalog.service(name).instances.iter().filter(fits) {
-            services.entry(name).or_default().extend(instance.service.tags.iter().cloned());
+        for instance in app.catalog.packed(name).named(name).filter(fits) {
+            services.entry(name).or_default().extend(instance.service.tags().map(str::to_owned));
         }
     }
     wanted.json(&services)
@@ -113,8 +113,9 @@ fn node_services(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 }
 
 fn services_on(wanted: &Selection<'_>, host: &Host) -> Vec<Service> {
-    let instances = wanted.app.catalog.on_node(host.id);
-    let mut services: Vec<Service> = instances.iter().map(|it| shape::offered(it)).collect();
+    let instances = wanted.app.catalog.packed_on_node(host.id);
+    let mut services: Vec<Service> =
+        instances.iter().map(|it| shape::offered(&it.unpack())).collect();
     services.retain(|service| wanted.filter.admits(service));
     services.sort_by_cached_key(|service| service.id.to_lowercase());
     services

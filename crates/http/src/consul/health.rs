@@ -61,19 +61,21 @@ fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
 
 /// The checks of a node and its services.
 fn node(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted.app, host)))
+    wanted.list(wanted.node_or_id().iter().flat_map(|host| checks_on(wanted.app, host, "any")))
 }
 
 /// All checks with this result, or `any`. Consul also knows the state `unknown`, which none has.
 fn state(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    let is = |state: &str| wanted.name.eq_ignore_ascii_case(state);
-    let nodes = wanted.nodes();
-    let all = nodes.iter().flat_map(|host| checks_on(wanted.app, host));
-    wanted.list(all.filter(|check| is("any") || is(&check.status)))
+    wanted.list(wanted.nodes().iter().flat_map(|host| checks_on(wanted.app, host, wanted.name)))
 }
 
-fn checks_on(app: &App, host: &Host) -> Vec<Check> {
+fn checks_on(app: &App, host: &Host, state: &str) -> Vec<Check> {
+    let is_any = state.eq_ignore_ascii_case("any");
+    let fits = |status: &str| is_any || state.eq_ignore_ascii_case(status);
+    let mut instances = app.catalog.packed_on_node(host.id);
+    instances.retain(|it| it.service.results().any(|(_, health)| fits(health.as_str())));
     let mut checks = shape::node_checks(host);
-    checks.extend(app.catalog.on_node(host.id).iter().flat_map(|it| shape::service_checks(it)));
+    checks.extend(instances.iter().flat_map(|it| shape::service_checks(&it.unpack())));
+    checks.retain(|check| fits(&check.status));
     shape::sorted(checks)
 }

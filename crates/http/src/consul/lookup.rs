@@ -121,10 +121,7 @@ impl Lookup {
         };
         let (catalog, kind) = (&self.app.catalog, IndexKind::Counter);
         let changes = match self.endpoint.source {
-            Source::Service => {
-                let listing = catalog.follow_in_any_case(&self.name);
-                return wait.read(listing, |listing| listing.index, kind, read).await.map(drop);
-            }
+            Source::Service => catalog.follow_index(&self.name),
             Source::Registrations => catalog.registered(),
             Source::Everything => catalog.latest(),
         };
@@ -135,7 +132,7 @@ impl Lookup {
     fn current(&self, needs_body: bool) -> Result<Arc<Answer>, ApiError> {
         let App { catalog, answers, .. } = &*self.app;
         let version = match self.endpoint.source {
-            Source::Service => catalog.service_in_any_case(&self.name).index,
+            Source::Service => catalog.packed(&self.name).index,
             Source::Registrations => *catalog.registered().borrow(),
             Source::Everything => *catalog.latest().borrow(),
         };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidings::services::{Host, Instance};
+use tidings::services::{Host, Instance, PackedInstance};
 use tidings::{Member, NodeId, Status};
 
 use super::filter::{Element, Filter};
@@ -68,14 +68,13 @@ impl<'a> Selection<'a> {
 
     /// The wanted instances of the service with this name in any case.
     pub(super) fn instances(&self) -> Vec<Arc<Instance>> {
-        let listing = self.app.catalog.service_in_any_case(self.name);
+        let listing = self.app.catalog.packed(self.name);
         let wanted = listing.instances.iter().filter(|instance| self.admits(instance));
-        self.distances.sorted(wanted.cloned().collect(), |instance| instance.host.id)
+        self.distances.sorted(wanted.map(|it| it.unpack()).collect(), |instance| instance.host.id)
     }
 
-    pub(super) fn admits(&self, instance: &Instance) -> bool {
-        let own = &instance.service.tags;
-        self.tags.iter().all(|tag| own.iter().any(|own| own.to_lowercase() == *tag))
+    pub(super) fn admits(&self, instance: &PackedInstance) -> bool {
+        self.tags.iter().all(|tag| instance.service.tags().any(|own| own.to_lowercase() == *tag))
             && self.admits_node(&instance.host)
     }
 
@@ -154,7 +153,7 @@ impl Distances {
             _ => members.iter().filter(named).max_by_key(|it| it.name == near).map(|it| it.id),
         };
         let Some(from) = from else { return Ok(Distances::default()) };
-        let nodes: Vec<NodeId> = match service.map(|name| app.catalog.service_in_any_case(name)) {
+        let nodes: Vec<NodeId> = match service.map(|name| app.catalog.packed(name)) {
             Some(listing) => listing.instances.iter().map(|instance| instance.host.id).collect(),
             None => members.iter().map(|member| member.id).collect(),
         };

@@ -33,6 +33,7 @@ pub(super) async fn read(
     query: &Query,
     native: bool,
 ) -> Result<Response, ApiError> {
+    app.keys.include(scope.keyspace).await?;
     if wait.may_block() {
         let index = app.keys.now().follow(scope);
         wait.follow(index, |index| *index).await?;
@@ -96,6 +97,7 @@ pub(super) async fn delete(
         return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
     }
     check_write(app, b"-", query)?;
+    app.keys.include(keyspace).await?;
     let listing = app.keys.now().read(Scope { keyspace, key, is_prefix: true });
     let entries = listing.entries.iter().filter(|entry| chosen(&entry.key));
     let keys = entries.map(|e| (Arc::clone(&e.key), e.merged.is_some())).collect();

@@ -78,13 +78,13 @@ pub(super) async fn why(
             app.node.query(move |view, _| view.flaw_of(&*view.facts(id)?, view.now().wall_ms));
         details.uncertified = flaw.await?.map(|flaw| flaw.to_string());
     }
-    let mut instances = app.catalog.on_node(id);
-    instances.sort_by_key(|instance| Reverse(instance.health()));
+    let mut instances = app.catalog.packed_on_node(id);
+    instances.sort_by_key(|instance| Reverse(instance.health));
     details.services_total = instances.len();
     details.services.extend(instances.iter().take(SERVICES_MAX).map(|instance| api::Offer {
-        name: instance.service.name.clone(),
-        id: instance.service.id.clone(),
-        status: instance.health().as_str().to_owned(),
+        name: instance.service.name().to_owned(),
+        id: instance.id().to_owned(),
+        status: instance.health.as_str().to_owned(),
     }));
     json(&why, query.pretty())
 }

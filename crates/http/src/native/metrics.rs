@@ -340,8 +340,8 @@ impl ServiceCounts {
         let names = catalog.names().borrow().clone();
         let mut counts = ServiceCounts::default();
         for name in names.tags.keys() {
-            let listing = catalog.service(name);
-            counts.add(name, listing.instances.iter().map(|it| (it.health(), it.host.alive)));
+            let listing = catalog.packed(name);
+            counts.add(name, listing.named(name).map(|it| (it.health, it.host.alive)));
         }
         counts
     }

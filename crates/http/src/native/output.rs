@@ -28,12 +28,13 @@ pub(super) async fn service(
     query: Query,
 ) -> Result<Response, ApiError> {
     let (page, history) = (Page::parse(&query)?, query.has("history"));
-    let listing = app.catalog.service_in_any_case(&name);
+    let listing = app.catalog.packed(&name);
     if listing.instances.is_empty() {
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let all = listing.instances.iter().map(|instance| &**instance);
+    let all: Vec<_> = listing.instances.iter().map(|instance| instance.unpack()).collect();
+    let all = all.iter().map(|instance| &**instance);
     let mut found: Vec<&Instance> = all.filter(|instance| is_found(&page, instance)).collect();
     if page.is_limited() {
         found.sort_by_cached_key(|it| (Reverse(it.health()), it.host.name.as_str()));

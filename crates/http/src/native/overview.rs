@@ -109,9 +109,8 @@ fn of_node(view: &View<'_>) -> Overview {
 
 fn services(catalog: &Catalog) -> ServiceCounts {
     let names = catalog.names().borrow().clone();
-    let is_unhealthy = |name: &&Arc<str>| {
-        catalog.service(name).instances.iter().any(|it| it.health() != Health::Passing)
-    };
+    let is_unhealthy =
+        |name: &&Arc<str>| catalog.packed(name).named(name).any(|it| it.health != Health::Passing);
     ServiceCounts {
         total: names.tags.len(),
         unhealthy: names.tags.keys().filter(is_unhealthy).count(),

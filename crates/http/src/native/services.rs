@@ -47,7 +47,7 @@ pub(super) async fn summaries(
 
 /// The instances that pass, warn and are critical.
 fn counts(app: &App, service: &str) -> [usize; 3] {
-    let listing = app.catalog.service(service);
-    let count = |health| listing.instances.iter().filter(|it| it.health() == health).count();
+    let listing = app.catalog.packed(service);
+    let count = |health| listing.named(service).filter(|it| it.health == health).count();
     [Health::Passing, Health::Warning, Health::Critical].map(count)
 }

@@ -91,11 +91,11 @@ fn unlisted(status: &SignatureStatus, catalog: &Catalog) -> Vec<api::Unlisted> {
         status.members.iter().map(|(_, it)| (&it.name, it)).collect();
     let (names, mut found) = (catalog.names().borrow().clone(), BTreeSet::new());
     for name in names.tags.keys() {
-        for instance in catalog.service(name).instances.iter() {
-            let (host, service) = (&instance.host, &instance.service.name);
+        for instance in catalog.packed(name).named(name) {
+            let host = &instance.host;
             let certificate = certificates.get(&host.name).filter(|_| host.external.is_none());
-            if certificate.is_some_and(|it| !it.may_offer(service)) {
-                found.insert(api::Unlisted { node: host.name.clone(), service: service.clone() });
+            if certificate.is_some_and(|it| !it.may_offer(name)) {
+                found.insert(api::Unlisted { node: host.name.clone(), service: name.to_string() });
             }
         }
     }

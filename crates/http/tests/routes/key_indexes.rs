@@ -110,6 +110,23 @@ fn no_endpoint_sleeps_on_an_index_from_the_future() {
 }
 
 #[test]
+fn the_entries_of_services_are_keys_from_the_first_read_on() {
+    for (path, list) in [("kv/.services/?recurse", ""), ("browse/.services", "/items")] {
+        let agent = Agent::start("a", &[]);
+        let count = || {
+            let answer = agent.get(&format!("/v1/tidings/{path}")).json();
+            answer.pointer(list).unwrap().as_array().unwrap().len()
+        };
+        agent.put("/v1/agent/service/register", br#"{"Name": "web"}"#);
+        assert_eq!(count(), 1, "{path}");
+        agent.put("/v1/agent/service/register", br#"{"Name": "db"}"#);
+        assert_eq!(count(), 2, "{path}");
+        agent.put("/v1/agent/service/deregister/web", b"");
+        assert_eq!(count(), 1, "{path}");
+    }
+}
+
+#[test]
 fn an_empty_store_has_an_empty_list_of_names() {
     let agent = Agent::start("a", &[]);
     let names = agent.get("/v1/kv/?keys");

@@ -20,9 +20,8 @@ impl Registrar {
     /// A warning for each service that is registered but not offered.
     pub fn hidden(&self) -> Vec<String> {
         let (state, offers) = (self.state(), self.node.services());
-        let services = state.services().values().map(|known| &known.service);
-        let hidden = services.filter(|service| offers.may_offer(service).is_err());
-        hidden.map(|service| format!("not offered: {}", unlisted(service))).collect()
+        let hidden = state.all_services().filter(|service| offers.may_offer(service).is_err());
+        hidden.map(|service| format!("not offered: {}", unlisted(&service))).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 #[derive(Debug)]
 pub(super) struct Clock {
+    started: Instant,
     state: Mutex<State>,
     wake: Notify,
 }
@@ -34,7 +35,7 @@ impl Drop for Running<'_> {
 impl Clock {
     pub(super) fn new() -> Clock {
         let state = State { seen: Instant::now(), paused: Duration::ZERO, users: 0 };
-        Clock { state: Mutex::new(state), wake: Notify::new() }
+        Clock { started: state.seen, state: Mutex::new(state), wake: Notify::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -73,6 +74,12 @@ impl Clock {
         }
         state.seen = now;
         state.paused
+    }
+
+    /// The time since the start, without the pauses.
+    pub(super) fn elapsed(&self) -> Duration {
+        let paused = self.paused();
+        self.started.elapsed().saturating_sub(paused)
     }
 
     /// Completes after this time. Pauses of the agent do not count.

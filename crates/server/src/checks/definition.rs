@@ -56,7 +56,7 @@ pub enum Source {
 pub(crate) enum Probe {
     /// The service reports by itself. It is critical if it does not for this long.
     Ttl(Duration),
-    Http(HttpProbe),
+    Http(Box<HttpProbe>),
     /// Connects to this address.
     Tcp(String, Option<Tls>),
     /// Runs a program with its arguments.

@@ -42,7 +42,10 @@ impl Registrar {
         };
         let mut of_files = Vec::new();
         for (owner, record) in &saved.records {
-            record.service.iter().for_each(|service| state.put_service(service.clone(), false));
+            record
+                .service
+                .iter()
+                .for_each(|service| state.put_service(service.unpack(owner), false));
             match state.has_owner(owner) {
                 true => add_checks(&mut state, owner),
                 false => of_files.push(owner),
@@ -143,7 +146,7 @@ impl Registrar {
 
 /// Whether the service of a file is in use as it is defined.
 fn is_registered(state: &State, Definition { service, checks }: &Definition) -> bool {
-    state.services().get(&service.id).is_some_and(|known| known.service == *service)
+    state.service(&service.id).as_ref() == Some(service)
         && state.checks_of(&service.id).filter(|it| it.from_file).count() == checks.len()
         && checks.iter().all(|check| is_running(state, &service.id, check))
 }

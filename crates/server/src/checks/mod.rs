@@ -24,6 +24,7 @@ mod views;
 
 // Running checks.
 mod clock;
+mod expiry;
 pub mod grpc; // public for its fuzz target
 mod http;
 mod recent;

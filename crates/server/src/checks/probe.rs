@@ -21,7 +21,7 @@ pub(super) fn read(fields: &Fields, source: Source) -> Result<Probe, String> {
         return Ok(Probe::Ttl(ttl));
     }
     if let Some(url) = fields.word("HTTP")? {
-        return http(fields, address::url(url)).map(Probe::Http);
+        return http(fields, address::url(url)).map(Box::new).map(Probe::Http);
     }
     if let Some(addr) = address::target(fields, "TCP")? {
         return Ok(Probe::Tcp(addr, fields.flag("TCPUseTLS")?.then_some(tls(fields)?)));

@@ -47,6 +47,7 @@ impl Registrar {
         });
         let registrar =
             Arc::new(Registrar { node, state: Mutex::default(), saver, runners, clock });
+        registrar.start_expiry();
         registrar.restore(saved, files);
         registrar.hidden().iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(registrar)
@@ -99,9 +100,9 @@ impl Registrar {
         if !state.has_owner(owner) {
             return Ok(false);
         }
-        if let Some(registered) = state.services().get(owner) {
+        if let Some(service) = state.service(owner) {
             let checks = state.results(owner).into_iter().chain([check.record(Health::Critical)]);
-            admit(&registered.service, checks)?;
+            admit(&service, checks)?;
         }
         state.admit_check(owner, &check.id)?;
         warn(&mut state, Subject::Check(check.id.clone()), warnings);
@@ -136,9 +137,9 @@ impl Registrar {
         if !state.has_owner(owner) {
             return Ok(false);
         }
-        if let (Some(registered), Some(reason)) = (state.services().get(owner), &reason) {
+        if let (Some(service), Some(reason)) = (state.service(owner), &reason) {
             let check = state::maintenance_check(owner, reason);
-            admit(&registered.service, state.results(owner).into_iter().chain([check]))?;
+            admit(&service, state.results(owner).into_iter().chain([check]))?;
         }
         state.set_maintenance(owner, reason);
         self.commit(&mut state);
@@ -177,11 +178,11 @@ impl Registrar {
     /// until it succeeds.
     pub(super) fn publish(&self, state: &State, owner: &str) {
         let (services, checks) = (self.node.services(), state.results(owner));
-        match state.services().get(owner) {
-            Some(known) if services.may_offer(&known.service).is_err() => {
+        match state.service(owner) {
+            Some(known) if services.may_offer(&known).is_err() => {
                 services.withdraw(owner);
             }
-            Some(known) => drop(services.replace(Service { checks, ..known.service.clone() })),
+            Some(known) => drop(services.replace(Service { checks, ..known })),
             None if owner == NODE => drop(services.set_node_checks(checks)),
             None => drop(services.withdraw(owner)),
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::services::Health;
-use tokio::sync::Notify;
 
 use super::state::{Running, State, Task, service_id};
 use super::{CheckDefinition, Probe, Registrar, cut, runner};
@@ -42,9 +41,11 @@ impl Registrar {
         self.node.services().set_output(service_id(owner), &id, health, &output);
         let old = state.checks().get(&id).filter(|old| old.owner == owner);
         let recent = old.map(|old| old.recent.clone()).unwrap_or_default();
-        let reported = Arc::new(Notify::new());
-        let (registrar, clock) = (Arc::downgrade(self), self.clock.clone());
-        let task = runner::run(registrar, clock, definition.clone(), reported.clone());
+        let needs_task = !matches!(definition.probe, Probe::Ttl(_) | Probe::Impossible { .. });
+        let task = needs_task.then(|| {
+            let task = runner::run(Arc::downgrade(self), self.clock.clone(), definition.clone());
+            Task(self.runners.spawn(task).abort_handle())
+        });
         state.put_check(Running {
             definition,
             owner: owner.to_owned(),
@@ -54,10 +55,11 @@ impl Registrar {
             recent,
             successes: 0,
             failures: 0,
-            reported,
-            _runner: Task(self.runners.spawn(task).abort_handle()),
+            deadline: None,
+            _runner: task,
             removal: None,
         });
+        self.renew_ttl(state, &id);
         self.plan_removal(state, &id);
     }
 
@@ -73,7 +75,7 @@ impl Registrar {
         if !matches!(running.definition.probe, Probe::Ttl(_)) {
             return Err(Unreported::NoTtl(running.definition.probe.kind()));
         }
-        running.reported.notify_one();
+        self.renew_ttl(&mut state, id);
         self.count(&mut state, id, health, output);
         if let Some(saver) = self.saver.as_ref().filter(|it| it.is_older_than(REPORTS_SAVED_EVERY))
         {
@@ -88,7 +90,13 @@ impl Registrar {
     }
 
     /// Counts one result of a check, and publishes it if the health changes.
-    fn count(self: &Arc<Registrar>, state: &mut State, id: &str, result: Health, output: String) {
+    pub(super) fn count(
+        self: &Arc<Registrar>,
+        state: &mut State,
+        id: &str,
+        result: Health,
+        output: String,
+    ) {
         let Some(running) = state.check_mut(id) else { return };
         let (before, owner) = (running.health, running.owner.clone());
         running.recent.add(os::unix_ms(), result, &output);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tidings::services::Health;
 use tidings::{Member, Status};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::clock::Clock;
@@ -13,21 +12,14 @@ use super::definition::Tls;
 use super::{CheckDefinition, Probe, Registrar, grpc, http, script};
 use crate::outbound::connect;
 
-/// Runs until it is aborted or the agent ends.
+/// Runs an alias or a periodic check, until it is aborted or the agent ends.
 pub(super) async fn run(
     registrar: Weak<Registrar>,
     clock: Arc<Clock>,
     check: Arc<CheckDefinition>,
-    reported: Arc<Notify>,
 ) {
-    if let Probe::Ttl(ttl) = check.probe {
-        return expire(registrar, &clock, &check, ttl, &reported).await;
-    }
     if let Probe::Alias { node, service } = &check.probe {
-        return mirror(registrar, &check, node.as_deref(), service.as_deref()).await;
-    }
-    if let Probe::Impossible { .. } = check.probe {
-        return;
+        return Box::pin(mirror(registrar, &check, node.as_deref(), service.as_deref())).await;
     }
     // Checks that were registered together do not all run at the same moment.
     let mut due = Instant::now() + check.interval.min(FIRST_WAIT_MAX).mul_f64(part_of(&check.id));
@@ -48,7 +40,8 @@ pub(super) async fn run(
 }
 
 async fn probe_once(check: &CheckDefinition) -> (Health, String) {
-    let result = timeout(check.timeout, probe(&check.probe)).await;
+    // A probe takes several kilobytes. In a box, it does so only while it runs.
+    let result = Box::pin(timeout(check.timeout, probe(&check.probe))).await;
     result.unwrap_or_else(|_| (Health::Critical, format!("no result within {:?}", check.timeout)))
 }
 
@@ -68,32 +61,10 @@ impl Registrar {
             let worst = checks.iter().map(|check| check.health).max();
             return (worst.unwrap_or(Health::Passing), format!("the health of node {name}"));
         };
-        match catalog.on_node(member.id).iter().find(|instance| instance.service.id == id) {
-            Some(instance) => (instance.health(), format!("the health of {id} on {name}")),
+        match catalog.packed_on_node(member.id).iter().find(|instance| instance.id() == id) {
+            Some(instance) => (instance.health, format!("the health of {id} on {name}")),
             None => (Health::Critical, format!("node {name} has no service {id}")),
         }
-    }
-}
-
-/// Makes a check critical whenever its service has not reported for too long.
-async fn expire(
-    registrar: Weak<Registrar>,
-    clock: &Clock,
-    check: &CheckDefinition,
-    ttl: Duration,
-    reported: &Notify,
-) {
-    loop {
-        tokio::select! {
-            biased;
-            () = reported.notified() => continue,
-            () = clock.sleep(ttl) => {}
-        }
-        let Some(registrar) = registrar.upgrade() else { return };
-        let output = format!("the service did not report within {ttl:?} (TTL expired)");
-        registrar.note(&check.id, Health::Critical, output);
-        drop(registrar);
-        reported.notified().await;
     }
 }
 

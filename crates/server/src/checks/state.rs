@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use tidings::services::{Check, Health};
+use tidings::services::{Check, Health, PackedService};
 use tidings::{Error, Service};
-use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::definition::{CheckDefinition, Probe};
+use super::expiry::Deadlines;
 use super::files::Readable;
 use super::recent::Recent;
 use super::store::Record;
@@ -25,8 +26,9 @@ pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 pub(super) struct State {
     services: BTreeMap<String, Registered>,
     checks: BTreeMap<String, Running>,
-    /// The ids of the checks of each owner.
-    owned: BTreeMap<String, BTreeSet<String>>,
+    /// The owner and the id of each check.
+    owned: BTreeSet<(Box<str>, Box<str>)>,
+    deadlines: Deadlines,
     /// The reason of each owner that is in maintenance mode.
     maintenance: BTreeMap<String, String>,
     /// The owners that have changed since `take_changed`.
@@ -40,7 +42,7 @@ pub(super) struct State {
 #[derive(Debug)]
 pub(super) struct Registered {
     /// Without checks.
-    pub(super) service: Service,
+    pub(super) service: PackedService,
     /// Whether it comes from a service file.
     pub(super) from_file: bool,
 }
@@ -57,9 +59,9 @@ pub(super) struct Running {
     /// Results in a row that were good or bad.
     pub(super) successes: u16,
     pub(super) failures: u16,
-    /// Wakes the check if the service has reported its health itself.
-    pub(super) reported: Arc<Notify>,
-    pub(super) _runner: Task,
+    /// When its TTL expires. Only [`State::set_deadline`] changes it.
+    pub(super) deadline: Option<Duration>,
+    pub(super) _runner: Option<Task>,
     /// Deregisters the service if it stays critical.
     pub(super) removal: Option<Task>,
 }
@@ -86,6 +88,25 @@ impl State {
         &self.services
     }
 
+    /// Without checks.
+    pub(super) fn service(&self, id: &str) -> Option<Service> {
+        Some(self.services.get(id)?.service.unpack(id))
+    }
+
+    /// By id, without checks.
+    pub(super) fn all_services(&self) -> impl Iterator<Item = Service> {
+        self.services.iter().map(|(id, known)| known.service.unpack(id))
+    }
+
+    pub(super) fn deadlines(&self) -> &Deadlines {
+        &self.deadlines
+    }
+
+    pub(super) fn set_deadline(&mut self, id: &str, at: Option<Duration>) {
+        let Some(running) = self.checks.get_mut(id) else { return };
+        self.deadlines.replace(id, std::mem::replace(&mut running.deadline, at), at);
+    }
+
     pub(super) fn checks(&self) -> &BTreeMap<String, Running> {
         &self.checks
     }
@@ -96,7 +117,8 @@ impl State {
     }
 
     pub(super) fn checks_of(&self, owner: &str) -> impl Iterator<Item = &Running> {
-        self.owned.get(owner).into_iter().flatten().map(|id| &self.checks[id])
+        let from = self.owned.range((owner.into(), Box::default())..);
+        from.take_while(move |(known, _)| **known == *owner).map(|(_, id)| &self.checks[&**id])
     }
 
     pub(super) fn has_owner(&self, owner: &str) -> bool {
@@ -108,7 +130,8 @@ impl State {
         if from_file {
             self.warnings.remove(&Subject::Service(service.id.clone()));
         }
-        self.services.insert(service.id.clone(), Registered { service, from_file });
+        let registered = Registered { service: PackedService::new(&service), from_file };
+        self.services.insert(service.id, registered);
     }
 
     /// Removes a service with its checks. Returns false if there is no such service.
@@ -127,7 +150,7 @@ impl State {
         let id = running.definition.id.clone();
         self.unlist(&id);
         self.changed.insert(running.owner.clone());
-        self.owned.entry(running.owner.clone()).or_default().insert(id.clone());
+        self.owned.insert((running.owner.as_str().into(), id.as_str().into()));
         self.checks.insert(id, running);
     }
 
@@ -138,10 +161,9 @@ impl State {
     }
 
     fn unlist(&mut self, id: &str) -> Option<()> {
-        let owner = self.checks.remove(id)?.owner;
-        if self.owned.get_mut(&owner).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
-            self.owned.remove(&owner);
-        }
+        let Running { owner, deadline, .. } = self.checks.remove(id)?;
+        self.owned.remove(&(owner.as_str().into(), id.into()));
+        self.deadlines.replace(id, deadline, None);
         self.changed.insert(owner);
         Some(())
     }

@@ -26,18 +26,18 @@ pub struct CheckView {
 impl Registrar {
     /// The services of this agent, by id.
     pub fn services(&self) -> Vec<Service> {
-        self.state().services().values().map(|known| known.service.clone()).collect()
+        self.state().all_services().collect()
     }
 
     pub fn service(&self, id: &str) -> Option<Service> {
-        service(&self.state(), id)
+        self.state().service(id)
     }
 
     /// The services of this agent that have exactly this name, by id.
     pub fn services_named(&self, name: &str) -> Vec<Service> {
         let state = self.state();
-        let all = state.services().values().map(|known| &known.service);
-        all.filter(|service| service.name == name).cloned().collect()
+        let named = state.services().iter().filter(|(_, known)| known.service.name() == name);
+        named.map(|(id, known)| known.service.unpack(id)).collect()
     }
 
     /// The checks of all services and of the node.
@@ -75,21 +75,17 @@ fn listed(mut all: impl Iterator<Item = String>) -> Vec<String> {
     listed
 }
 
-fn service(state: &State, id: &str) -> Option<Service> {
-    state.services().get(id).map(|known| known.service.clone())
-}
-
 fn views(state: &State, owner: &str) -> Vec<CheckView> {
     let view = |running: &Running| CheckView {
         check: running.definition.record(running.health),
         output: running.output.clone(),
-        service: service(state, owner),
+        service: state.service(owner),
         interval: running.definition.probe.is_periodic().then_some(running.definition.interval),
         timeout: running.definition.probe.is_periodic().then_some(running.definition.timeout),
     };
     let maintenance = state.maintenance_check(owner).map(|check| {
         let output = check.notes.clone();
-        CheckView { check, output, service: service(state, owner), interval: None, timeout: None }
+        CheckView { check, output, service: state.service(owner), interval: None, timeout: None }
     });
     state.checks_of(owner).map(view).chain(maintenance).collect()
 }

@@ -105,9 +105,10 @@ impl Cluster for NodeCluster {
 
     fn check_passes(&self, node: &str, check: &str) -> Option<bool> {
         let id = self.mirror.members().get(node)?.id;
-        let (own, instances) = (self.catalog.node_checks(id), self.catalog.on_node(id));
-        let mut checks = own.iter().chain(instances.iter().flat_map(|it| &it.service.checks));
-        checks.find(|it| it.id == check).map(|it| it.health != services::Health::Critical)
+        let (own, instances) = (self.catalog.node_checks(id), self.catalog.packed_on_node(id));
+        let own = own.iter().map(|it| (&*it.id, it.health));
+        let mut results = own.chain(instances.iter().flat_map(|it| it.service.results()));
+        results.find(|(id, _)| *id == check).map(|(_, health)| health != services::Health::Critical)
     }
 
     fn connect<'a>(&'a self, name: &'a str, lane: Lane) -> Later<'a, io::Result<Stream>> {

@@ -125,7 +125,7 @@ impl Query {
             return Err(QueryError::UnknownNode(unknown.clone()));
         }
         let hosts = |service: &String| -> BTreeSet<NodeId> {
-            catalog.service(service).instances.iter().map(|instance| instance.host.id).collect()
+            catalog.packed(service).named(service).map(|instance| instance.host.id).collect()
         };
         let offering: Vec<_> = self.services.iter().map(hosts).collect();
         let wanted = |member: &&Member| {

@@ -5,16 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use tidings_proto::NodeId;
+use tidings_proto::node::EntryView;
 use tokio::sync::watch;
 
 use super::external;
 use super::instance::{Host, Instance, Listing, Names};
 use super::outputs::Outputs;
+use super::packed::{PackedInstance, PackedListing, PackedService};
 use super::record::{Check, Health, Service};
-use super::topics::{Change, Tags, Topics};
+use super::tags::Tags;
+use super::topics::{Case, Change, Topics};
 use crate::mutex::locked;
 
 /// The services of the cluster as one node knows them. Reading it never waits.
+///
+/// It keeps instances in a compact form. The first request for the [`Listing`] of a service unpacks
+/// its instances, and from then on they take more memory.
 #[derive(Debug)]
 pub struct Catalog {
     state: Mutex<State>,
@@ -25,8 +31,7 @@ pub struct Catalog {
 #[derive(Debug)]
 struct State {
     owners: BTreeMap<NodeId, Owner>,
-    exact: Topics,
-    any_case: Topics,
+    topics: Topics,
     /// Empty once the node has stopped.
     tags: Option<Tags>,
     /// The index of the last change of any service, check or node.
@@ -42,9 +47,15 @@ struct Owner {
     /// `None` while the node is neither a member nor registered as an external one.
     host: Option<Arc<Host>>,
     checks: Vec<Check>,
-    records: BTreeMap<String, Arc<Service>>,
-    /// The instances that readers see: one for each record while there is a host.
-    instances: BTreeMap<String, Arc<Instance>>,
+    /// By the key of their entry.
+    records: BTreeMap<Arc<[u8]>, Record>,
+}
+
+/// Readers see the records of an owner only while there is a host.
+#[derive(Debug)]
+enum Record {
+    Shown(Arc<PackedInstance>),
+    Hidden(PackedService),
 }
 
 /// Changes that readers will see together, under one index.
@@ -62,8 +73,7 @@ impl Default for Catalog {
     fn default() -> Catalog {
         let state = State {
             owners: BTreeMap::new(),
-            exact: Topics::exact(),
-            any_case: Topics::any_case(),
+            topics: Topics::default(),
             tags: Some(Tags::default()),
             latest: watch::Sender::new(1),
             registered: watch::Sender::new(1),
@@ -76,24 +86,37 @@ impl Default for Catalog {
 impl Catalog {
     /// The instances of a service now. Empty if nobody offers it.
     pub fn service(&self, name: &str) -> Arc<Listing> {
-        locked(&self.state).exact.listing(name)
+        locked(&self.state).topics.listing(name, Case::Exact)
     }
 
     /// The instances of all services that have this name in any letter case.
     pub fn service_in_any_case(&self, name: &str) -> Arc<Listing> {
-        locked(&self.state).any_case.listing(name)
+        locked(&self.state).topics.listing(name, Case::Any)
     }
 
     /// The instances of a service, now and after each change of this service.
     pub fn follow(&self, name: &str) -> watch::Receiver<Arc<Listing>> {
         let mut state = locked(&self.state);
-        if state.tags.is_some() { state.exact.follow(name) } else { stopped() }
+        if state.tags.is_some() { state.topics.follow(name, Case::Exact) } else { stopped() }
     }
 
     /// The same for all services that have this name in any letter case.
     pub fn follow_in_any_case(&self, name: &str) -> watch::Receiver<Arc<Listing>> {
         let mut state = locked(&self.state);
-        if state.tags.is_some() { state.any_case.follow(name) } else { stopped() }
+        if state.tags.is_some() { state.topics.follow(name, Case::Any) } else { stopped() }
+    }
+
+    /// The instances of all services that have this name in any letter case, as they are kept.
+    #[doc(hidden)]
+    pub fn packed(&self, name: &str) -> Arc<PackedListing> {
+        locked(&self.state).topics.packed(name)
+    }
+
+    /// The index of [`Catalog::packed`], now and after each change.
+    #[doc(hidden)]
+    pub fn follow_index(&self, name: &str) -> watch::Receiver<u64> {
+        let mut state = locked(&self.state);
+        if state.tags.is_some() { state.topics.follow_index(name) } else { stopped() }
     }
 
     /// The names and tags of all services, now and after each change of them.
@@ -114,8 +137,15 @@ impl Catalog {
 
     /// All instances on one node, by id.
     pub fn on_node(&self, id: NodeId) -> Vec<Arc<Instance>> {
+        self.packed_on_node(id).iter().map(|instance| instance.unpack()).collect()
+    }
+
+    /// The same as they are kept.
+    #[doc(hidden)]
+    pub fn packed_on_node(&self, id: NodeId) -> Vec<Arc<PackedInstance>> {
         let state = locked(&self.state);
-        state.owners.get(&id).map_or(Vec::new(), |o| o.instances.values().cloned().collect())
+        let records = state.owners.get(&id).into_iter().flat_map(|owner| owner.records.values());
+        records.filter_map(Record::instance).cloned().collect()
     }
 
     /// The checks of a node that belong to no service.
@@ -161,20 +191,17 @@ impl Catalog {
     pub(super) fn set_output(&self, me: NodeId, id: &str, check: &str, health: Health, text: &str) {
         self.update(0, |update| {
             let State { owners, outputs, .. } = &mut *update.state;
-            let Some(owner) = owners.get(&me) else {
+            let owner = owners.get(&me);
+            let Some(mut record) = owner.and_then(|owner| owner.record(me, id)) else {
                 outputs.note(id, check, health, text, &[]);
                 return;
             };
-            if !outputs.note(id, check, health, text, owner.checks_of(id)) {
+            if !outputs.note(id, check, health, text, &record.checks) {
                 return;
             }
-            let host = owner.host.as_deref().cloned();
-            let mut record = match owner.records.get(id) {
-                Some(record) => Service::clone(record),
-                None => Service::of_node(owner.checks.clone()),
-            };
+            let host = owner.and_then(|owner| owner.host.as_deref().cloned());
             update.add_outputs(me, id, Some(&mut record));
-            update.put_record(me, id, Some(record));
+            update.put_record(me, id, Some(record), None);
             update.put_host(me, host);
         });
     }
@@ -186,8 +213,7 @@ impl Catalog {
     /// Ends all waiting readers, because the node has stopped.
     pub(crate) fn close(&self) {
         let mut state = locked(&self.state);
-        state.exact.close();
-        state.any_case.close();
+        state.topics.close();
         state.tags = None;
         state.latest = watch::Sender::new(0);
         state.registered = watch::Sender::new(0);
@@ -200,12 +226,59 @@ impl Owner {
         self.host.as_ref().filter(|host| host.external.is_some())
     }
 
-    /// The checks of a service or, with an empty id, of the node.
-    fn checks_of(&self, id: &str) -> &[Check] {
+    /// A service or, with an empty id, the checks of the node.
+    fn record(&self, owner: NodeId, id: &str) -> Option<Service> {
         match id {
-            "" => &self.checks,
-            _ => self.records.get(id).map_or(&[], |record| &record.checks),
+            "" => Some(Service::of_node(self.checks.clone())),
+            _ => Some(self.records.get(&*key(owner, id))?.service().unpack(id)),
         }
+    }
+}
+
+impl Record {
+    fn instance(&self) -> Option<&Arc<PackedInstance>> {
+        match self {
+            Record::Shown(instance) => Some(instance),
+            Record::Hidden(_) => None,
+        }
+    }
+
+    fn service(&self) -> &PackedService {
+        match self {
+            Record::Shown(instance) => &instance.service,
+            Record::Hidden(service) => service,
+        }
+    }
+
+    /// Makes what readers see match this service and its host.
+    fn renew(
+        &mut self,
+        key: &Arc<[u8]>,
+        service: PackedService,
+        host: Option<&Arc<Host>>,
+        index: u64,
+    ) -> Option<Change> {
+        let old = self.instance().cloned();
+        let Some(host) = host.cloned() else {
+            *self = Record::Hidden(service);
+            return old.map(|old| Change { old: Some(old), new: None });
+        };
+        let definition = |service: &PackedService| service.unpack("").without_checks();
+        let is_same = |old: &&Arc<PackedInstance>| {
+            old.host.is_registered_as(&host)
+                && (old.service == service || definition(&old.service) == definition(&service))
+        };
+        let new = Arc::new(PackedInstance {
+            key: key.clone(),
+            health: service.health().max(host.health()),
+            created: old.as_ref().map_or(index, |old| old.created),
+            modified: index,
+            registered: old.as_ref().filter(is_same).map_or(index, |old| old.registered),
+            host,
+            service,
+        });
+        *self = Record::Shown(new.clone());
+        Some(Change { old, new: Some(new) })
     }
 }
 
@@ -221,12 +294,20 @@ impl Update<'_> {
     /// Completes a new record of this node with the outputs of its checks.
     pub(super) fn add_outputs(&mut self, me: NodeId, id: &str, record: Option<&mut Service>) {
         let State { owners, outputs, .. } = &mut *self.state;
-        let shown = owners.get(&me).map_or(&[][..], |owner| owner.checks_of(id));
-        outputs.add_to(id, record.map_or(&mut [], |record| &mut record.checks), shown);
+        let shown = owners.get(&me).and_then(|owner| owner.record(me, id));
+        let shown = shown.map_or(Vec::new(), |record| record.checks);
+        outputs.add_to(id, record.map_or(&mut [], |record| &mut record.checks), &shown);
     }
 
     /// The record without an id has the checks of the node, which [`Update::put_host`] applies.
-    pub(super) fn put_record(&mut self, owner_id: NodeId, id: &str, record: Option<Service>) {
+    /// Others share the memory of their `entry`, if they can.
+    pub(super) fn put_record(
+        &mut self,
+        owner_id: NodeId,
+        id: &str,
+        record: Option<Service>,
+        entry: Option<&EntryView>,
+    ) {
         self.touched.insert(owner_id);
         let owner = self.state.owners.entry(owner_id).or_default();
         if id.is_empty() {
@@ -235,12 +316,19 @@ impl Update<'_> {
             owner.checks = checks;
             return;
         }
-        match record {
-            Some(record) if owner.records.get(id).is_some_and(|known| **known == record) => return,
-            Some(record) => drop(owner.records.insert(id.to_owned(), Arc::new(record))),
-            None => drop(owner.records.remove(id)),
+        let key = entry.map_or_else(|| key(owner_id, id).into(), |entry| entry.key.clone());
+        let Some(record) = record else {
+            if let Some(Record::Shown(old)) = owner.records.remove(&key) {
+                self.changes.push(Change { old: Some(old), new: None });
+            }
+            return;
+        };
+        let service = PackedService::sharing(&record, entry.and_then(|it| it.value.as_ref()));
+        if owner.records.get(&key).is_some_and(|known| *known.service() == service) {
+            return;
         }
-        self.changes.extend(renew_instance(owner, id, self.index));
+        let record = owner.records.entry(key.clone()).or_insert(Record::Hidden(service.clone()));
+        self.changes.extend(record.renew(&key, service, owner.host.as_ref(), self.index));
     }
 
     pub(super) fn put_host(&mut self, id: NodeId, host: Option<Host>) {
@@ -253,8 +341,10 @@ impl Update<'_> {
         self.nodes_changed |= owner.external().is_some();
         owner.host = host.map(Arc::new);
         self.nodes_changed |= owner.external().is_some();
-        let ids: Vec<String> = owner.records.keys().cloned().collect();
-        self.changes.extend(ids.iter().filter_map(|id| renew_instance(owner, id, self.index)));
+        for (key, record) in &mut owner.records {
+            let service = record.service().clone();
+            self.changes.extend(record.renew(key, service, owner.host.as_ref(), self.index));
+        }
     }
 
     fn publish(self) {
@@ -266,8 +356,7 @@ impl Update<'_> {
                 state.owners.remove(&id);
             }
         }
-        state.exact.apply(&changes, index);
-        state.any_case.apply(&changes, index);
+        state.topics.apply(&changes, index);
         state.tags.iter_mut().for_each(|tags| tags.apply(&changes, index));
         if changes.iter().any(|it| it.new.as_ref().is_none_or(|new| new.registered == index)) {
             state.registered.send_replace(index);
@@ -278,21 +367,8 @@ impl Update<'_> {
     }
 }
 
-/// Makes the instance that readers see match the owner's record.
-fn renew_instance(owner: &mut Owner, id: &str, index: u64) -> Option<Change> {
-    let old = owner.instances.get(id).cloned();
-    let Some((host, service)) = owner.host.clone().zip(owner.records.get(id).cloned()) else {
-        return owner.instances.remove(id).map(|old| Change { old: Some(old), new: None });
-    };
-    let is_same = |old: &&Arc<Instance>| {
-        old.host.is_registered_as(&host)
-            && (Arc::ptr_eq(&old.service, &service) || old.service.is_registered_as(&service))
-    };
-    let registered = old.as_ref().filter(is_same).map_or(index, |old| old.registered);
-    let created = old.as_ref().map_or(index, |old| old.created);
-    let new = Arc::new(Instance { host, service, created, modified: index, registered });
-    owner.instances.insert(id.to_owned(), new.clone());
-    Some(Change { old, new: Some(new) })
+fn key(owner: NodeId, id: &str) -> Vec<u8> {
+    [&owner.0, id.as_bytes()].concat()
 }
 
 /// A channel whose sender is gone.

@@ -2,7 +2,6 @@
 //! of its own, because the publisher can wait for a disk that never answers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::base::policy::{CORRECTIONS_TAG, SERVICES};
@@ -13,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::corrections::{Corrections, NODE};
+use super::packed::PackedService;
 use super::publisher::{Offers, Written};
 use super::record::Service;
 use crate::driver::WeakHandle;
@@ -44,8 +44,8 @@ pub(super) struct Corrector {
 /// What this node has written.
 struct Entries {
     me: NodeId,
-    /// By sequence number. The checks of the node are always there, at [`NODE`].
-    services: BTreeMap<u64, Service>,
+    /// By id, with their sequence numbers. The checks of the node are always there, with [`NODE`].
+    services: BTreeMap<String, (u64, PackedService)>,
     incarnations_left: u64,
 }
 
@@ -95,7 +95,7 @@ impl Corrector {
         self.corrected.retain(|(id, _), (_, seen)| *id == entries.me && seen.elapsed() < LINGER);
         self.announce(self.choices(&entries, &offers)).await?;
         let missing = entries.missing(&offers, &self.announced);
-        for (seq, entry) in entries.services {
+        for (seq, entry) in entries.unpacked().filter(|(seq, _)| self.announced.contains(*seq)) {
             // The checks of the node have no number of their own, so the healthier ones stay.
             let old = self.corrected.get(&(entries.me, seq));
             if old.is_none_or(|(old, _)| entry.health() <= old.health()) {
@@ -110,13 +110,13 @@ impl Corrector {
     /// What this node could announce, the best first. Each announcement takes an incarnation, and
     /// a disk that has failed reserves no more of them.
     fn choices(&self, entries: &Entries, offers: &Offers) -> Vec<Corrections> {
-        let offer = |entry: &Service| offers.services.get(&entry.id).map(Arc::as_ref);
+        let offer = |entry: &Service| offers.get(&entry.id);
         let (mut needed, mut lingering) = (Corrections::default(), Corrections::default());
-        for (&seq, entry) in &entries.services {
-            needed.compare(seq, entry, offer(entry));
+        for (seq, entry) in entries.unpacked() {
+            needed.compare(seq, &entry, offer(&entry).as_ref());
         }
         for (&(_, seq), (entry, _)) in &self.corrected {
-            lingering.compare(seq, entry, offer(entry));
+            lingering.compare(seq, entry, offer(entry).as_ref());
         }
         if entries.incarnations_left > FEW_INCARNATIONS {
             return vec![lingering.and(&needed), needed, Corrections::whole_node()];
@@ -157,26 +157,35 @@ impl Corrector {
 impl Entries {
     fn read(view: &View<'_>) -> Entries {
         let me = view.me().id;
-        let mut services = BTreeMap::from([(NODE, Service::of_node(Vec::new()))]);
-        services.extend(view.entries(SERVICES, &me.0).filter_map(|entry| Service::read(&entry)));
+        let no_checks = PackedService::new(&Service::of_node(Vec::new()));
+        let mut services = BTreeMap::from([(String::new(), (NODE, no_checks))]);
+        for entry in view.entries(SERVICES, &me.0) {
+            let Some((seq, service)) = Service::read(&entry) else { continue };
+            let packed = PackedService::sharing(&service, entry.value.as_ref());
+            services.insert(service.id, (seq, packed));
+        }
         Entries { me, services, incarnations_left: view.incarnations_left() }
+    }
+
+    fn unpacked(&self) -> impl Iterator<Item = (u64, Service)> {
+        self.services.iter().map(|(id, (seq, service))| (*seq, service.unpack(id)))
     }
 
     /// The ids of the services that others do not see as they are offered. Which check has failed
     /// makes no difference.
     fn missing(&self, offers: &Offers, corrections: &Corrections) -> BTreeSet<String> {
-        let corrected = |(&seq, entry): (&u64, &Service)| {
-            Some((entry.id.clone(), Arc::new(corrections.apply(seq, entry.clone())?)))
+        let seen = |id: &str| {
+            let (seq, entry) = self.services.get(id)?;
+            corrections.apply(*seq, entry.unpack(id))
         };
-        let seen: BTreeMap<_, _> = self.services.iter().filter_map(corrected).collect();
-        let mut offered = offers.services.clone();
-        offered.entry(String::new()).or_insert_with(|| Arc::new(Service::of_node(Vec::new())));
-        let effect = |all: &BTreeMap<String, Arc<Service>>, id: &str| {
-            let (service, node) = (all.get(id)?, all.get("")?);
-            let health = service.health().max(node.health());
-            Some((health, Service { checks: Vec::new(), ..Service::clone(service) }))
+        let no_checks = || Service::of_node(Vec::new());
+        let offered = |id: &str| offers.get(id).or_else(|| id.is_empty().then(no_checks));
+        let effect = |all: &dyn Fn(&str) -> Option<Service>, id: &str| {
+            let (service, node) = (all(id)?, all("")?);
+            Some((service.health().max(node.health()), service.without_checks()))
         };
-        let ids = seen.keys().chain(offered.keys());
+        let only_offered = offers.services.keys().filter(|id| !self.services.contains_key(*id));
+        let ids = self.services.keys().chain(only_offered);
         ids.filter(|id| effect(&seen, id) != effect(&offered, id)).cloned().collect()
     }
 }

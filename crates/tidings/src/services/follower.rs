@@ -7,6 +7,7 @@ use tidings_proto::base::hash::content_address;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
 use tidings_proto::membership::facts::EXTENDED_SINCE;
+use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
 
@@ -69,11 +70,12 @@ impl Follower {
             for key in keys {
                 let Some((owner, id)) = key.split_first_chunk() else { continue };
                 let (owner, Ok(id)) = (NodeId(*owner), std::str::from_utf8(id)) else { continue };
-                let mut record = record(view, &key, owner, id);
+                let entry = view.entry(SERVICES, &key);
+                let mut record = record(view, entry.as_ref(), owner, id);
                 if Some(owner) == self.me {
                     update.add_outputs(owner, id, record.as_mut());
                 }
-                update.put_record(owner, id, record);
+                update.put_record(owner, id, record, entry.as_ref());
                 hosts.extend(id.is_empty().then_some(owner));
             }
             // A member can be unknown when its services arrive.
@@ -155,8 +157,8 @@ fn index_at(now_ms: u64, me: Option<NodeId>) -> u64 {
 }
 
 /// The record that an owner has published, with its correction.
-fn record(view: &View<'_>, key: &[u8], owner: NodeId, id: &str) -> Option<Service> {
-    let written = view.entry(SERVICES, key).and_then(|entry| Service::read(&entry));
+fn record(view: &View<'_>, entry: Option<&EntryView>, owner: NodeId, id: &str) -> Option<Service> {
+    let written = entry.and_then(Service::read);
     let written = written.filter(|(_, it)| id.is_empty() || view.may_offer(owner, &it.name));
     let no_checks = || id.is_empty().then(|| (NODE, Service::of_node(Vec::new())));
     let (seq, record) = written.or_else(no_checks)?;

@@ -86,8 +86,16 @@ impl Instance {
 
 /// Removes the instances whose host is [avoided](Host::avoided), unless no passing one would be left.
 pub fn avoid_suspects(instances: &mut Vec<Arc<Instance>>) {
-    if instances.iter().any(|it| !it.host.avoided && it.health() == Health::Passing) {
-        instances.retain(|it| !it.host.avoided);
+    avoid(instances, |it| &it.host, Instance::health);
+}
+
+pub(super) fn avoid<T>(
+    instances: &mut Vec<Arc<T>>,
+    host: fn(&T) -> &Host,
+    health: fn(&T) -> Health,
+) {
+    if instances.iter().any(|it| !host(it).avoided && health(it) == Health::Passing) {
+        instances.retain(|it| !host(it).avoided);
     }
 }
 

@@ -29,8 +29,10 @@ mod external;
 mod follower;
 mod instance;
 mod outputs;
+mod packed;
 mod publisher;
 mod record;
+mod tags;
 mod topics;
 
 use std::sync::Arc;
@@ -47,6 +49,8 @@ use crate::mutex::locked;
 pub use catalog::Catalog;
 pub use external::{EXTERNAL_KEYSPACE, ExternalNode, ExternalServices, Registration};
 pub use instance::{Host, Instance, Listing, Names, avoid_suspects};
+#[doc(hidden)]
+pub use packed::{Endpoint, PackedInstance, PackedListing, PackedService};
 pub use record::{Check, Health, Service, Weights};
 
 pub(crate) use publisher::Publisher;
@@ -72,7 +76,7 @@ impl Services {
     /// their result. Completes when the entry is safe on this node. After an error, the node keeps
     /// trying, unless the service itself is invalid.
     pub async fn register(&self, mut service: Service) -> Result<(), Error> {
-        if let Some(old) = self.offers().borrow().services.get(&service.id) {
+        if let Some(old) = self.offers().borrow().get(&service.id) {
             for check in &mut service.checks {
                 let same = old.checks.iter().find(|known| known.id == check.id);
                 check.health = same.map_or(check.health, |known| known.health);
@@ -89,7 +93,7 @@ impl Services {
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let fits = service.check_limits().and_then(|()| self.may_offer(&service));
         if fits.is_ok() {
-            self.offers().send_if_modified(|offers| offers.put(service));
+            self.offers().send_if_modified(|offers| offers.put(&service));
         }
         let services = self.clone();
         async move {
@@ -128,15 +132,14 @@ impl Services {
     pub async fn set_health(&self, id: &str, check: &str, health: Health) -> Result<(), Error> {
         let mut found = false;
         self.offers().send_if_modified(|offers| {
-            let Some(service) = offers.services.get(id) else { return false };
+            let Some(mut service) = offers.get(id) else { return false };
             let at = service.checks.iter().position(|known| known.id == check);
             found = at.is_some();
             let Some(at) = at.filter(|&at| service.checks[at].health != health) else {
                 return false;
             };
-            let mut service = Service::clone(service);
             service.checks[at].health = health;
-            offers.put(service)
+            offers.put(&service)
         });
         if !found {
             let expected = format!("a service of this node with the check {check:?}");
@@ -168,7 +171,7 @@ impl Services {
         let record = Service::of_node(checks);
         self.offers().send_if_modified(|offers| match record.checks.is_empty() {
             true => offers.remove(""),
-            false => offers.put(record),
+            false => offers.put(&record),
         });
         let services = self.clone();
         async move { services.stored().await }
@@ -177,13 +180,14 @@ impl Services {
     /// The services that this node offers, by id.
     pub fn list(&self) -> Vec<Arc<Service>> {
         let offers = self.offers().borrow();
-        offers.services.values().filter(|service| !service.id.is_empty()).cloned().collect()
+        let services = offers.services.iter().filter(|(id, _)| !id.is_empty());
+        services.map(|(id, service)| Arc::new(service.unpack(id))).collect()
     }
 
     /// The checks of this node that concern all its services. After a restart with a data
     /// directory, they have their last results.
     pub fn node_checks(&self) -> Vec<Check> {
-        self.offers().borrow().services.get("").map_or(Vec::new(), |node| node.checks.clone())
+        self.offers().borrow().get("").map_or(Vec::new(), |node| node.checks)
     }
 
     fn own(&self) -> &Own {

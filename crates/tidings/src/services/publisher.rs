@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::catalog::Catalog;
 use super::corrector::{Corrector, Published};
 use super::follower::Follower;
+use super::packed::PackedService;
 use super::record::Service;
 use crate::driver::departure::DepartureWatch;
 use crate::driver::{Launch, WeakHandle};
@@ -24,7 +25,7 @@ use crate::errors::{Error, Stopped};
 /// The services that this node offers, by id. The record without an id has the checks of the node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offers {
-    pub(super) services: BTreeMap<String, Arc<Service>>,
+    pub(super) services: BTreeMap<String, PackedService>,
     pub(super) revision: u64,
     /// The ids that the last revisions have changed, the oldest first.
     recent: VecDeque<String>,
@@ -33,7 +34,7 @@ pub(crate) struct Offers {
 /// The offers that one turn of the publisher compares with their entries.
 #[derive(Default)]
 struct Scope {
-    offers: BTreeMap<String, Arc<Service>>,
+    offers: BTreeMap<String, PackedService>,
     /// The ids whose entries it reads. Without them, it reads all entries of this node.
     ids: Option<BTreeSet<String>>,
 }
@@ -51,19 +52,24 @@ impl Offers {
             let id = std::str::from_utf8(&entry.key[16..]).unwrap_or_default();
             let record = entry.value.as_deref().and_then(|value| Service::decode(id, value).ok());
             if let Some(record) = record {
-                offers.put(record);
+                offers.put(&record);
             }
         }
         offers
     }
 
+    pub(super) fn get(&self, id: &str) -> Option<Service> {
+        Some(self.services.get(id)?.unpack(id))
+    }
+
     /// Returns whether this changes anything.
-    pub(super) fn put(&mut self, service: Service) -> bool {
-        if self.services.get(&service.id).is_some_and(|known| **known == service) {
+    pub(super) fn put(&mut self, service: &Service) -> bool {
+        let packed = PackedService::new(service);
+        if self.services.get(&service.id) == Some(&packed) {
             return false;
         }
         self.note(&service.id);
-        self.services.insert(service.id.clone(), Arc::new(service));
+        self.services.insert(service.id.clone(), packed);
         true
     }
 
@@ -220,29 +226,27 @@ impl Publisher {
     async fn write(&self, Scope { offers, ids }: Scope) -> Result<(), Error> {
         let me = *self.id.borrow();
         let known = self.link.query(move |view| {
-            let entry = |id: &String| view.entry(SERVICES, &[&me.0, id.as_bytes()].concat());
-            let entries: Vec<EntryView> = match ids {
-                Some(ids) => ids.iter().filter_map(entry).filter(|it| it.value.is_some()).collect(),
-                None => view.entries(SERVICES, &me.0).collect(),
+            let has_older_member = view.has_older_member();
+            let counted = |EntryView { key, value, dot, .. }| {
+                // Older releases only accept a service under the id of its member.
+                let counts = dot.origin == me || dot.is_from(me) && !has_older_member;
+                (key, value.filter(|_| counts))
             };
-            (entries, view.has_older_member())
+            let Some(ids) = ids else {
+                return view.entries(SERVICES, &me.0).map(counted).collect();
+            };
+            let entry = |id: &String| view.entry(SERVICES, &[&me.0, id.as_bytes()].concat());
+            ids.iter().filter_map(entry).filter(|it| it.value.is_some()).map(counted).collect()
         });
-        let (known, has_older_member) = known.await?;
-        let mut known: BTreeMap<Vec<u8>, EntryView> =
-            known.into_iter().map(|entry| (entry.key.to_vec(), entry)).collect();
+        let mut known: BTreeMap<Arc<[u8]>, Option<Arc<[u8]>>> = known.await?;
         let mut writes = Vec::new();
         for (id, service) in offers {
-            let (key, value) = ([&me.0, id.as_bytes()].concat(), service.encode());
-            let same = known.remove(&key).is_some_and(|entry| {
-                // Older releases only accept a service under the id of its member.
-                let counts = entry.dot.origin == me || entry.dot.is_from(me) && !has_older_member;
-                counts && entry.value.as_deref() == Some(&value[..])
-            });
-            if !same {
-                writes.push((key, Some(value)));
+            let key = [&me.0, id.as_bytes()].concat();
+            if known.remove(&*key).flatten().as_deref() != Some(service.bytes()) {
+                writes.push((key, Some(service.bytes().to_vec())));
             }
         }
-        writes.extend(known.into_keys().map(|key| (key, None)));
+        writes.extend(known.into_keys().map(|key| (key.to_vec(), None)));
         self.offer(writes).await
     }
 
@@ -352,9 +356,9 @@ mod tests {
     #[test]
     fn a_turn_compares_only_what_has_changed_unless_it_is_far_behind() {
         let mut offers = Offers::default();
-        (0..2000).for_each(|n| assert!(offers.put(Service::new(format!("s{n}"), 1))));
+        (0..2000).for_each(|n| assert!(offers.put(&Service::new(format!("s{n}"), 1))));
         let before = offers.revision;
-        assert!(offers.put(Service::new("s1", 2)) && offers.remove("s2"));
+        assert!(offers.put(&Service::new("s1", 2)) && offers.remove("s2"));
         let scope = offers.since(Some(before));
         assert_eq!(scope.ids, Some(["s1".to_owned(), "s2".to_owned()].into()));
         assert_eq!(scope.offers.keys().collect::<Vec<_>>(), ["s1"]);

@@ -53,6 +53,12 @@ pub struct Weights {
     pub warning: u16,
 }
 
+impl Weights {
+    pub(super) fn decode(r: &mut Reader<'_>) -> Decoded<Weights> {
+        Ok(Weights { passing: number(r, "weight")?, warning: number(r, "weight")? })
+    }
+}
+
 impl Default for Weights {
     fn default() -> Weights {
         Weights { passing: 1, warning: 1 }
@@ -107,6 +113,14 @@ impl Health {
     pub fn parse(text: &str) -> Option<Health> {
         let all = [Health::Passing, Health::Warning, Health::Critical];
         all.into_iter().find(|health| health.as_str() == text)
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Decoded<Health> {
+        Ok(match r.u8("health")? {
+            0 => Health::Passing,
+            1 => Health::Warning,
+            _ => Health::Critical,
+        })
     }
 }
 
@@ -175,10 +189,8 @@ impl Service {
         Ok(())
     }
 
-    /// Whether both are the same apart from their checks.
-    pub(super) fn is_registered_as(&self, other: &Service) -> bool {
-        let without_checks = |service: &Service| Service { checks: Vec::new(), ..service.clone() };
-        without_checks(self) == without_checks(other)
+    pub(super) fn without_checks(self) -> Service {
+        Service { checks: Vec::new(), ..self }
     }
 
     /// The record without an id, which has the checks of a node.
@@ -201,6 +213,7 @@ impl Service {
         Some((seq, Service::decode(id, entry.value.as_deref()?).ok()?))
     }
 
+    /// [`PackedService`](super::PackedService) reads these bytes too.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let text = |out: &mut Vec<u8>, text: &str| put_bytes(out, text.as_bytes());
@@ -237,8 +250,16 @@ impl Service {
 
     /// Later versions may append fields, which this one ignores.
     pub(super) fn decode(id: &str, bytes: &[u8]) -> Decoded<Service> {
+        Service::decode_within(id, bytes, RECORD_BYTES_MAX)
+    }
+
+    /// `max` limits each text and list.
+    pub(super) fn decode_within(id: &str, bytes: &[u8], max: usize) -> Decoded<Service> {
+        let text = |r: &mut Reader<'_>, what| r.text(max, what).map(str::to_owned);
+        let count = |r: &mut Reader<'_>, what| r.count(max, 1, what);
         let mut r = Reader::new(bytes);
-        let mut service = Service::new(text(&mut r, "name")?, 0).id(id);
+        let mut service = Service::new(String::new(), 0).id(id);
+        service.name = text(&mut r, "name")?;
         for _ in 0..count(&mut r, "tags")? {
             service.tags.push(text(&mut r, "tag")?);
         }
@@ -252,10 +273,9 @@ impl Service {
             let address = (text(&mut r, "address")?, number(&mut r, "port")?);
             service.tagged_addresses.insert(tag, address);
         }
-        service.weights =
-            Weights { passing: number(&mut r, "weight")?, warning: number(&mut r, "weight")? };
+        service.weights = Weights::decode(&mut r)?;
         for _ in 0..count(&mut r, "checks")? {
-            service.checks.push(Check::decode(r.bytes(RECORD_BYTES_MAX, "check")?)?);
+            service.checks.push(Check::decode_within(r.bytes(max, "check")?, max)?);
         }
         if !r.is_empty() {
             service.enable_tag_override = r.u8("tag override")? & 1 == 1;
@@ -294,12 +314,13 @@ impl Check {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Decoded<Check> {
+        Check::decode_within(bytes, RECORD_BYTES_MAX)
+    }
+
+    fn decode_within(bytes: &[u8], max: usize) -> Decoded<Check> {
+        let text = |r: &mut Reader<'_>, what| r.text(max, what).map(str::to_owned);
         let mut r = Reader::new(bytes);
-        let health = match r.u8("health")? {
-            0 => Health::Passing,
-            1 => Health::Warning,
-            _ => Health::Critical,
-        };
+        let health = Health::decode(&mut r)?;
         let (id, name) = (text(&mut r, "check")?, text(&mut r, "name")?);
         let (notes, kind) = (text(&mut r, "notes")?, text(&mut r, "kind")?);
         let (output, definition) = match r.is_empty() {
@@ -323,7 +344,7 @@ pub(super) fn count(r: &mut Reader<'_>, what: &'static str) -> Decoded<usize> {
     r.count(RECORD_BYTES_MAX, 1, what)
 }
 
-fn number(r: &mut Reader<'_>, what: &'static str) -> Decoded<u16> {
+pub(super) fn number(r: &mut Reader<'_>, what: &'static str) -> Decoded<u16> {
     r.varint(what).map(|value| value.try_into().unwrap_or(u16::MAX))
 }
 

@@ -1,189 +1,240 @@
-//! The instances by the name of their service, and the names with their tags. Each change costs
-//! about the same however many services and instances there are.
+//! The instances by the name of their service. They are packed; a service is also kept unpacked
+//! once a program has asked for its [`Listing`].
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::instance::{Instance, Listing, Names};
+use super::instance::{Host, Instance, Listing};
+use super::packed::{PackedInstance, PackedListing};
 
 /// An instance before and after a change.
 pub(super) struct Change {
-    pub(super) old: Option<Arc<Instance>>,
-    pub(super) new: Option<Arc<Instance>>,
+    pub(super) old: Option<Arc<PackedInstance>>,
+    pub(super) new: Option<Arc<PackedInstance>>,
 }
 
-/// One listing for each service that has instances or readers.
+/// One topic for each name in lower case that has instances or readers.
 #[derive(Debug)]
 pub(super) struct Topics {
-    any_case: bool,
-    listings: BTreeMap<Box<str>, watch::Sender<Arc<Listing>>>,
+    topics: BTreeMap<Box<str>, Topic>,
     /// The index of services that this node does not remember.
     floor: u64,
-    /// Topics opened since those without instances and readers were removed.
+    /// Topics and listings opened since those without instances and readers were removed.
     opened: usize,
 }
 
-/// Counts instances, to know when a name or a tag appears or disappears.
-#[derive(Debug)]
-pub(super) struct Tags {
-    /// The instances of each service, and those that have each tag.
-    counts: BTreeMap<Arc<str>, (usize, BTreeMap<String, usize>)>,
-    names: watch::Sender<Arc<Names>>,
+/// Which services a name stands for.
+#[derive(Clone, Copy)]
+pub(super) enum Case {
+    Exact,
+    Any,
 }
+
+#[derive(Debug)]
+struct Topic {
+    packed: Arc<PackedListing>,
+    /// A channel is large, and most services have nobody who waits.
+    index: Option<watch::Sender<u64>>,
+    unpacked: Vec<Unpacked>,
+}
+
+#[derive(Debug)]
+struct Unpacked {
+    /// Without a name, it has all instances of its topic.
+    exact: Option<Box<str>>,
+    listing: watch::Sender<Arc<Listing>>,
+}
+
+/// An instance that is new, or else gone.
+type Step<'a> = (&'a Arc<PackedInstance>, bool);
+/// The host and the id of an instance.
+type Place<'a> = (&'a Host, &'a str);
 
 impl Change {
     /// The old instance with false, and then the new one with true.
-    fn steps(&self) -> impl Iterator<Item = (&Arc<Instance>, bool)> {
+    pub(super) fn steps(&self) -> impl Iterator<Item = Step<'_>> {
         self.old.iter().map(|old| (old, false)).chain(self.new.iter().map(|new| (new, true)))
     }
 }
 
+impl Default for Topics {
+    fn default() -> Topics {
+        Topics { topics: BTreeMap::new(), floor: 1, opened: 0 }
+    }
+}
+
 impl Topics {
-    pub(super) fn exact() -> Topics {
-        Topics { any_case: false, listings: BTreeMap::new(), floor: 1, opened: 0 }
+    pub(super) fn packed(&self, name: &str) -> Arc<PackedListing> {
+        self.topics.get(&*lower(name)).map_or_else(|| self.empty(), |topic| topic.packed.clone())
     }
 
-    /// Names that differ only in their letter case share a listing.
-    pub(super) fn any_case() -> Topics {
-        Topics { any_case: true, ..Topics::exact() }
+    pub(super) fn follow_index(&mut self, name: &str) -> watch::Receiver<u64> {
+        let Topic { packed, index, .. } = self.open(&lower(name));
+        index.get_or_insert_with(|| watch::Sender::new(packed.index)).subscribe()
     }
 
-    pub(super) fn listing(&self, name: &str) -> Arc<Listing> {
-        match self.listings.get(&*self.key(name)) {
-            Some(listing) => listing.borrow().clone(),
-            None => self.empty(),
-        }
+    pub(super) fn listing(&mut self, name: &str, case: Case) -> Arc<Listing> {
+        self.with_unpacked(name, case, |listing| listing.borrow().clone())
     }
 
-    pub(super) fn follow(&mut self, name: &str) -> watch::Receiver<Arc<Listing>> {
-        self.open(&self.key(name)).subscribe()
+    pub(super) fn follow(&mut self, name: &str, case: Case) -> watch::Receiver<Arc<Listing>> {
+        self.with_unpacked(name, case, watch::Sender::subscribe)
     }
 
     /// Shows the changes to the readers of their services.
     pub(super) fn apply(&mut self, changes: &[Change], index: u64) {
         let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (instance, is_new) in changes.iter().flat_map(Change::steps) {
-            by_name.entry(self.key(&instance.service.name)).or_default().push((instance, is_new));
+        for step in changes.iter().flat_map(Change::steps) {
+            by_name.entry(lower(step.0.service.name())).or_default().push(step);
         }
-        let order = if self.any_case { order_in_any_case } else { order };
         for (name, steps) in by_name {
-            self.open(&name).send_modify(|listing| {
-                let listing = Arc::make_mut(listing);
-                listing.index = index;
-                for (instance, is_new) in steps {
-                    match (listing.instances.binary_search_by(|it| order(it, instance)), is_new) {
-                        (Err(at), true) => listing.instances.insert(at, instance.clone()),
-                        (Ok(at), false) => drop(listing.instances.remove(at)),
-                        _ => unreachable!("the listing of {name:?} has missed a change"),
-                    }
-                }
-            });
+            self.open(&name).apply(&steps, index);
         }
     }
 
     /// Ends all waiting readers.
     pub(super) fn close(&mut self) {
-        self.listings.clear();
+        self.topics.clear();
     }
 
-    fn key<'a>(&self, name: &'a str) -> Cow<'a, str> {
-        let is_lower = || name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
-        if !self.any_case || is_lower() { name.into() } else { name.to_lowercase().into() }
-    }
-
-    fn empty(&self) -> Arc<Listing> {
-        Arc::new(Listing { index: self.floor, instances: Vec::new() })
-    }
-
-    fn open(&mut self, key: &str) -> &watch::Sender<Arc<Listing>> {
-        if !self.listings.contains_key(key) {
-            self.opened += 1;
-            if self.opened > TOPICS_OPENED_MAX {
-                self.remove_unused();
-            }
-            self.listings.insert(key.into(), watch::Sender::new(self.empty()));
+    fn with_unpacked<T>(
+        &mut self,
+        name: &str,
+        case: Case,
+        read: fn(&watch::Sender<Arc<Listing>>) -> T,
+    ) -> T {
+        let (key, exact) = (lower(name), matches!(case, Case::Exact).then_some(name));
+        let mut all = self.topics.get(&*key).into_iter().flat_map(|topic| &topic.unpacked);
+        if let Some(known) = all.find(|it| it.exact.as_deref() == exact) {
+            return read(&known.listing);
         }
-        &self.listings[key]
+        self.count_opened();
+        let topic = self.open(&key);
+        let new = Unpacked::of(&topic.packed, exact);
+        let found = read(&new.listing);
+        topic.unpacked.push(new);
+        found
     }
 
-    /// Removes services without instances that nobody waits for.
-    fn remove_unused(&mut self) {
-        let floor = &mut self.floor;
-        self.listings.retain(|_, listing| {
-            let used = !listing.borrow().instances.is_empty() || listing.receiver_count() > 0;
+    fn empty(&self) -> Arc<PackedListing> {
+        Arc::new(PackedListing { index: self.floor, instances: Vec::new() })
+    }
+
+    fn open(&mut self, key: &str) -> &mut Topic {
+        if !self.topics.contains_key(key) {
+            self.count_opened();
+            let topic = Topic { packed: self.empty(), index: None, unpacked: Vec::new() };
+            self.topics.insert(key.into(), topic);
+        }
+        self.topics.get_mut(key).expect("inserted above")
+    }
+
+    /// Now and then, this removes services without instances that nobody waits for.
+    fn count_opened(&mut self) {
+        self.opened += 1;
+        if self.opened <= OPENED_MAX {
+            return;
+        }
+        self.opened = 0;
+        self.topics.retain(|_, Topic { packed, index, unpacked }| {
+            index.take_if(|index| index.is_closed());
+            unpacked
+                .retain(|it| !it.listing.is_closed() || !it.listing.borrow().instances.is_empty());
+            let used = !packed.instances.is_empty() || index.is_some() || !unpacked.is_empty();
             if !used {
-                *floor = (*floor).max(listing.borrow().index);
+                self.floor = self.floor.max(packed.index);
             }
             used
         });
-        self.opened = 0;
     }
 }
 
-impl Default for Tags {
-    fn default() -> Tags {
-        let names = Arc::new(Names { index: 1, tags: BTreeMap::new() });
-        Tags { counts: BTreeMap::new(), names: watch::Sender::new(names) }
-    }
-}
-
-impl Tags {
-    pub(super) fn follow(&self) -> watch::Receiver<Arc<Names>> {
-        self.names.subscribe()
-    }
-
-    pub(super) fn apply(&mut self, changes: &[Change], index: u64) {
-        let mut changed = BTreeSet::new();
-        for (instance, is_new) in changes.iter().flat_map(Change::steps) {
-            let step = |count: &mut usize| *count = if is_new { *count + 1 } else { *count - 1 };
-            let name = Arc::<str>::from(&*instance.service.name);
-            let (instances, tags) = self.counts.entry(name.clone()).or_default();
-            step(instances);
-            instance.service.tags.iter().for_each(|tag| step(tags.entry(tag.clone()).or_default()));
-            changed.insert(name);
+impl Topic {
+    fn apply(&mut self, steps: &[Step<'_>], index: u64) {
+        let packed = Arc::make_mut(&mut self.packed);
+        packed.index = index;
+        for &step in steps {
+            edit(&mut packed.instances, step, packed_place, order_in_any_case, Arc::clone);
         }
-        self.names.send_if_modified(|names| {
-            for name in changed {
-                let (instances, tags) = self.counts.get_mut(&name).expect("counted above");
-                tags.retain(|_, count| *count > 0);
-                let known = names.tags.get(&name);
-                if *instances == 0 {
-                    self.counts.remove(&name);
-                    if known.is_some() {
-                        renewed(names, index).remove(&name);
-                    }
-                } else if known.is_none_or(|known| !known.iter().eq(tags.keys())) {
-                    renewed(names, index).insert(name, tags.keys().cloned().collect());
-                }
+        if let Some(readers) = &self.index {
+            readers.send_replace(index);
+        }
+        self.unpacked.iter().for_each(|unpacked| unpacked.apply(steps, index));
+    }
+}
+
+impl Unpacked {
+    fn of(packed: &PackedListing, exact: Option<&str>) -> Unpacked {
+        let own = packed.instances.iter().filter(|it| has_name(it, exact));
+        let mut instances: Vec<_> = own.map(|it| it.unpack()).collect();
+        if exact.is_some() {
+            instances.sort_by(|a, b| order(place(a), place(b)));
+        }
+        let listing = watch::Sender::new(Arc::new(Listing { index: packed.index, instances }));
+        Unpacked { exact: exact.map(Box::from), listing }
+    }
+
+    fn apply(&self, steps: &[Step<'_>], index: u64) {
+        let order = if self.exact.is_some() { order } else { order_in_any_case };
+        self.listing.send_if_modified(|listing| {
+            for &step in steps.iter().filter(|(it, _)| has_name(it, self.exact.as_deref())) {
+                let listing = Arc::make_mut(listing);
+                listing.index = index;
+                edit(&mut listing.instances, step, place, order, |it| it.unpack());
             }
-            names.index == index
+            listing.index == index
         });
     }
 }
 
-/// The tags to change. They are copied only if a reader still holds them.
-fn renewed(names: &mut Arc<Names>, index: u64) -> &mut BTreeMap<Arc<str>, BTreeSet<String>> {
-    let names = Arc::make_mut(names);
-    names.index = index;
-    &mut names.tags
+/// Adds an instance to a sorted list, or removes it.
+fn edit<T>(
+    list: &mut Vec<Arc<T>>,
+    (instance, is_new): Step<'_>,
+    place: fn(&T) -> Place<'_>,
+    order: fn(Place<'_>, Place<'_>) -> Ordering,
+    item: fn(&Arc<PackedInstance>) -> Arc<T>,
+) {
+    let wanted = packed_place(instance);
+    match (list.binary_search_by(|it| order(place(it), wanted)), is_new) {
+        (Err(at), true) => list.insert(at, item(instance)),
+        (Ok(at), false) => drop(list.remove(at)),
+        _ => unreachable!("the listing of {:?} has missed a change", instance.service.name()),
+    }
+}
+
+fn has_name(instance: &PackedInstance, exact: Option<&str>) -> bool {
+    exact.is_none_or(|name| instance.service.name() == name)
+}
+
+fn lower(name: &str) -> Cow<'_, str> {
+    let is_lower = name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
+    if is_lower { name.into() } else { name.to_lowercase().into() }
+}
+
+fn place(instance: &Instance) -> Place<'_> {
+    (&instance.host, &instance.service.id)
+}
+
+fn packed_place(instance: &PackedInstance) -> Place<'_> {
+    (&instance.host, instance.id())
 }
 
 /// By node and id. Two nodes can have the same name for a while.
-fn order(a: &Instance, b: &Instance) -> Ordering {
-    (&a.host.name, &a.service.id, a.host.id).cmp(&(&b.host.name, &b.service.id, b.host.id))
+fn order((a, a_id): Place<'_>, (b, b_id): Place<'_>) -> Ordering {
+    (&a.name, a_id, a.id).cmp(&(&b.name, b_id, b.id))
 }
 
 /// The order of Consul.
-fn order_in_any_case(a: &Instance, b: &Instance) -> Ordering {
+fn order_in_any_case(a: Place<'_>, b: Place<'_>) -> Ordering {
     let lower = |byte: u8| byte.to_ascii_lowercase();
     let compare = |a: &str, b: &str| a.bytes().map(lower).cmp(b.bytes().map(lower));
-    let by_node = compare(&a.host.name, &b.host.name);
-    by_node.then_with(|| compare(&a.service.id, &b.service.id)).then_with(|| order(a, b))
+    compare(&a.0.name, &b.0.name).then_with(|| compare(a.1, b.1)).then_with(|| order(a, b))
 }
 
 /// Names that readers can open before those that nobody offers are removed.
-const TOPICS_OPENED_MAX: usize = 1024;
+const OPENED_MAX: usize = 1024;

@@ -50,6 +50,7 @@ async fn browse(
         warnings.extend(warning);
     }
     if !is_under(&strong, &asked.prefix) {
+        app.keys.include(&asked.keyspace).await?;
         let scope = Scope { keyspace: &asked.keyspace, key: &asked.prefix, is_prefix: true };
         warnings.extend(check_synced(&app, scope).await.err().map(|error| error.text));
         let mut source = gossip::Gossiped { keys: &app.keys, page: &page, hidden: &strong };

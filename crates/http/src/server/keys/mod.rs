@@ -30,6 +30,12 @@ impl Keys {
         self.changes.start().await
     }
 
+    /// Call this before a read of a keyspace that the client has chosen. That of the services is
+    /// copied only once somebody reads it.
+    pub(crate) async fn include(&self, keyspace: &str) -> Result<(), Stopped> {
+        self.changes.include(keyspace).await
+    }
+
     /// Applies changes as they arrive, which wakes the queries that wait for them.
     pub(crate) async fn follow(&self) {
         loop {

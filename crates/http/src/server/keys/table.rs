@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
 use tidings::kv::{ChangedKeys, EntryView};
+use tidings_proto::base::policy::SERVICES;
 use tokio::sync::watch;
 
 use super::deleted::Deleted;
@@ -40,7 +41,8 @@ pub(crate) struct Table {
     last_index: u64,
     /// Rises when a key appears or disappears.
     names_version: u64,
-    /// Depends on the writes of all live entries, but not on their order.
+    /// Depends on the writes of all live entries, but not on their order. Services do not count,
+    /// because only some agents have copied them.
     digest: u64,
     /// The keyspaces that count their reads.
     counting: BTreeSet<String>,
@@ -138,7 +140,9 @@ impl Table {
         let new = entry.filter(|entry| entry.value.is_some());
         let old = self.live.get(&keyspace).and_then(|keys| keys.get(&key)).cloned();
         let old = old.as_deref();
-        self.digest ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
+        if *keyspace != *SERVICES {
+            self.digest ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
+        }
         self.names_version += u64::from(old.is_some() != new.is_some());
         let is_same = old.map(content) == new.as_ref().map(content);
         let index = match old {

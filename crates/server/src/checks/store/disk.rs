@@ -200,6 +200,8 @@ fn line_of(value: &impl Serialize) -> Vec<u8> {
 mod tests {
     use std::sync::Arc;
 
+    use tidings::services::PackedService;
+
     use super::*;
     use crate::checks::{Definition, Fields, Source};
 
@@ -208,7 +210,8 @@ mod tests {
         let fields = Fields::parse(text.as_bytes()).unwrap();
         let Definition { service, checks } = Definition::read(&fields, Source::Http).unwrap();
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
-        [(id, Record { service: Some(service), checks, maintenance: None })].into()
+        [(id, Record { service: Some(PackedService::new(&service)), checks, maintenance: None })]
+            .into()
     }
 
     fn save(disk: &mut Disk, changes: Records) {

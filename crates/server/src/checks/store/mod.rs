@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use tidings::{Node, Service};
+use tidings::Node;
+use tidings::services::PackedService;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -25,7 +26,7 @@ pub use shape::StoredService;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Record {
     /// Without checks. It is missing for the node, and for a service from a file.
-    pub(super) service: Option<Service>,
+    pub(super) service: Option<PackedService>,
     pub(super) checks: Vec<Arc<CheckDefinition>>,
     /// The reason, in maintenance mode.
     pub(super) maintenance: Option<String>,

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 use tidings::Service;
-use tidings::services::Health;
+use tidings::services::{Health, PackedService};
 use tidings_settings::duration;
 
 use super::{Record, Records, Saved};
@@ -21,17 +21,31 @@ pub(super) struct Document<'a> {
     /// In the journal: the services whose records this replaces or deletes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     replaces: Vec<&'a str>,
-    services: Vec<StoredService<'a>>,
+    services: Vec<Packed<'a>>,
     /// Checks of the node.
     checks: Vec<StoredCheck<'a>>,
     /// Release 0.1 does not start if it finds a check with TLS in the lists that it knows.
-    tls_services: Vec<StoredService<'a>>,
+    tls_services: Vec<Packed<'a>>,
     tls_checks: Vec<StoredCheck<'a>>,
     /// Checks that were added to services from files.
     added_checks: Vec<StoredCheck<'a>>,
     /// The reasons for maintenance mode: that of the node, and those of services.
     maintenance: Option<&'a str>,
     maintained: BTreeMap<&'a str, &'a str>,
+}
+
+/// A service that is unpacked only while it is written, so that a large file takes little memory.
+struct Packed<'a> {
+    id: &'a str,
+    service: &'a PackedService,
+    checks: &'a [Arc<CheckDefinition>],
+}
+
+impl Serialize for Packed<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (service, checks) = (self.service.unpack(self.id), self.checks.iter().map(Arc::as_ref));
+        StoredService::new(&service, checks).serialize(serializer)
+    }
 }
 
 impl<'a> Document<'a> {
@@ -53,9 +67,11 @@ impl<'a> Document<'a> {
         let needs_tls = |check: &CheckDefinition| check.probe.needs_tls();
         match &record.service {
             Some(service) if checks.clone().any(needs_tls) => {
-                self.tls_services.push(StoredService::new(service, checks));
+                self.tls_services.push(Packed { id: owner, service, checks: &record.checks });
             }
-            Some(service) => self.services.push(StoredService::new(service, checks)),
+            Some(service) => {
+                self.services.push(Packed { id: owner, service, checks: &record.checks });
+            }
             None if owner == NODE => checks.for_each(|check| {
                 let list = if needs_tls(check) { &mut self.tls_checks } else { &mut self.checks };
                 list.push(StoredCheck::new(check));
@@ -83,7 +99,10 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
     for service in [fields.objects("services")?, fields.objects("tls_services")?].concat() {
         let Definition { service, checks } = Definition::read(&service, Source::Saved)?;
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());
-        records.insert(id, Record { service: Some(service), checks, maintenance: None });
+        records.insert(
+            id,
+            Record { service: Some(PackedService::new(&service)), checks, maintenance: None },
+        );
     }
     for list in ["checks", "tls_checks", "added_checks"] {
         for check in fields.objects(list)? {

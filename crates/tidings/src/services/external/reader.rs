@@ -9,6 +9,7 @@ use tidings_proto::{NodeId, View};
 use super::EXTERNAL_KEYSPACE;
 use super::format::{ExternalNode, Part, identity, split_check};
 use crate::services::catalog::Update;
+use crate::services::packed::PackedService;
 use crate::services::record::{Check, Service};
 
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ pub(in crate::services) struct Externals {
 #[derive(Debug, Default)]
 struct Stored {
     node: Option<Arc<ExternalNode>>,
-    services: BTreeMap<String, Service>,
+    services: BTreeMap<String, PackedService>,
     /// By the id of the service, which is empty for the node, and that of the check.
     checks: BTreeMap<(String, String), Check>,
     /// The id of the service of each check.
@@ -89,7 +90,9 @@ impl Stored {
             }
             Part::Service(id) => {
                 match value.and_then(|value| Service::decode(id, value).ok()) {
-                    Some(service) => self.services.insert(id.to_owned(), service),
+                    Some(service) => {
+                        self.services.insert(id.to_owned(), PackedService::new(&service))
+                    }
                     None => self.services.remove(id),
                 };
                 services.insert(id.to_owned());
@@ -111,15 +114,12 @@ impl Stored {
     /// Gives the catalog the node and these of its services.
     fn show(&self, owner: NodeId, services: &BTreeSet<String>, update: &mut Update<'_>) {
         let is_there = self.node.is_some();
-        update.put_record(owner, "", is_there.then(|| Service::of_node(self.checks_of(""))));
+        update.put_record(owner, "", is_there.then(|| Service::of_node(self.checks_of(""))), None);
         update.put_host(owner, self.node.as_ref().map(ExternalNode::host));
         for id in services.iter().filter(|id| !id.is_empty()) {
-            let with_checks = |it: &Service| Service { checks: self.checks_of(id), ..it.clone() };
-            update.put_record(
-                owner,
-                id,
-                self.services.get(id).filter(|_| is_there).map(with_checks),
-            );
+            let service = self.services.get(id).filter(|_| is_there);
+            let record = service.map(|it| Service { checks: self.checks_of(id), ..it.unpack(id) });
+            update.put_record(owner, id, record, None);
         }
     }
 

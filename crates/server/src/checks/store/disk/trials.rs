@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use tidings::services::PackedService;
 
 use super::{Header, JOURNAL_VERSION, Saved, line_of};
 use crate::checks::store::shape::{self, Document};
@@ -50,9 +51,11 @@ fn lacks_a_text(record: &Record) -> bool {
 /// fields of the mesh, and the place of checks with TLS, which have a list of their own.
 fn comparable(mut records: Records) -> Records {
     for record in records.values_mut() {
-        if let Some(service) = &mut record.service {
+        if let Some(packed) = &mut record.service {
+            let mut service = packed.unpack("");
             service.proxy.truncate(1);
             service.connect.truncate(1);
+            *packed = PackedService::new(&service);
         }
         record.checks.sort_by_key(|check| check.probe.needs_tls());
         for check in &mut record.checks {
