@@ -41,9 +41,9 @@ pub(crate) struct Table {
     last_index: u64,
     /// Rises when a key appears or disappears.
     names_version: u64,
-    /// Depends on the writes of all live entries, but not on their order. Services do not count,
-    /// because only some agents have copied them.
-    digest: u64,
+    /// Each depends on the writes of live entries, but not on their order. Services have the second
+    /// for themselves, because only some agents have copied them.
+    digests: [u64; 2],
     /// The keyspaces that count their reads.
     counting: BTreeSet<String>,
     /// The topics of single keys and those of prefixes, by path.
@@ -66,7 +66,7 @@ impl Table {
             first_index: index_base + 1,
             last_index: index_base + 1,
             names_version: 0,
-            digest: 0,
+            digests: [0; 2],
             counting: BTreeSet::new(),
             topics: Default::default(),
             sweep_at: TOPICS_SWEPT_FROM,
@@ -140,15 +140,14 @@ impl Table {
         let new = entry.filter(|entry| entry.value.is_some());
         let old = self.live.get(&keyspace).and_then(|keys| keys.get(&key)).cloned();
         let old = old.as_deref();
-        if *keyspace != *SERVICES {
-            self.digest ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
-        }
+        let kind = usize::from(*keyspace == *SERVICES);
+        self.digests[kind] ^= old.map_or(0, digest) ^ new.as_ref().map_or(0, digest);
         self.names_version += u64::from(old.is_some() != new.is_some());
         let is_same = old.map(content) == new.as_ref().map(content);
         let index = match old {
             None if is_same => return,
             Some(old) if is_same => old.applied_index,
-            _ => self.next_index(written_ms, now_us),
+            _ => self.next_index(written_ms, self.digests[kind], now_us),
         };
         let path = path(&keyspace, &key);
         self.notify(&path, (!is_same).then_some(index));
@@ -170,9 +169,9 @@ impl Table {
     /// An index is a time in microseconds. If possible, it is the millisecond of the write with
     /// three digits of the digest. So agents that apply the same writes in the same order agree on
     /// it, and a client can wait at any of them.
-    fn next_index(&mut self, written_ms: Option<u64>, now_us: u64) -> u64 {
+    fn next_index(&mut self, written_ms: Option<u64>, digest: u64, now_us: u64) -> u64 {
         let past = written_ms.filter(|&ms| ms <= now_us / 1000);
-        let common = past.map(|ms| ms * 1000 + self.digest % 1000);
+        let common = past.map(|ms| ms * 1000 + digest % 1000);
         let own = now_us.max(self.last_index + 1);
         self.last_index = common.filter(|&index| index > self.last_index).unwrap_or(own);
         self.last_index

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tidings::NodeId;
 use tidings::kv::{ChangedKeys, Dot, EntryView, Hlc};
 use tidings_proto::base::hash::HashKey;
+use tidings_proto::base::policy::SERVICES;
 
 use super::{Scope, Table};
 
@@ -28,7 +29,11 @@ fn write(key: &str, value: Option<u8>, seq: u64, at_us: u64) -> EntryView {
 }
 
 fn changed(entries: impl IntoIterator<Item = EntryView>) -> ChangedKeys {
-    let named = |entry: EntryView| (("kv".into(), entry.key.clone()), Some(entry));
+    changed_in("kv", entries)
+}
+
+fn changed_in(keyspace: &str, entries: impl IntoIterator<Item = EntryView>) -> ChangedKeys {
+    let named = |entry: EntryView| ((keyspace.into(), entry.key.clone()), Some(entry));
     ChangedKeys { entries: entries.into_iter().map(named).collect(), ..ChangedKeys::default() }
 }
 
@@ -122,15 +127,28 @@ fn forgotten_deletes_lower_no_index_and_raise_only_those_of_their_folder() {
 #[test]
 fn agents_agree_on_an_index_only_if_they_have_the_same_writes() {
     let writes = [1, 2].map(|seq| write(&format!("k{seq}"), Some(0), seq, START_US + seq * 5000));
-    let index = |writes: &[EntryView], delay_us: u64| {
-        let mut table = Table::new(START_US - delay_us);
-        for write in writes {
-            table.apply(changed([write.clone()]), START_US + 10_000 + delay_us);
-        }
-        table.index(scope("k", true))
-    };
-    assert_eq!(index(&writes, 100), index(&writes, 7000));
-    assert_ne!(index(&writes, 100), index(&writes[1..], 100));
+    for keyspace in ["kv", SERVICES] {
+        let index = |writes: &[EntryView], delay_us: u64| {
+            let mut table = Table::new(START_US - delay_us);
+            for write in writes {
+                table.apply(changed_in(keyspace, [write.clone()]), START_US + 10_000 + delay_us);
+            }
+            table.index(Scope { keyspace, ..scope("k", true) })
+        };
+        assert_eq!(index(&writes, 100), index(&writes, 7000), "{keyspace}");
+        assert_ne!(index(&writes, 100), index(&writes[1..], 100), "{keyspace}");
+    }
+}
+
+#[test]
+fn agents_agree_on_the_index_of_a_key_whether_or_not_they_have_copied_the_services() {
+    let (mut with, mut without) = (Table::new(START_US), Table::new(START_US));
+    let now = START_US + 20_000;
+    with.apply(changed_in(SERVICES, [write("web", Some(0), 1, START_US + 5000)]), now);
+    for table in [&mut with, &mut without] {
+        table.apply(changed([write("k", Some(0), 2, START_US + 10_000)]), now);
+    }
+    assert_eq!(with.index(scope("k", false)), without.index(scope("k", false)));
 }
 
 #[test]
