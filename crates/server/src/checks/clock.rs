@@ -78,8 +78,10 @@ impl Clock {
 
     /// The time since the start, without the pauses.
     pub(super) fn elapsed(&self) -> Duration {
-        let paused = self.paused();
-        self.started.elapsed().saturating_sub(paused)
+        self.paused();
+        // A second look at the time could include a pause that is not counted yet.
+        let state = self.state();
+        state.seen.duration_since(self.started).saturating_sub(state.paused)
     }
 
     /// Completes after this time. Pauses of the agent do not count.
@@ -112,6 +114,7 @@ mod tests {
         tokio::join!(clock.sleep(Duration::from_millis(300)), pause);
         assert!(started.elapsed() >= Duration::from_millis(1250), "{:?}", started.elapsed());
         assert!(clock.paused() >= Duration::from_secs(1));
+        assert!(clock.elapsed() + Duration::from_secs(1) <= started.elapsed() + TICK);
     }
 
     #[test]
