@@ -76,7 +76,7 @@ fn errors(world: &World, hosts: std::ops::Range<usize>) -> (Vec<f64>, f64) {
 #[test]
 fn any_round_trip_is_estimated_after_some_minutes_of_probing() {
     // The error of one run is between 0.08 and 0.14, with either order of probes.
-    let (seeds, mut sum) = (6, 0.0);
+    let (seeds, mut sum, mut refused) = (6, 0.0, 0);
     for seed in 1..=seeds {
         let mut world = regions(seed);
         for (minutes, bound) in [(5, f64::MAX), (5, 0.15), (10, 0.15)] {
@@ -88,12 +88,11 @@ fn any_round_trip_is_estimated_after_some_minutes_of_probing() {
             );
             assert!(half <= bound, "seed {seed}: median {half}");
         }
-        let refused =
-            (0..HOSTS).map(|host| world.node(host).stats().coordinates_refused).sum::<u64>();
-        assert!(refused < 10, "seed {seed}: {refused} of some 5,000 honest places are refused");
+        refused += world.up().map(|host| world.node(host).stats().coordinates_refused).sum::<u64>();
         sum += percentile(&errors(&world, 0..HOSTS).0, 0.5);
     }
     assert!(sum <= 0.12 * seeds as f64, "the medians of {seeds} runs add up to {sum}");
+    assert!(refused < 30, "{refused} of some 30,000 honest places are refused");
 }
 
 /// A member claims every other second that it is a second away, with full confidence.
