@@ -61,6 +61,11 @@ impl Clock {
         self.drift_ppm = ppm;
     }
 
+    /// For how long the machine was suspended in all.
+    pub fn suspended(&self) -> Duration {
+        Duration::from_nanos(self.mono_lost)
+    }
+
     /// Records that the machine was suspended for this long.
     pub fn suspend(&mut self, lasted: Duration) {
         self.mono_lost += lasted.as_nanos() as u64;
