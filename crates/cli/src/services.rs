@@ -44,7 +44,8 @@ fn target(entry: &HealthEntry) -> String {
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let search = Search::new(flags.search.as_deref().unwrap_or(""));
     let Some(name) = &flags.name else { return list(agent, &search, flags.json) };
-    let json = block_on(agent.get(&format!("/v1/health/service/{}", segment(name))))?;
+    let path = format!("/v1/health/service/{}", segment(name));
+    let json = block_on(agent.get(&path))?;
     let entries: Vec<HealthEntry> = read_json(&json)?;
     if entries.is_empty() {
         let text = format!("no node offers the service {name:?}: `tidings services` lists all");
@@ -56,6 +57,9 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     if flags.json {
         return print_found(&json, &search, is_found);
     }
+    let used: Vec<HealthEntry> = read_json(&block_on(agent.get(&format!("{path}?passing")))?)?;
+    let used: BTreeSet<_> = used.iter().map(|it| (&it.node.name, &it.service.id)).collect();
+    let row = |it: &HealthEntry| row(it, used.contains(&(&it.node.name, &it.service.id)));
     print_line(&table(
         &["NODE", "ID", "ADDRESS", "STATUS", "TAGS"],
         entries.iter().filter(|it| is_found(it)).map(row).collect(),
@@ -76,11 +80,13 @@ fn print_found<T: DeserializeOwned>(
     print_json(Value::from(items).to_string().as_bytes())
 }
 
-fn row(entry: &HealthEntry) -> Vec<String> {
+/// `is_used`: lookups of passing instances return it.
+fn row(entry: &HealthEntry, is_used: bool) -> Vec<String> {
     let Service { id, tags, .. } = &entry.service;
     let bad = |check: &&Check| check.status != "passing";
     let bad: Vec<String> = entry.checks.iter().filter(bad).map(|c| plain(&c.name)).collect();
     let status = match bad.is_empty() {
+        true if !is_used => "passing, but left out of lookups".to_owned(),
         true => status(entry).to_owned(),
         false => format!("{} ({})", status(entry), bad.join(", ")),
     };

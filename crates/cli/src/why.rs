@@ -97,7 +97,9 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
     for Instance { node, alive, avoided, id, status, checks, error, .. } in instances {
         let reason = match (alive, avoided) {
             (false, _) => ": its node has failed",
-            (true, true) => ", but its node is silent, so lookups prefer other instances",
+            (true, true) => {
+                ", but its node is silent, so lookups leave it out if another one passes"
+            }
             (true, false) => "",
         };
         lines.push(format!("{} on {} is {status}{reason}", plain(id), plain(node)));

@@ -100,6 +100,9 @@ fn a_silent_host_is_left_out_before_the_verdict_and_returns_when_it_answers() {
     wait_for(&["10.0.0.0", "10.0.0.1"]);
     let why = String::from_utf8(run(&["why", "d", "--http-addr", &first.http]).stdout).unwrap();
     assert!(why.contains("suspect") && why.contains("lookups prefer other instances"), "{why}");
+    let listed = run(&["services", "web", "--http-addr", &first.http]).stdout;
+    let listed = String::from_utf8(listed).unwrap();
+    assert_eq!(listed.matches("passing, but left out of lookups").count(), 1, "{listed}");
     others[2].signal("CONT");
     wait_for(&["10.0.0.0", "10.0.0.1", "10.0.0.2"]);
 }
