@@ -151,19 +151,10 @@ impl Run<'_> {
             self.world.run_for(bound);
             return Ok(None);
         }
-        let calm = self.period() * 6;
-        let suspended = self.world.up().map(|host| self.world.clock(host).suspended()).max();
-        let late = suspended.unwrap_or_default().min(self.config(0).event_window);
-        match converges(&mut self.world, bound, every, calm) {
+        match self.becomes_equal(bound) {
             // A limit was reached in the meantime.
             Err(found) if found.starts_with("rule 6") && self.is_full() => Ok(None),
-            // Members and entries are equal. A node whose clock stood keeps the events of a departed
-            // sender that much longer than the others.
-            Err(found) if found.ends_with("unequal state fingerprints") && !late.is_zero() => {
-                self.world.run_for(late);
-                converges(&mut self.world, bound, every, calm).map(|_| None)
-            }
-            healed => healed.map(Some),
+            healed => healed,
         }
     }
 

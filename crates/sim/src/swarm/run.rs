@@ -340,10 +340,28 @@ impl<'a> Run<'a> {
             }
             return Ok(None);
         };
-        let calm = self.period() * 6;
-        let healed = converges(&mut self.world, bound, every, calm)?;
+        let healed = self.becomes_equal(bound)?;
         self.check()?;
-        Ok(Some(healed))
+        Ok(healed)
+    }
+
+    /// Runs until all nodes are equal. Returns how long it took, if the bound applies.
+    pub(super) fn becomes_equal(
+        &mut self,
+        bound: Duration,
+    ) -> Result<Option<ConvergenceTime>, String> {
+        let (every, calm) = (self.period() / 5, self.period() * 6);
+        let suspended = self.world.up().map(|host| self.world.clock(host).suspended()).max();
+        let late = suspended.unwrap_or_default().min(self.config(0).event_window);
+        match converges(&mut self.world, bound, every, calm) {
+            // Members and entries are equal. A node whose clock stood keeps the events of a departed
+            // sender that much longer than the others.
+            Err(found) if found.ends_with("unequal state fingerprints") && !late.is_zero() => {
+                self.world.run_for(late);
+                converges(&mut self.world, bound, every, calm).map(|_| None)
+            }
+            healed => healed.map(Some),
+        }
     }
 
     /// The time limit for convergence, for the largest possible cluster.

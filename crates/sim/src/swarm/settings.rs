@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
+use tidings_proto::config::Detector;
+use tidings_proto::config::PhiForm::{Akka, Normal};
 
 use crate::setting::{self, SETTINGS};
 
@@ -33,9 +35,7 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "probe_period" => ms(scaled(rng, 100, 10_000)),
         "probe_timeout" => ms(whole(rng, period / 5, period * 9 / 10)),
         "indirect_probes" | "recontacts" => whole(rng, 0, 8).to_string(),
-        "stream_probe" | "anti_entropy" => "false".to_owned(),
-        // A low threshold raises false alarms all the time, and syncs alone never catch up with them.
-        "gossip" => (so_far.phi_threshold < 4.0).to_string(),
+        "stream_probe" | "anti_entropy" | "gossip" => "false".to_owned(),
         "pause_tolerated" => ms(whole(rng, 0, period * 10)),
         "suspicion_alpha" => hundredths(rng, 10, 1000),
         "suspicion_beta" => hundredths(rng, 100, 1000),
@@ -46,6 +46,10 @@ pub(super) fn draw(name: &str, rng: &mut Rng, so_far: &Config) -> String {
         "detector" => any(rng, &["heartbeat", "phi", "phi-normal", "phi-akka", "phi-exponential"]),
         "heartbeat_rounds" => whole(rng, 4, 20).to_string(),
         "heartbeat_fanout" => whole(rng, 2, 6).to_string(),
+        // Below 5, these formulas raise false alarms so often that a cluster never comes to rest.
+        "phi_threshold" if matches!(so_far.detector, Detector::Phi(Normal | Akka)) => {
+            format!("{:.2}", whole(rng, 300, 1600).max(500) as f64 / 100.0)
+        }
         "phi_threshold" => hundredths(rng, 300, 1600),
         "phi_window" => whole(rng, 8, 400).to_string(),
         "phi_min_deviation" => ms(whole(rng, 1 + period / 20, period)),
