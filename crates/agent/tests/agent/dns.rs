@@ -137,7 +137,7 @@ fn long_answers_are_truncated_over_udp_and_complete_over_tcp() {
 
 #[test]
 fn other_hosts_may_ask_only_if_their_network_is_listed() {
-    let output = crate::support::run(&["agent", "--dns", "0.0.0.0:0"]);
+    let output = run(&["agent", "--dns", "0.0.0.0:0"]);
     let line = crate::support::one_line_failure(&output, 2);
     assert!(line.contains("dns_clients"), "{line}");
 }
