@@ -45,6 +45,10 @@ def main() -> None:
         assert len(cluster.get_primaries()) == 3 and len(cluster.cluster_nodes()) >= 3
         assert len(cluster.cluster_shards()) >= 3 and cluster.cluster_keyslot("foo") == 12182
         use(cluster, f"pycluster{protocol}")
+    # With this option, each connection begins with READONLY.
+    strategy = redis.cluster.LoadBalancingStrategy.ROUND_ROBIN
+    balanced = redis.RedisCluster(**options, load_balancing_strategy=strategy)
+    assert balanced.get("py2:7") == b"7"
 
 
 main()

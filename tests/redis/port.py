@@ -4,14 +4,14 @@ Three agents have a store, and a fourth passes requests on. SOAK=1 compares fift
 commands.
 """
 
-import contextlib
 import os
-import subprocess
 import sys
 from pathlib import Path
 
-from tests.harness import Cluster, Process, free_port, peers, wait
-from tests.redis.comparison import Connection, compare
+from tests.harness import Cluster, peers, wait
+from tests.redis import monitoring
+from tests.redis.comparison import compare
+from tests.redis.servers import ask, refusals, run, start, start_valkey
 
 HERE = Path(__file__).parent
 SEEDS = 400 if os.environ.get("SOAK") else 8
@@ -19,51 +19,7 @@ COMMANDS = 400
 TOKEN = "only-for-this-test"
 
 
-def run(*command: object, text: str = "") -> str:
-    env = {**os.environ, "PYTHONPATH": str(peers.folder("redis-py"))}
-    env["NODE_PATH"] = str(peers.folder("redis-npm") / "node_modules")
-    words = list(map(str, command))
-    done = subprocess.run(
-        words, input=text, env=env, text=True, capture_output=True, timeout=120, check=False
-    )
-    if done.returncode:
-        raise SystemExit(f"FAILED: {' '.join(words)}\n{done.stdout}{done.stderr}")
-    return done.stdout
-
-
-def ask(port: int, *words: bytes) -> object:
-    try:
-        with contextlib.closing(Connection(port, 2)) as connection:
-            return connection.ask([list(words)])[0][1]
-    except OSError:
-        return None
-
-
-def start(cluster: Cluster) -> list[int]:
-    """Returns the Redis ports. The last is that of the agent without a store."""
-    ports = [free_port() for _ in range(4)]
-    for name, port in zip("abcd", ports, strict=True):
-        flags = ["--redis", f"127.0.0.1:{port}"] + (["--store", "--voter"] if name != "d" else [])
-        cluster.add(name, *flags)
-
-    def succeeds(words: str) -> bool:
-        return not cluster.agents["a"].attempt(words, seconds=60).returncode
-
-    def has_ring() -> bool:
-        succeeds("ring commit")
-        return all("cluster_size:3" in str(ask(port, b"CLUSTER", b"INFO")) for port in ports)
-
-    wait("the Raft log exists", lambda: succeeds("consensus init a b c"))
-    wait("all agents know a ring of three", has_ring)
-    wait("all agents can read", lambda: all(ask(it, b"EXISTS", b"k") == b"0" for it in ports))
-    return ports
-
-
-def compare_with_valkey(ports: list[int]) -> None:
-    port = free_port()
-    command = [peers.path("valkey-server"), "--bind", "127.0.0.1", "--port", port, "--save", ""]
-    Process("valkey", command)
-    wait("Valkey answers", lambda: ask(port, b"PING") == b"PONG")
+def compare_with_valkey(ports: list[int], port: int) -> None:
     for seed in range(SEEDS):
         compare(ports[seed // 2 % len(ports)], port, seed, COMMANDS)
         if seed % 20 == 19:
@@ -89,13 +45,20 @@ def use_tools(port: int) -> None:
 
 def main() -> None:
     with Cluster() as cluster:
-        ports = start(cluster)
-        compare_with_valkey(ports)
+        alarmed = monitoring.raise_alarm()  # it has time to end during the other tests
+        ports, (_, valkey) = start(cluster, "abc"), start_valkey()
+        monitoring.compare_numbers(ports[3], valkey)
+        assert not refusals(cluster.agents["d"]) and not monitoring.alarm(cluster.agents["d"])
+        compare_with_valkey(ports, valkey)
+        before = refusals(*cluster.agents.values())
         run(sys.executable, HERE / "library.py", ports[0], TOKEN)
         print("redis-py works, plain and in cluster mode", flush=True)
         run("node", HERE / "libraries.js", ports[3], ports[1], TOKEN)
         print("ioredis works, plain and in cluster mode, and so does express-session", flush=True)
         use_tools(ports[0])
+        refused = refusals(*cluster.agents.values()) - before
+        assert set(refused) == {"MULTI", "SET NX"}, f"the clients have sent only these: {refused}"
+        monitoring.wait_for_end(alarmed)
 
 
 main()

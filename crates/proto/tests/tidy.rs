@@ -25,8 +25,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "children connections failure journal log os outbound text < api config < backup \
-         launcher reload_socket < checks < handlers",
+        "children connections failure journal log os outbound refused text < api config < backup \
+         launcher reload_socket verdict < checks < handlers joining",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (
@@ -36,15 +36,17 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/redis/src",
-        "budget errors glob inline replies < arguments refusals requests shape < keys session \
-         < cluster table window < scan several < pipeline < connection",
+        "budget counts errors glob inline key_count replies < arguments ports requests shape \
+         < refusals < keys session < cluster info table window < scan several < pipeline \
+         < connection",
     ),
     (
         "crates/cli/src",
-        "lib < client flags < progress < aggregate anomalies backup certificates config consensus \
-         force_leave help join keygen keys keyspace kubernetes lab leave lock manual members \
-         monitor query receipt reload ring rtt services tags validate why \
-         < authority event flag kv publish status < demo store < args",
+        "lib < aliases client examples flags selector < progress < aggregate anomalies backup \
+         certificates config consensus force_leave help join keygen keys keyspace kubernetes lab \
+         leave lock maintenance manual members monitor query receipt reload ring rtt services \
+         tags token validate why < authority event flag keyring kv publish service status < demo \
+         store < can_stop everything < args < readiness",
     ),
     ("crates/agent/src", "name_service open_files < daemon"),
 ];

@@ -1,11 +1,14 @@
 //! `CLUSTER`: shows the ring as a Redis Cluster, so that clients send each key to one of its owners.
 //!
-//! Every agent accepts every key. So a client with an old map only costs a hop, and gets no `MOVED`.
+//! Every agent can serve every key, but some clients renew their map only after `MOVED`. So in
+//! cluster mode, an agent outside the newest layout redirects. Members never do, which keeps
+//! agents that disagree about a primary from sending a client back and forth.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use tidings::members::Status;
+use tidings_server::config::redis::RedisMode;
 use tidings_store::Bytes;
 use tidings_store::io::Error;
 use tidings_store::ring::Ring;
@@ -13,11 +16,13 @@ use tidings_store::slot::{Partition, SLOTS, slot_of};
 
 use super::arguments::keyword;
 use super::errors::{self, Outcome};
+use super::ports::Ports;
+use super::refusals;
 use super::replies::Replies;
 use super::session::Session;
 
-/// The tag in which an agent announces the address of its Redis port.
-pub(super) const TAG: &str = ".redis";
+/// Redirections use the ports of other agents for so long.
+const PORTS_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// An agent that clients take for a primary without replicas.
 struct Primary {
@@ -29,7 +34,12 @@ struct Primary {
 }
 
 pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
-    let ring = session.server.node.ring().current();
+    let server = &session.server;
+    if server.mode == RedisMode::Standalone {
+        session.note_refusal(refusals::named("cluster", arguments));
+        return Err("ERR This instance has cluster support disabled".to_owned());
+    }
+    let ring = server.ring.current();
     let name = keyword(&arguments[0], &["keyslot", "info", "slots", "shards", "nodes"]);
     match (name, &arguments[1..], ring) {
         (Some("keyslot"), [key], _) => replies.integer(slot_of(key).into()),
@@ -38,7 +48,8 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
             return Err(errors::of_store(Error::NoRing));
         }
         (Some(name @ ("info" | "slots" | "shards" | "nodes")), [], Some(ring)) => {
-            let primaries = primaries(&ring, session.server.node.name(), ports(session).await?);
+            let ports = server.ports.get(&server.node, session.local, Duration::ZERO).await?;
+            let primaries = primaries(session, &ring, &ports);
             match name {
                 "info" => replies.text(&info(&primaries, ring.epoch)),
                 "slots" => slots(&primaries, replies),
@@ -49,6 +60,7 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
         }
         (Some(name), ..) => return Err(errors::arity(&format!("cluster|{name}"))),
         (None, ..) => {
+            session.note_refusal(refusals::named("cluster", arguments));
             let known = "INFO, KEYSLOT, NODES, SHARDS and SLOTS";
             return Err(errors::subcommand("CLUSTER", &arguments[0], known));
         }
@@ -56,37 +68,51 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
     Ok(())
 }
 
-/// The Redis ports that this client can reach, of this agent and of the live members.
-async fn ports(session: &Session) -> Outcome<BTreeMap<String, SocketAddr>> {
-    let node = &session.server.node;
-    let announced = node.query(|view, _| {
-        let alive = view.tag(TAG).filter(|(_, status, _)| *status == Status::Alive);
-        let ports =
-            alive.filter_map(|(name, _, addr)| Some((name.to_owned(), addr?.parse().ok()?)));
-        ports.collect::<Vec<(String, SocketAddr)>>()
-    });
-    let announced = announced.await.map_err(|error| format!("ERR {error}"))?;
-    let members = node.members();
-    let reachable = announced.into_iter().filter_map(|(name, mut addr)| {
-        let host = members.get(&name)?.addr.ip();
-        if addr.ip().is_unspecified() {
-            addr.set_ip(host);
-        }
-        let is_beside_client =
-            session.local.ip().is_loopback() && (host.is_loopback() || host == node.addr().ip());
-        (is_beside_client || !addr.ip().to_canonical().is_loopback()).then_some((name, addr))
-    });
-    let mut ports: BTreeMap<_, _> = reachable.collect();
-    ports.insert(node.name().to_owned(), session.local);
-    Ok(ports)
+/// Whether the newest layout lacks this agent. That holds from the commit that removes it, so
+/// that clients have the whole move of the keys to notice.
+pub(super) fn is_outside(session: &mut Session) -> bool {
+    let Some(ring) = session.server.ring.current() else { return false };
+    let this = session.server.node.name();
+    if session.member_at_epoch != ring.epoch
+        && ring.layout.members().iter().any(|it| *it.name == *this)
+    {
+        session.member_at_epoch = ring.epoch;
+    }
+    session.member_at_epoch != ring.epoch
 }
 
-/// Gives each partition to its first owner with a port, or else to this agent.
-fn primaries(ring: &Ring, this: &str, ports: BTreeMap<String, SocketAddr>) -> Vec<Primary> {
+/// Fails with `MOVED`, unless the client can reach no member.
+pub(super) async fn redirect(session: &Session, key: &[u8]) -> Outcome {
+    let server = &session.server;
+    let ports = server.ports.get(&server.node, session.local, PORTS_AGE_MAX).await?;
+    let Some(ring) = server.ring.current() else { return Ok(()) };
+    match ports.get(primary_of(Partition::of(key), session, &ring, &ports)) {
+        Some(addr) => Err(format!("MOVED {} {}:{}", slot_of(key), addr.ip(), addr.port())),
+        None => Ok(()),
+    }
+}
+
+/// The first owner with a port that stays a member. Failing that, in cluster mode it is any member
+/// with a port, and otherwise this agent.
+fn primary_of<'a>(
+    partition: Partition,
+    session: &'a Session,
+    ring: &'a Ring,
+    ports: &Ports,
+) -> &'a str {
+    let this = session.server.node.name();
+    let staying = ring.read_layout().owners(partition).filter(|it| ring.layout.has(it.id));
+    let is_cluster = session.server.mode == RedisMode::Cluster;
+    let others = if is_cluster { ring.layout.members() } else { &[] };
+    let mut names = staying.chain(ring.layout.owners(partition)).chain(others).map(|it| &*it.name);
+    names.find(|name| *name == this || ports.contains_key(*name)).unwrap_or(this)
+}
+
+fn primaries(session: &Session, ring: &Ring, ports: &Ports) -> Vec<Primary> {
+    let this = session.server.node.name();
     let mut ranges: BTreeMap<&str, Vec<(u16, u16)>> = BTreeMap::from([(this, Vec::new())]);
     for partition in Partition::all() {
-        let mut owners = ring.read_layout().owners(partition).map(|owner| &*owner.name);
-        let name = owners.find(|name| ports.contains_key(*name)).unwrap_or(this);
+        let name = primary_of(partition, session, ring, ports);
         let (ranges, slots) = (ranges.entry(name).or_default(), partition.slots());
         match ranges.last_mut() {
             Some((_, last)) if *last + 1 == slots.start => *last = slots.end - 1,
@@ -95,7 +121,8 @@ fn primaries(ring: &Ring, this: &str, ports: BTreeMap<String, SocketAddr>) -> Ve
     }
     let primary = |(name, ranges): (&str, _)| {
         let id = blake3::hash(name.as_bytes()).to_hex()[..40].to_owned();
-        Primary { id, addr: ports[name], is_this: name == this, ranges }
+        let addr = if name == this { session.local } else { ports[name] };
+        Primary { id, addr, is_this: name == this, ranges }
     };
     ranges.into_iter().map(primary).collect()
 }

@@ -106,7 +106,10 @@ impl Connection {
     fn write(&mut self) -> io::Result<()> {
         if self.unread_bytes() > 0 {
             match self.stream.try_write(self.pipeline.replies.unsent()) {
-                Ok(bytes) => self.pipeline.replies.note_sent(bytes),
+                Ok(bytes) => {
+                    self.pipeline.replies.note_sent(bytes);
+                    self.pipeline.session.server.counts.sent_bytes.add(bytes);
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
@@ -123,7 +126,9 @@ impl Connection {
         tokio::select! {
             biased;
             read = reader.read_buf(self.requests.space()), if needs_input => {
-                self.pipeline.session.has_ended = read? == 0;
+                let bytes = read?;
+                self.pipeline.session.server.counts.received_bytes.add(bytes);
+                self.pipeline.session.has_ended = bytes == 0;
             }
             ready = writer.writable(), if has_unread => ready?,
             () = async { sleep(stall).await }, if is_counted => {

@@ -8,11 +8,11 @@ use tidings_store::io::{Lifetime, Operation};
 use tidings_store::record::{Edit, Value};
 
 use super::arguments::{integer, keyword};
-use super::errors::{Outcome, SYNTAX, arity, shown, unsupported};
-use super::refusals::CONDITIONS;
+use super::errors::{Outcome, SYNTAX, arity, shown};
+use super::refusals::Refusal;
 use super::shape::Shape;
 
-pub(super) type Call = Outcome<(Operation, Shape)>;
+pub(super) type Call = Result<(Operation, Shape), Refusal>;
 
 pub(super) fn read(shape: Shape) -> Call {
     Ok((Operation::Get, shape))
@@ -42,35 +42,35 @@ pub(super) fn set_for(command: &str, unit: &str, arguments: &[Bytes]) -> Call {
 
 /// The lifetime that `GETEX` gives its key.
 pub(super) fn getex(arguments: &[Bytes]) -> Outcome<Lifetime> {
-    match option("getex", arguments, "persist")? {
+    match option("getex", arguments, "persist").map_err(|refusal| refusal.text)? {
         None => Ok(Lifetime::Unchanged),
         Some((_, None)) => Ok(Lifetime::Unlimited),
         Some((unit, Some(time))) => lifetime("getex", unit, time),
     }
 }
 
-pub(super) fn expire(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
+pub(super) fn expire(command: &'static str, unit_ms: i64, arguments: &[Bytes]) -> Call {
     let lifetime = match expiry_ms(command, unit_ms, arguments)? {
-        ms if !has_deadline(ms) => return Err(invalid_time(command)),
+        ms if !has_deadline(ms) => return Err(invalid_time(command).into()),
         ms @ 1.. => Lifetime::For { ms: ms.unsigned_abs() },
         _ => Lifetime::Until { wall_ms: 0 },
     };
     Ok((Operation::Expire(lifetime), Shape::Number))
 }
 
-pub(super) fn expire_at(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Call {
+pub(super) fn expire_at(command: &'static str, unit_ms: i64, arguments: &[Bytes]) -> Call {
     let wall_ms = expiry_ms(command, unit_ms, arguments)?.max(0).unsigned_abs();
     Ok((Operation::Expire(Lifetime::Until { wall_ms }), Shape::Number))
 }
 
-fn expiry_ms(command: &str, unit_ms: i64, arguments: &[Bytes]) -> Outcome<i64> {
+fn expiry_ms(command: &'static str, unit_ms: i64, arguments: &[Bytes]) -> Result<i64, Refusal> {
     if let Some(given) = arguments.get(1) {
         return Err(match keyword(given, &["nx", "xx", "gt", "lt"]) {
-            Some(condition) => unsupported(&format!("{command} {condition}"), CONDITIONS),
-            None => format!("ERR Unsupported option {}", shown(given)),
+            Some(condition) => Refusal::of_condition(command, condition),
+            None => format!("ERR Unsupported option {}", shown(given)).into(),
         });
     }
-    integer(&arguments[0])?.checked_mul(unit_ms).ok_or_else(|| invalid_time(command))
+    integer(&arguments[0])?.checked_mul(unit_ms).ok_or_else(|| invalid_time(command).into())
 }
 
 pub(super) fn decrby(arguments: &[Bytes]) -> Call {
@@ -92,13 +92,13 @@ fn option<'a>(
     command: &str,
     arguments: &'a [Bytes],
     flag: &'static str,
-) -> Outcome<Option<(&'static str, Option<&'a Bytes>)>> {
+) -> Result<Option<(&'static str, Option<&'a Bytes>)>, Refusal> {
     let (mut arguments, mut found) = (arguments.iter(), None);
     while let Some(given) = arguments.next() {
         if command == "set"
             && let Some(condition) = keyword(given, &["nx", "xx", "get", "ifeq"])
         {
-            return Err(unsupported(&format!("set {condition}"), CONDITIONS));
+            return Err(Refusal::of_condition("set", condition));
         }
         let name = keyword(given, &["ex", "px", "exat", "pxat", flag]);
         let name = name.filter(|&name| found.is_none_or(|(earlier, _)| earlier == name));

@@ -3,18 +3,20 @@
 //! Commands on one key each run side by side, unless the key is the same. Any other command waits
 //! for all before it, and runs alone.
 
+use tidings_server::config::redis::RedisMode;
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Operation, Reply};
+use tidings_store::io::Operation;
 
-use super::arguments::keyword;
+use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
 use super::keys::{self, Call};
+use super::refusals::{self, Refusal};
 use super::replies::Replies;
 use super::session::Session;
 use super::shape::Shape;
 use super::table::{self, Each, Run};
 use super::window::Window;
-use super::{cluster, refusals, scan, several};
+use super::{cluster, info, key_count, scan, several};
 
 pub(super) struct Pipeline {
     pub(super) session: Session,
@@ -40,6 +42,7 @@ impl Pipeline {
 
     pub(super) async fn refuse(&mut self, text: &str) {
         self.finish().await;
+        self.session.server.counts.errors.add(1);
         self.replies.error(text);
     }
 
@@ -53,6 +56,7 @@ impl Pipeline {
         let result = result.map_err(errors::of_store);
         let budget = &self.session.server.budget;
         if let Err(text) = result.and_then(|done| shape.write(&done, budget, &mut self.replies)) {
+            self.session.server.counts.errors.add(1);
             self.replies.error(&text);
         }
         true
@@ -68,8 +72,22 @@ impl Pipeline {
             return Err(errors::arity(spec.name));
         }
         self.session.require(spec.access)?;
+        if self.session.wants_other_database && spec.run.uses_keys() {
+            self.session.note_refusal(refusals::named("select", &[]));
+            return Err(format!(
+                "ERR not run, because SELECT was refused: {}",
+                refusals::DATABASES
+            ));
+        }
+        if self.session.server.mode == RedisMode::Cluster
+            && spec.run.names_key()
+            && cluster::is_outside(&mut self.session)
+        {
+            Box::pin(cluster::redirect(&self.session, &arguments[0])).await?;
+        }
+        self.session.server.counts.commands.add(1);
         if let Some(call) = single(spec.run, arguments) {
-            let mut call = call?;
+            let mut call = call.map_err(|refusal| self.noted(refusal))?;
             while let Err(refused) = self.window.start(&self.session, &arguments[0], call) {
                 call = refused;
                 self.finish_oldest().await;
@@ -86,11 +104,10 @@ impl Pipeline {
             Run::Getex => Box::pin(several::getex(session, arguments, replies)).await,
             Run::Scan => Box::pin(scan::run(session, arguments, replies)).await,
             Run::Cluster => Box::pin(cluster::run(session, arguments, replies)).await,
+            Run::Info => Box::pin(info::run(session, arguments, replies)).await,
             Run::Dbsize => {
-                let reply = session.server.store.send(Command::Count).await;
-                let Reply::Count(keys) = reply.map_err(errors::of_store)? else {
-                    unreachable!("a count gets `Reply::Count`")
-                };
+                let keys =
+                    key_count::count(&session.server.store).await.map_err(errors::of_store)?;
                 replies.integer(keys.try_into().unwrap_or(i64::MAX));
                 Ok(())
             }
@@ -102,8 +119,13 @@ impl Pipeline {
         let name_in_transaction = keyword(name, &["multi", "exec", "discard"]);
         let was_inside = self.is_in_transaction;
         self.is_in_transaction = name_in_transaction.map_or(was_inside, |name| name == "multi");
+        // In Redis, the choice of a database outlasts its transaction.
+        if let (Some(_), [index]) = (keyword(name, &["select"]), arguments) {
+            self.session.wants_other_database |= integer(index).is_ok_and(|index| index != 0);
+        }
         Err(match (name_in_transaction, was_inside) {
             (Some("multi"), _) => {
+                self.session.note_refusal(refusals::named("multi", arguments));
                 let refusal = errors::unsupported("multi", refusals::TRANSACTIONS);
                 format!("{refusal}. No command runs until EXEC or DISCARD")
             }
@@ -114,8 +136,15 @@ impl Pipeline {
             (Some(_), true) => "EXECABORT Transaction discarded because of previous errors.".into(),
             (Some(name), false) => format!("ERR {} without MULTI", name.to_ascii_uppercase()),
             (None, true) => "ERR not run, because MULTI is not supported: send DISCARD".into(),
-            (None, false) => refusals::of(name, arguments),
+            (None, false) => self.noted(Refusal::of(name, arguments)),
         })
+    }
+
+    fn noted(&self, refusal: Refusal) -> String {
+        if let Some(command) = refusal.lacking {
+            self.session.note_refusal(command);
+        }
+        refusal.text
     }
 }
 

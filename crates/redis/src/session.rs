@@ -5,20 +5,26 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tidings::Node;
-use tidings::store::Store;
+use tidings::store::{Ring, Store};
+use tidings_server::config::redis::RedisMode;
 use tidings_server::config::tokens::{Access, Token, Tokens, wrong};
+use tidings_server::refused;
 use tidings_store::Bytes;
 use tidings_store::io::{Done, Error, Level};
 use tidings_store::limits::COPIES_MAX;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::arguments::{integer, keyword};
 use super::budget::{Budget, ReadsAhead};
+use super::counts::Counts;
 use super::errors::{self, NO_TOKEN, Outcome, SYNTAX, shown};
+use super::key_count::KeyCount;
+use super::ports::KnownPorts;
+use super::refusals;
 use super::replies::Replies;
 
 /// Clients choose their commands by the version of Redis.
-const REDIS_VERSION: &str = "7.2.4";
+pub(super) const REDIS_VERSION: &str = "7.2.4";
 /// A longer name of a client is refused.
 const NAME_BYTES_MAX: usize = 1024;
 
@@ -26,11 +32,26 @@ const NAME_BYTES_MAX: usize = 1024;
 pub(super) struct Server {
     pub(super) node: Node,
     pub(super) store: Store,
+    pub(super) ring: Ring,
+    pub(super) mode: RedisMode,
+    pub(super) connections_max: usize,
     /// `None`: the port is on loopback, and needs no token.
     pub(super) tokens: watch::Receiver<Option<Tokens>>,
     pub(super) budget: Budget,
     pub(super) reads_ahead: ReadsAhead,
+    pub(super) counts: Counts,
+    pub(super) key_count: KeyCount,
+    pub(super) ports: KnownPorts,
+    /// Wakes the task that raises the alarm.
+    pub(super) refusal: Notify,
     pub(super) started: Instant,
+}
+
+impl Server {
+    /// The mode in the terms of Redis.
+    pub(super) fn shown_mode(&self) -> &'static str {
+        if self.mode == RedisMode::Cluster { "cluster" } else { "standalone" }
+    }
 }
 
 pub(super) struct Session {
@@ -39,6 +60,10 @@ pub(super) struct Session {
     pub(super) local: SocketAddr,
     pub(super) level: Level,
     pub(super) has_ended: bool,
+    /// The client may have ignored the refusal of its `SELECT`, and must not get at database 0.
+    pub(super) wants_other_database: bool,
+    /// The last epoch in which this agent was seen to be a member, or 0.
+    pub(super) member_at_epoch: u64,
     id: i64,
     from: SocketAddr,
     name: Option<Bytes>,
@@ -60,11 +85,14 @@ impl Session {
     ) -> Session {
         let mut tokens = server.tokens.clone();
         let access = access_of(None, &mut tokens);
+        server.counts.opened.add(1);
         Session {
             server,
             local,
             level: Level::default(),
             has_ended: false,
+            wants_other_database: false,
+            member_at_epoch: 0,
             id,
             from,
             name: None,
@@ -99,6 +127,22 @@ impl Session {
             Err(_) => return,
         };
         self.fewest_owners = Some(self.fewest_owners.map_or(owners, |fewest| fewest.min(owners)));
+    }
+
+    /// Counts a command that the port lacks. A stranger cannot raise the alarm.
+    pub(super) fn note_refusal(&self, command: refused::Command) {
+        if self.access.is_none() {
+            return;
+        }
+        let is_new = refused::REDIS.note(command, Instant::now());
+        if command.is_probe {
+            return;
+        }
+        self.server.refusal.notify_one();
+        if is_new {
+            let from = self.from.ip().to_canonical();
+            tracing::info!("redis: refused the command {command} from {from}");
+        }
     }
 
     pub(super) fn auth(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
@@ -137,7 +181,7 @@ impl Session {
         replies.text_field("version", REDIS_VERSION);
         replies.number_field("proto", if is_resp3 { 3 } else { 2 });
         replies.number_field("id", self.id);
-        replies.text_field("mode", "standalone");
+        replies.text_field("mode", self.server.shown_mode());
         replies.text_field("role", "master");
         replies.bulk("modules");
         replies.array(0);
@@ -164,6 +208,7 @@ impl Session {
             },
             (Some(name), _) => return Err(errors::arity(&format!("client|{name}"))),
             (None, _) => {
+                self.note_refusal(refusals::named("client", arguments));
                 let known = "ID, GETNAME, SETNAME and SETINFO";
                 return Err(errors::subcommand("CLIENT", &arguments[0], known));
             }
@@ -171,30 +216,13 @@ impl Session {
         Ok(())
     }
 
-    /// Has the fields by which clients decide whether a server is ready, and what it is.
-    pub(super) fn info(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
-        let server = format!(
-            "redis_version:{REDIS_VERSION}\r\nserver_name:tidings\r\ntidings_version:{}\r\n\
-             redis_mode:standalone\r\nprocess_id:{}\r\ntcp_port:{}\r\nuptime_in_seconds:{}",
-            env!("CARGO_PKG_VERSION"),
-            std::process::id(),
-            self.local.port(),
-            self.server.started.elapsed().as_secs(),
-        );
-        let sections = [
-            ("Server", server.as_str()),
-            ("Persistence", "loading:0"),
-            ("Replication", "role:master\r\nconnected_slaves:0"),
-            ("Cluster", "cluster_enabled:1"),
-        ];
-        let is_wanted = |name| {
-            let names = [name, "all", "default", "everything"];
-            arguments.is_empty() || arguments.iter().any(|it| keyword(it, &names).is_some())
-        };
-        let wanted = sections.into_iter().filter(|(name, _)| is_wanted(*name));
-        let texts: Vec<_> =
-            wanted.map(|(name, lines)| format!("# {name}\r\n{lines}\r\n")).collect();
-        replies.text(&texts.join("\r\n"));
+    pub(super) fn select(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+        self.wants_other_database = integer(&arguments[0])? != 0;
+        if self.wants_other_database {
+            self.note_refusal(refusals::named("select", arguments));
+            return Err(format!("ERR DB index is out of range: {}", refusals::DATABASES));
+        }
+        replies.ok();
         Ok(())
     }
 
@@ -257,7 +285,7 @@ impl Session {
     }
 
     fn copies(&self) -> Option<usize> {
-        self.server.node.ring().current().map(|ring| ring.read_layout().copies())
+        self.server.ring.current().map(|ring| ring.read_layout().copies())
     }
 
     /// A wrong token leaves the connection as it was.
@@ -271,6 +299,12 @@ impl Session {
         };
         (self.token, self.access) = (token, Some(access));
         Ok(())
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.server.counts.closed.add(1);
     }
 }
 

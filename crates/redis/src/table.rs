@@ -8,6 +8,7 @@ use tidings_store::record::Edit;
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
 use super::keys::{self, Call, edit, read};
+use super::refusals;
 use super::replies::Replies;
 use super::session::Session;
 use super::shape::Shape;
@@ -32,6 +33,18 @@ pub(super) enum Run {
     Scan,
     Dbsize,
     Cluster,
+    Info,
+}
+
+impl Run {
+    /// Whether the first argument is a key.
+    pub(super) fn names_key(self) -> bool {
+        matches!(self, Run::Key(_) | Run::Keys(_) | Run::Getex)
+    }
+
+    pub(super) fn uses_keys(self) -> bool {
+        self.names_key() || matches!(self, Run::Scan | Run::Dbsize)
+    }
 }
 
 /// What a command on several keys does with each.
@@ -87,13 +100,16 @@ static COMMANDS: &[Spec] = &[
     open("quit", -1, Run::Session(Session::quit)),
     reads("ping", -1, Run::Session(ping)),
     reads("echo", 2, Run::Session(ping)),
-    reads("select", 2, Run::Session(select)),
+    reads("select", 2, Run::Session(Session::select)),
     reads("client", -2, Run::Session(Session::client)),
     reads("command", -1, Run::Session(command)),
-    reads("info", -1, Run::Session(Session::info)),
+    reads("info", -1, Run::Info),
     reads("wait", 3, Run::Session(Session::wait)),
     reads("quorum", -1, Run::Session(Session::quorum)),
     reads("cluster", -2, Run::Cluster),
+    reads("readonly", 1, Run::Session(agree)),
+    reads("readwrite", 1, Run::Session(agree)),
+    reads("asking", 1, Run::Session(agree)),
 ];
 
 pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
@@ -120,7 +136,7 @@ impl Spec {
         replies.status(match (self.access, self.run) {
             (None, _) => "no_auth",
             (Some(Access::Write), _) => "write",
-            (_, Run::Session(_) | Run::Cluster) => "fast",
+            (_, Run::Session(_) | Run::Cluster | Run::Info) => "fast",
             _ => "readonly",
         });
         [first, last, step].into_iter().for_each(|position| replies.integer(position));
@@ -128,7 +144,7 @@ impl Spec {
     }
 }
 
-fn command(_: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
+fn command(session: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
     let (given, names) = arguments.split_first().map_or((&b"info"[..], arguments), |(a, b)| (a, b));
     match keyword(given, &["info", "count", "list"]) {
         Some("info") if names.is_empty() => {
@@ -151,7 +167,10 @@ fn command(_: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outco
             COMMANDS.iter().for_each(|spec| replies.bulk(spec.name));
         }
         // After this error for DOCS, `valkey-cli` uses the help that it has built in.
-        None => return Err(errors::subcommand("COMMAND", given, "COUNT, INFO and LIST")),
+        None => {
+            session.note_refusal(refusals::named("command", arguments));
+            return Err(errors::subcommand("COMMAND", given, "COUNT, INFO and LIST"));
+        }
     }
     Ok(())
 }
@@ -165,11 +184,8 @@ fn ping(_: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome 
     Ok(())
 }
 
-fn select(_: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
-    if integer(&arguments[0])? != 0 {
-        let why = "the store has only database 0; give the keys a prefix instead";
-        return Err(format!("ERR DB index is out of range: {why}"));
-    }
+/// For the commands that change nothing at a primary.
+fn agree(_: &mut Session, _: &[Bytes], replies: &mut Replies) -> Outcome {
     replies.ok();
     Ok(())
 }

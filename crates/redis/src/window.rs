@@ -64,6 +64,10 @@ impl<T> Window<T> {
         });
         if writes {
             session.note_write(&result);
+        } else if let Ok(done) = &result {
+            let counts = &session.server.counts;
+            let counter = if done.entry.is_some() { &counts.hits } else { &counts.misses };
+            counter.add(1);
         }
         Some((note, result))
     }

@@ -2,6 +2,7 @@
 //! the commands with Valkey.
 
 mod client;
+mod refusals;
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -59,6 +60,8 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     assert_eq!(primaries(&mut client), [true, false]);
     assert!(!a.get("/v1/tidings/members").json().to_string().contains(".redis"));
 
+    in_cluster_mode_an_agent_outside_the_ring_redirects(&a);
+
     b.kill();
     client.expect(&[
         ("SET k one", "+OK"),
@@ -66,6 +69,10 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
         ("WAIT 2 1", ":1"),
         ("WAIT 2 0", "-ERR"),
     ]);
+    eventually("INFO counts the keys without b", || {
+        let keys = format!("db0:keys={},", &client.ask("DBSIZE")[1..]);
+        client.ask("INFO").contains(&keys).then_some(())
+    });
     c.kill();
     let refusal = client.ask("INCR n");
     assert!(refusal.starts_with("-NOQUORUM no quorum, and nothing was changed"), "{refusal}");
@@ -82,6 +89,19 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     ]);
     eventually("one primary", || client.ask("CLUSTER NODES").contains(" 0-16383\n").then_some(()));
     assert_eq!(primaries(&mut client), [true, false]);
+}
+
+fn in_cluster_mode_an_agent_outside_the_ring_redirects(member: &Agent) {
+    let flags = [PORT, ["--redis-mode", "cluster"], ["--join", &member.gossip]];
+    let outsider = Agent::start("outsider", &flags.concat());
+    let mut client = Client::of(&outsider);
+    // This key is in slot 0, whose primary comes first in the map.
+    eventually("MOVED names the primary", || {
+        let primary = client.ask("GET 3560").strip_prefix("-MOVED 0 ")?.replace(':', " :");
+        client.ask("CLUSTER SLOTS").split("*[").nth(3)?.starts_with(&primary).then_some(())
+    });
+    client.expect(&[("MSET foo 1 bar 2", "-MOVED 12182 "), ("PING", "+PONG")]);
+    Client::of(member).expect(&[("EXISTS foo bar", ":0")]);
 }
 
 fn pipelines_keep_the_order_of_each_key(client: &mut Client) {
@@ -233,6 +253,7 @@ fn tokens_guard_the_port_and_a_reload_revokes_them() {
     reader.send("x".repeat(5000) + "\r\n");
     reader.expect(&[
         ("PING", "-NOAUTH"),
+        ("EVAL s 0", "-ERR"),
         ("GET k", "-NOAUTH"),
         ("CLUSTER NODES", "-NOAUTH"),
         ("HELLO 3", "-NOAUTH"),
@@ -244,6 +265,7 @@ fn tokens_guard_the_port_and_a_reload_revokes_them() {
         ("GETEX k PERSIST", "-NOPERM"),
         ("DEL k l", "-NOPERM"),
     ]);
+    assert_eq!(refusals::counted(&agent, false), "");
     assert!(writer.ask("HELLO 3 AUTH anyone the-write-token").starts_with("%[server tidings"));
     writer.expect(&[("SET k v", "-ERR the store has no layout"), ("CLIENT GETNAME", "_")]);
 
