@@ -125,3 +125,21 @@ fn bad_requests_change_nothing() {
     assert_eq!(cluster.key("GET", "visits", b"").text(), "-2");
     assert_eq!(cluster.agent().put("/v1/tidings/ring/commit?remov=x", b"").status, 400);
 }
+
+#[test]
+fn a_plan_names_each_member_that_uneven_zones_overload() {
+    let cluster = Cluster { voters: Voters::found(1, &[]), dir: tempfile::tempdir().unwrap() };
+    let _members = [("b", "x"), ("c", "y"), ("d", "z"), ("e", "z")].map(|(name, zone)| {
+        let (member, tags) = (cluster.offer(name), json!({ "zone": zone }).to_string());
+        assert_eq!(member.put("/v1/tidings/tags", tags.as_bytes()).status, 200);
+        member
+    });
+    let plan = eventually("the zones are known", || {
+        let plan = cluster.agent().get("/v1/tidings/ring/plan").json();
+        plan["members"].as_array()?.iter().all(|it| it["zone"] != "").then_some(plan)
+    });
+    let mut warnings: Vec<String> = serde_json::from_value(plan["warnings"].clone()).unwrap();
+    warnings.sort();
+    let of = |name| format!("{name} gets 133 % of its share, because the zones are uneven");
+    assert_eq!(warnings, ["b", "c"].map(of));
+}

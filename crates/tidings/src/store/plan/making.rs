@@ -196,9 +196,10 @@ fn layout_warnings(layout: &Layout) -> Vec<Warning> {
     let (members, copies) = (layout.members().len(), layout.copies_wanted());
     let few = (members < copies).then_some(Warning::FewMembers { members, copies });
     let percent = |share: Share| (100 * share.partitions / share.fair.max(1)) as u64;
-    let loads = layout.shares().into_iter().map(percent).zip(layout.members());
-    let heaviest = loads.max_by_key(|(percent, _)| *percent);
-    let uneven = heaviest.filter(|_| layout.zones_force_uneven_load());
+    let loads: Vec<u64> = layout.shares().into_iter().map(percent).collect();
+    let heaviest = loads.iter().max().filter(|_| layout.zones_force_uneven_load());
+    let least = heaviest.map_or(u64::MAX, |&percent| percent.min(OVERLOADED_PERCENT));
+    let uneven = loads.into_iter().zip(layout.members()).filter(|(percent, _)| *percent >= least);
     let uneven = uneven.map(|(percent, it)| Warning::Uneven { name: it.name.to_string(), percent });
     few.into_iter().chain(uneven).collect()
 }
@@ -208,3 +209,5 @@ fn load(layout: &Layout, member: &Member) -> usize {
 }
 
 const COPIES: usize = 3;
+/// Under uneven zones, a plan names the heaviest members, and all with this much of their share.
+const OVERLOADED_PERCENT: u64 = 106;

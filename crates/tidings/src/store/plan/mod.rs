@@ -89,7 +89,7 @@ pub enum Warning {
     },
     /// The zones force an uneven load.
     Uneven {
-        /// The member with the most partitions for its weight.
+        /// A member with too many partitions for its weight.
         name: String,
         /// Its partitions, in percent of its share by weight.
         percent: u64,
