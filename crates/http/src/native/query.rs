@@ -12,11 +12,10 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_core::Stream;
-use regex_lite::{Regex, RegexBuilder};
 use serde::Serialize;
 use tidings::queries::{self, PAYLOAD_BYTES_MAX, QueryError, Responses, Summary};
 use tidings_server::api::query::{Answer, Group, Missing, Progress, Results};
-use tidings_server::text;
+use tidings_server::api::tag_pattern::TagPattern;
 use tokio::time::{Instant, Sleep};
 
 use crate::server::query::Query;
@@ -25,8 +24,6 @@ use crate::server::{ApiError, App, body_within, json, millis, receipt};
 const PROGRESS_PERIOD: Duration = Duration::from_millis(300);
 /// Members that a line of progress names.
 const NAMED_MAX: usize = 3;
-/// Limits the time that one expression takes for each member.
-const PATTERN_BYTES_MAX: usize = 64 * 1024;
 const TAGS_MAX: usize = 16;
 const FILTERS: [&str; 3] = ["node", "tag", "service"];
 const OTHER_PARAMETERS: [&str; 4] = ["timeout", "progress", "pretty", "token"];
@@ -65,8 +62,9 @@ fn described(name: &str, parameters: &Query) -> Result<queries::Query, ApiError>
     query = parameters.all("node").fold(query, queries::Query::node);
     query = parameters.all("service").fold(query, queries::Query::service);
     for filter in parameters.all("tag") {
-        let (tag, pattern) = tag_filter(&filter)?;
-        query = query.filter(move |it| it.tag(&tag).is_some_and(|value| pattern.is_match(value)));
+        let bad = |why| ApiError::bad(format!("tag {filter:?}: {why}"));
+        let pattern: TagPattern = filter.parse().map_err(bad)?;
+        query = query.filter(move |it| pattern.matches(it.tag(&pattern.key)));
     }
     let timeout = receipt::timeout(parameters)?;
     // The library would refuse this too, but name its own, higher limit.
@@ -75,18 +73,6 @@ fn described(name: &str, parameters: &Query) -> Result<queries::Query, ApiError>
         return Err(ApiError::bad(text.to_owned()));
     }
     Ok(timeout.into_iter().fold(query, queries::Query::timeout))
-}
-
-/// Reads `KEY=EXPRESSION`. The expression has to match the whole value.
-fn tag_filter(filter: &str) -> Result<(String, Regex), ApiError> {
-    let bad = |why: String| {
-        ApiError::bad(format!("tag {filter:?}: expected KEY=VALUE or KEY=EXPRESSION{why}"))
-    };
-    let (tag, pattern) = text::pair(filter).ok_or_else(|| bad(String::new()))?;
-    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
-    // By itself first, because `a)|(b` would break out of the group.
-    let whole = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
-    Ok((tag.to_owned(), whole.map_err(|error| bad(format!(" ({error})")))?))
 }
 
 fn refused(error: QueryError, parameters: &Query) -> ApiError {

@@ -35,19 +35,23 @@ pub(super) async fn summaries(
     let found = names.tags.iter().filter(is_found);
     let mut found: Vec<_> = found.map(|(name, tags)| (name, tags, counts(&app, name))).collect();
     if page.is_limited() {
-        found.sort_by_key(|(.., [_, warning, critical])| Reverse((*critical > 0, *warning > 0)));
+        found.sort_by_key(|(.., [_, warning, critical, _])| Reverse((*critical > 0, *warning > 0)));
     }
     let (listed, total) = page.cut(found);
-    let summaries = listed.into_iter().map(|(name, tags, [passing, warning, critical])| {
-        ServiceSummary { name: name.to_string(), tags: tags.clone(), passing, warning, critical }
-    });
+    let summaries =
+        listed.into_iter().map(|(name, tags, [passing, warning, critical, avoided])| {
+            let (name, avoided) = (name.to_string(), (avoided > 0).then_some(avoided));
+            ServiceSummary { name, tags: tags.clone(), passing, warning, critical, avoided }
+        });
     let body = json(&Vec::from_iter(summaries), query.pretty())?;
     Ok((blocking::headers(index), total, body).into_response())
 }
 
-/// The instances that pass, warn and are critical.
-fn counts(app: &App, service: &str) -> [usize; 3] {
+/// The instances that pass, warn and are critical, and those that pass on a silent host.
+fn counts(app: &App, service: &str) -> [usize; 4] {
     let listing = app.catalog.packed(service);
     let count = |health| listing.named(service).filter(|it| it.health == health).count();
-    [Health::Passing, Health::Warning, Health::Critical].map(count)
+    let avoided =
+        listing.named(service).filter(|it| it.health == Health::Passing && it.host.avoided);
+    [count(Health::Passing), count(Health::Warning), count(Health::Critical), avoided.count()]
 }

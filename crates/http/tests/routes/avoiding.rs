@@ -42,6 +42,7 @@ fn a_blocking_query_wakes_without_a_silent_host_before_the_verdict() {
     assert_eq!(nodes(&silence(&agents)), ["a", "b", "c"]);
     let a = &agents[0];
     assert!(a.sees("d", "suspect"));
+    assert_eq!(a.get("/v1/tidings/services").json()[0]["avoided"], 1);
     assert_eq!(a.get("/v1/tidings/why/d").json()["avoided"], true);
     assert_eq!(a.get("/v1/tidings/why/c").json()["avoided"], Value::Null);
     assert_eq!(nodes(&a.get("/v1/health/service/web")), ["a", "b", "c", "d"]);
@@ -53,6 +54,7 @@ fn a_blocking_query_wakes_without_a_silent_host_before_the_verdict() {
     }
     eventually("the verdict", || a.sees("d", "failed").then_some(()));
     assert_eq!(a.get(&only_d[0]).json(), json!([]));
+    assert_eq!(a.get("/v1/tidings/services").json()[0].get("avoided"), None);
 }
 
 #[test]

@@ -502,7 +502,7 @@ impl fmt::Display for OperationError {
 impl fmt::Display for FlagRefused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            FlagRefused::Unknown => f.write_str("not set: expected a flag that has a value"),
+            FlagRefused::Unknown => f.write_str("not set"),
             FlagRefused::NoStage => f.write_str("no stage is under way"),
             FlagRefused::Stopped => f.write_str("its stage was stopped: roll it back first"),
             FlagRefused::Value { expected } => write!(f, "value: expected {expected}"),

@@ -1,6 +1,6 @@
 //! The answers of `/v1/tidings/services`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,9 @@ pub struct ServiceSummary {
     pub passing: usize,
     pub warning: usize,
     pub critical: usize,
+    /// The passing instances whose host has stopped answering, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub avoided: Option<usize>,
 }
 
 /// An instance of a service with its checks.
@@ -28,6 +31,8 @@ pub struct Instance {
     pub address: String,
     #[serde(default)]
     pub tags: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub meta: BTreeMap<String, String>,
     pub status: String,
     pub checks: Vec<Check>,
     /// Why the output of its checks is missing.
