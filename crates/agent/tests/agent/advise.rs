@@ -129,3 +129,19 @@ fn membership_that_is_later_than_wished_is_pointed_out() {
         assert_eq!(advice.contains(&format!("miss the {most}")), is_missed, "{advice}");
     }
 }
+
+#[test]
+fn data_that_outgrows_memory_leads_to_the_store_unless_a_requirement_rules_it_out() {
+    for (flags, expected) in [
+        ("large-data", "store"),
+        ("user-sessions,locks", "several"),
+        ("user-sessions --consistency linearizable", "consensus"),
+        ("large-data --consistency linearizable", "neither"),
+        ("large-data --coordinator-acceptable=no", "neither"),
+    ] {
+        let advice = advise(&Vec::from_iter(["--need"].into_iter().chain(flags.split(' '))));
+        assert_eq!(advice["recommendation"], expected, "{flags}");
+        let has_steps = advice["reasons"].to_string().contains("tidings ring commit");
+        assert_eq!(has_steps, ["store", "several"].contains(&expected), "{flags}");
+    }
+}

@@ -1,5 +1,5 @@
-//! `tidings advise`: recommends gossip or consensus, with reasons, and says what gossip then
-//! guarantees.
+//! `tidings advise`: recommends gossip, consensus or the store, with reasons, and says what gossip
+//! then guarantees.
 
 mod rules;
 
@@ -203,6 +203,8 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
     let title = match advice.recommendation {
         Recommendation::Gossip => "gossip",
         Recommendation::Consensus => "consensus",
+        Recommendation::Store => "the store",
+        Recommendation::Several => "several together",
         Recommendation::Both => "both together",
         Recommendation::Neither => "neither",
     };
@@ -211,6 +213,7 @@ fn as_text(flags: &Flags, advice: &Advice, offer: Option<&ProfileEstimate>) -> S
         let means = match verdict.means {
             Mechanism::Gossip => "gossip",
             Mechanism::Consensus => "consensus",
+            Mechanism::Store => "store",
             Mechanism::Neither => "neither",
         };
         lines.push(format!("{:<19}{means}", name(verdict.need)));

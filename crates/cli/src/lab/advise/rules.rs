@@ -1,5 +1,5 @@
-//! Recommends gossip or consensus for a requirement: a table of needs, and a few rules that
-//! override it.
+//! Recommends gossip, consensus or the store for a requirement: a table of needs, and a few rules
+//! that override it.
 //!
 //! Common overviews say that consensus tolerates any failure and has a fixed latency. In fact it
 //! tolerates the crash of a minority, and it waits while it elects a leader. etcd, ZooKeeper, and
@@ -28,6 +28,8 @@ pub(super) enum Need {
     Locks,
     Transactions,
     OrderedLog,
+    UserSessions,
+    LargeData,
 }
 
 /// The consistency that reads need.
@@ -90,6 +92,7 @@ pub(super) struct Requirements {
 pub(super) enum Mechanism {
     Gossip,
     Consensus,
+    Store,
     Neither,
 }
 
@@ -100,6 +103,9 @@ pub(super) enum Recommendation {
     Consensus,
     /// Both together: consensus decides, and gossip distributes the result.
     Both,
+    Store,
+    /// The store for some needs, and gossip or consensus for others.
+    Several,
     Neither,
 }
 
@@ -124,6 +130,7 @@ pub(super) struct Advice {
 }
 
 const GUIDE: &str = "docs/concepts/gossip-or-consensus.md";
+const STORE: &str = "docs/guides/store.md";
 const RAFT: &str = "docs/operating/consensus.md";
 const DETECTION: &str = "docs/internals/protocol/detection.md";
 const MEMBERSHIP: &str = "docs/internals/protocol/membership.md";
@@ -140,8 +147,8 @@ struct Rule {
 }
 
 /// The recommendation for each need.
-const RULES: [Rule; 16] = {
-    use Mechanism::{Consensus, Gossip};
+const RULES: [Rule; 18] = {
+    use Mechanism::{Consensus, Gossip, Store};
     use Need::*;
     [
         Rule {
@@ -256,6 +263,20 @@ const RULES: [Rule; 16] = {
                   value of a strong key, so use a system such as Kafka or NATS JetStream",
             see: GUIDE,
         },
+        Rule {
+            need: UserSessions,
+            fits: Store,
+            why: "sessions and carts are many and change often, and the next request must see \
+                  the change; clients of Redis can keep them in the store, with a lifetime",
+            see: STORE,
+        },
+        Rule {
+            need: LargeData,
+            fits: Store,
+            why: "gossip and the Raft log keep all their keys in memory; the store keeps each \
+                  key on the disks of three members, and grows with the number of members",
+            see: STORE,
+        },
     ]
 };
 
@@ -263,13 +284,21 @@ const RULES: [Rule; 16] = {
 pub(super) fn advise(asked: &Requirements) -> Advice {
     let needs: Vec<Verdict> = asked.needs.iter().map(|&need| decide(need, asked)).collect();
     let used = |means| needs.iter().any(|verdict| verdict.means == means);
-    let recommendation = match (used(Mechanism::Gossip), used(Mechanism::Consensus)) {
+    let of_others = match (used(Mechanism::Gossip), used(Mechanism::Consensus)) {
         (true, true) => Recommendation::Both,
         (true, false) => Recommendation::Gossip,
         (false, true) => Recommendation::Consensus,
         (false, false) => Recommendation::Neither,
     };
-    let reasons = reasons(asked, recommendation);
+    let mut reasons = reasons(asked, of_others);
+    let recommendation = match of_others {
+        _ if !used(Mechanism::Store) => of_others,
+        Recommendation::Neither => Recommendation::Store,
+        _ => Recommendation::Several,
+    };
+    if used(Mechanism::Store) {
+        reasons.extend(store_reasons(asked));
+    }
     Advice { recommendation, needs, reasons }
 }
 
@@ -288,6 +317,11 @@ fn decide(need: Need, asked: &Requirements) -> Verdict {
                 "a side without a majority must stop, but gossip always continues",
             ))
         }
+        Mechanism::Store if asked.consistency == Consistency::Linearizable => Some((
+            if need == Need::LargeData { Mechanism::Neither } else { Mechanism::Consensus },
+            "the store is not linearizable; strong keys are, but all of them must fit into the \
+             memory of each voter",
+        )),
         _ => None,
     };
     let (means, why) = wanted.unwrap_or((fits, why));
@@ -326,10 +360,16 @@ fn veto(means: Mechanism, need: Need, asked: &Requirements) -> Option<(Mechanism
              requirements, or accept a coordinator",
         );
     }
+    if means == Mechanism::Store && asked.coordinator == Some(Choice::No) {
+        return neither(
+            "reads and writes of the store need no leader, but each change of its members does, \
+             which you excluded: accept a coordinator for that",
+        );
+    }
     if asked.untrusted_members {
         return neither(
-            "members that lie: gossip trusts every member of the cluster, and Raft and Paxos \
-             tolerate only crashes. Keep such members out of the cluster, or use \
+            "members that lie: signatures limit what a member can forge by gossip, but Raft and \
+             the store tolerate only crashes. Keep such members out of the cluster, or use \
              Byzantine agreement",
         );
     }
@@ -397,6 +437,15 @@ fn reasons(asked: &Requirements, recommendation: Recommendation) -> Vec<String> 
         );
     }
     reasons
+}
+
+fn store_reasons(asked: &Requirements) -> impl Iterator<Item = String> {
+    let start = "store: start three agents with --voter and at least three with --store, then run \
+        `tidings consensus init` and `tidings ring commit` once. A key needs two of its three owners";
+    let sloppy = "store: only requests with a sloppy quorum go on at each side of a partition, and \
+        their reads may be stale";
+    let sloppy = (asked.partition == Some(Partition::Available)).then_some(sloppy);
+    [start].into_iter().chain(sloppy).map(str::to_owned)
 }
 
 #[cfg(test)]
