@@ -215,6 +215,7 @@ fn the_demonstration_passes_and_leaves_nothing_behind() {
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert_eq!(output.status.code(), Some(0), "{stdout}\n{stderr}");
     assert!(stdout.contains("All steps passed."), "{stdout}");
+    assert!(stdout.contains("dashboard: http://") && stdout.contains("profile local"), "{stdout}");
     assert!(!stdout.contains('\x1b'), "no colours in a pipe");
     assert!(began.elapsed() < Duration::from_secs(60));
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);

@@ -92,7 +92,9 @@ fn demonstrate(
         }
         result?;
         if stays {
-            print_line("\nThe cluster keeps running. Press Ctrl-C to stop it.")?;
+            let first = cluster.agents[0].http;
+            print_line(&format!("\nThe cluster keeps running. Its dashboard is http://{first}/"))?;
+            print_line("Press Ctrl-C to stop it.")?;
             ended().await;
         }
         Ok(())
@@ -103,6 +105,7 @@ fn demonstrate(
 async fn assemble(cluster: &mut Cluster) -> Result<(), Failure> {
     let count = cluster.agents.len();
     print_line(&format!("Starting {count} agents, data in {}", cluster.dir.0.display()))?;
+    print_line("  They use the profile local, whose timers are faster than the default, lan.")?;
     let began = Instant::now();
     cluster.start(0)?;
     cluster.all_see(&[0], 1).await?; // there is a node to join
@@ -114,6 +117,7 @@ async fn assemble(cluster: &mut Cluster) -> Result<(), Failure> {
         print_line(&line)?;
     }
     let first = cluster.agents[0].http;
+    print_line(&format!("  dashboard: http://{first}/"))?;
     print_line(&format!("  try: tidings members --http-addr http://{first}"))?;
     print_line(&format!("       tidings monitor --http-addr http://{first}"))?;
 
