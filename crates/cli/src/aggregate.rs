@@ -39,7 +39,9 @@ pub(crate) enum Aggregate {
     },
     /// Set the number that this agent's node contributes.
     Put {
+        /// The name of the aggregate, such as load.
         name: String,
+        /// The number of this node.
         #[arg(allow_negative_numbers = true)]
         value: f64,
         /// Include the number in quantiles.
@@ -47,7 +49,10 @@ pub(crate) enum Aggregate {
         quantiles: bool,
     },
     /// Remove the number that this agent's node contributes.
-    Withdraw { name: String },
+    Withdraw {
+        /// The name of the aggregate, such as load.
+        name: String,
+    },
     /// List the aggregates.
     List {
         /// Print JSON.
@@ -58,6 +63,7 @@ pub(crate) enum Aggregate {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Aggregated {
+    /// The name of the aggregate, such as load.
     name: String,
     /// Print the current estimate with its age and error, as JSON. Without this option, the command
     /// waits until the members agree.

@@ -42,8 +42,13 @@ pub(crate) enum Command {
     Members(members::Flags),
     /// List the services of the cluster, or the instances of one with their health.
     Services(services::Flags),
-    /// Show the state of this agent on one screen.
-    #[command(alias = "info")]
+    /// Register and deregister the services of an agent.
+    #[command(subcommand)]
+    Service(super::service::Service),
+    /// Take a node or a service out of lookups for a while.
+    #[command(subcommand)]
+    Maintenance(super::maintenance::Maintenance),
+    /// Show what is wrong, what to do about it, and the state of this agent.
     Status(status::Flags),
     /// Show how the latest write of a key reached each member.
     Trace(receipt::Trace),
@@ -57,13 +62,21 @@ pub(crate) enum Command {
     Join(join::Flags),
     /// Make the agent leave the cluster and stop. A voter first gives its place to a spare.
     Leave(super::leave::Flags),
+    /// Ask whether a member may stop now without costing a quorum.
+    CanStop(super::can_stop::Flags),
     /// Mark a failed member as having left.
     ForceLeave(force_leave::Flags),
     /// Make the agent read its settings again, and list what changed and what needs a restart.
     Reload(reload::Flags),
-    /// Add a new random key to a keyring file, creating the file if necessary.
+    /// Make tokens for the HTTP and Redis ports. This needs no agent.
+    #[command(subcommand)]
+    Token(super::token::Token),
+    /// Make and list the keys that encrypt the traffic between agents.
+    #[command(subcommand)]
+    Keyring(super::keyring::Keyring),
+    /// Add a new random key to a keyring file. The same as `keyring add`.
     Keygen(keygen::Flags),
-    /// List the encryption keys: which one is in use, and which members lack each key.
+    /// List the encryption keys, and who lacks them. The same as `keyring list`.
     Keys(Json),
     /// Issue and revoke the certificates with which members sign. This needs no agent.
     #[command(subcommand)]
@@ -86,6 +99,10 @@ pub(crate) enum Command {
     /// Back up keys and flags to a file, and restore them.
     #[command(subcommand)]
     Snapshot(backup::Snapshot),
+    /// Save the Raft log, the store and all other keys to a folder.
+    Backup(super::everything::Backup),
+    /// Bring back a folder of `backup`, in a new cluster or in one that is in use.
+    Restore(super::everything::Restore),
     /// Set up and operate the Raft log for locks, sessions and strong keys.
     #[cfg(feature = "consensus")]
     #[command(subcommand)]
@@ -97,7 +114,7 @@ pub(crate) enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         _flags: Vec<OsString>,
     },
-    /// Read, write and back up the keys of the partitioned store.
+    /// Use and operate the partitioned store: its keys, its members and its backups.
     #[cfg(feature = "store")]
     #[command(subcommand)]
     Store(super::store::Store),
@@ -116,7 +133,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Aggregate(aggregate::Aggregate),
     /// Read and change typed settings of the whole cluster, at once or in stages.
-    #[command(subcommand, alias = "flags")]
+    #[command(subcommand)]
     Flag(flag::Flag),
     /// Read and change the tags of the agent's node.
     #[command(subcommand)]
@@ -127,11 +144,10 @@ pub(crate) enum Command {
     /// Ask members a query, group their answers, and name those that did not answer.
     Query(super::query::Flags),
     /// Print changes in the cluster as they happen.
-    #[command(alias = "watch")]
     Monitor(monitor::Flags),
     /// Set a condition on each Kubernetes Node whose agent has failed.
     KubernetesReporter(super::kubernetes::Flags),
-    /// Show the settings of an agent and where each value comes from.
+    /// Show the settings that a file, flags and variables give an agent.
     #[command(subcommand)]
     Config(config::Config),
     /// Check settings and service files, or translate the configuration of a Consul agent.
@@ -147,7 +163,7 @@ pub(crate) enum Command {
     /// Calculate how long an update takes to reach all nodes, and what it costs.
     #[cfg(feature = "lab")]
     Plan(plan::Flags),
-    /// Recommend gossip or consensus for what you need, with reasons.
+    /// Recommend gossip, consensus or the store for what you need, with reasons.
     #[cfg(feature = "lab")]
     Advise(advise::Flags),
     /// Simulate: scenarios, epidemics, published tables, random faults.
@@ -163,9 +179,9 @@ pub(crate) enum Command {
     },
 }
 
-/// The definition of the command line, for completions and man pages.
+/// The definition of the command line, with its aliases and examples.
 pub(crate) fn definition() -> clap::Command {
-    Args::command()
+    super::examples::add(super::aliases::add(Args::command()))
 }
 
 /// Reads the command line. Prints help and the version itself; reports misuse in one line, exit 2.
@@ -190,7 +206,7 @@ pub fn parse() -> Result<Args, ExitCode> {
 fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
     let words = output_as_json(line);
     let matches = matches(words.clone()).or_else(|error| match error.kind() {
-        ErrorKind::UnknownArgument => matches(with_two_dashes(words)),
+        ErrorKind::UnknownArgument => matches(with_two_dashes(words)).map_err(explained),
         _ => Err(error),
     })?;
     let args = Args::from_arg_matches(&matches)?;
@@ -204,12 +220,33 @@ fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
         );
         return Err(Args::command().error(ErrorKind::ArgumentConflict, text));
     }
+    let show = matches.subcommand_matches("config").and_then(|it| it.subcommand_matches("show"));
+    // Without a file or a flag of the agent, the defaults would pass for that agent's settings.
+    if asked && show.is_some_and(|it| !it.contains_id("Agent")) {
+        let text = "--http-addr: `config show` cannot ask a running agent: expected its file \
+            in --config FILE, or its flags";
+        return Err(Args::command().error(ErrorKind::ArgumentConflict, text));
+    }
     Ok(args)
+}
+
+/// Says what to type if a stray word is a habit from the commands of Consul.
+fn explained(error: clap::Error) -> clap::Error {
+    let part = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let word = part(ContextKind::InvalidArg);
+    let is_stray = error.kind() == ErrorKind::UnknownArgument && !word.starts_with('-');
+    let expected = match part(ContextKind::Usage) {
+        _ if !is_stray => return error,
+        usage if usage.contains("-- <COMMAND>") => "-- before the command: lock NAME -- COMMAND",
+        usage if usage.contains(" services ") => "one name; `tidings service` changes services",
+        _ => return error,
+    };
+    Args::command().error(ErrorKind::UnknownArgument, format!("{word:?}: expected {expected}"))
 }
 
 /// Reads the value of a flag again as a [`text::word`] if it is refused as it was typed.
 fn matches(mut words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
-    let mut command = super::help::grouped(Args::command());
+    let mut command = super::help::grouped(definition());
     let mut refused: Option<(String, clap::Error)> = None;
     // This ends, because each further round needs another flag whose value changes.
     loop {
@@ -289,7 +326,73 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Args::command().debug_assert();
+        definition().debug_assert();
+    }
+
+    /// All commands that the help lists, each with the words that lead to it.
+    fn visible(path: &str, parent: &clap::Command) -> Vec<(String, clap::Command)> {
+        let mut all = Vec::new();
+        for command in parent.get_subcommands().filter(|it| !it.is_hide_set()) {
+            let path = format!("{path} {}", command.get_name());
+            all.extend(visible(&path, command));
+            all.push((path, command.clone()));
+        }
+        all
+    }
+
+    /// Splits a line as a shell does, if its only quotes are single ones around whole words.
+    fn parsed(line: &str) -> Result<Args, clap::Error> {
+        let words = line.split('\'').enumerate().flat_map(|(at, part)| match at % 2 {
+            0 => {
+                assert!(!part.contains(|c| "|<>$*?;&\"\\".contains(c)), "{line} needs quotes");
+                part.split_whitespace().collect()
+            }
+            _ => vec![part],
+        });
+        read(words.map(OsString::from))
+    }
+
+    #[test]
+    fn each_help_has_an_example_and_describes_each_argument() {
+        let (all, mut lacking) = (visible("tidings", &definition()), Vec::new());
+        assert!(all.len() > 100, "only {} commands were found", all.len());
+        for (path, command) in all {
+            let help = parsed(&format!("{path} --help")).unwrap_err().to_string();
+            if !help.contains(&format!("Examples:\n  {path}")) {
+                lacking.push(format!("{path}: a line in examples.txt"));
+            }
+            lacking.extend(command.get_about().is_none().then(|| format!("{path}: a summary")));
+            let bare = command.get_arguments().filter(|it| it.get_help().is_none());
+            lacking.extend(bare.map(|it| format!("{path}: a description of {}", it.get_id())));
+        }
+        assert!(lacking.is_empty(), "{lacking:#?}");
+    }
+
+    #[test]
+    fn each_example_is_understood_and_fits_one_line() {
+        let of_groups = crate::help::GROUPS.map(|(_, example, _)| example);
+        for line in crate::examples::ALL.lines().filter(|it| !it.is_empty()).chain(of_groups) {
+            parsed(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+            assert!(line.starts_with("tidings ") && line.len() <= 96, "{line}");
+        }
+    }
+
+    #[test]
+    fn an_alias_means_the_same_as_its_command() {
+        let meaning = |line| format!("{:?}", parsed(&format!("tidings {line}")).unwrap());
+        for (alias, name) in [
+            ("nodes", "members"),
+            ("tag rm a", "tags unset a"),
+            ("flags put a b", "flag set a b"),
+            ("events ls", "event list"),
+            ("service delete a", "service deregister a"),
+            ("store set a b", "store put a b"),
+            ("store del a", "store delete a"),
+            ("snapshot backup f", "snapshot save f"),
+            ("consensus prefix ls", "consensus prefix list"),
+        ] {
+            assert_eq!(meaning(alias), meaning(name));
+        }
     }
 
     #[test]

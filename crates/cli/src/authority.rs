@@ -8,11 +8,11 @@ use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, 
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_server::api::signatures::{Certificate, List, Listed};
 use tidings_server::config::is_key;
-use tidings_server::failure::{Failure, print_error};
+use tidings_server::failure::Failure;
 use tidings_server::text;
 
 use super::certificates::{expiry, listed};
-use super::{plain, print_json, print_line, table, timestamp, to_json};
+use super::{plain, print_json, print_line, table, timestamp, to_json, warn};
 
 const INCOMPLETE: &str =
     "an earlier release has used this key without a list, or the list is damaged";
@@ -44,6 +44,7 @@ pub(crate) enum Command {
     },
     /// Print what a certificate states, without its key.
     Show {
+        /// The certificate, such as web-1.cert.
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Print JSON.
@@ -126,7 +127,11 @@ fn issue(flags: &Issue) -> Result<(), Failure> {
     let issued = authority.issue(&flags.terms(earlier.as_ref()), &file).map_err(refused)?;
     let roles = earlier.iter().flat_map(|earlier| &earlier.roles);
     for role in roles.filter(|role| !issued.roles.contains(role)) {
-        print_error(&format!("warning: the role {role} is dropped, so the reload needs --force"));
+        warn(&format!("the role {role} is dropped, so the reload needs --force"));
+    }
+    let services = earlier.iter().flat_map(|earlier| &earlier.services);
+    for service in services.filter(|service| !issued.services.contains(service)) {
+        warn(&format!("the certificate no longer names the service {service:?}"));
     }
     let certificate = Certificate::of(&issued);
     if flags.json {

@@ -48,6 +48,18 @@ pub(crate) struct Answer {
     pub(crate) body: Bytes,
 }
 
+impl Answer {
+    /// The body of a successful answer. Any other is a failure with the agent's text.
+    pub(crate) fn into_body(self) -> Result<Bytes, Failure> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        let text = String::from_utf8_lossy(&self.body).trim().to_owned();
+        let text = if text.is_empty() { self.status.to_string() } else { text };
+        Err(refused(self.status, text))
+    }
+}
+
 impl Client {
     /// Takes `http://HOST:PORT` or `HOST:PORT`.
     pub(crate) fn new(url: &str) -> Result<Client, Failure> {
@@ -113,13 +125,7 @@ impl Client {
         path: &str,
         body: Bytes,
     ) -> Result<Bytes, Failure> {
-        let answer = self.answer(method, path, body).await?;
-        if answer.status.is_success() {
-            return Ok(answer.body);
-        }
-        let text = String::from_utf8_lossy(&answer.body).trim().to_owned();
-        let text = if text.is_empty() { answer.status.to_string() } else { text };
-        Err(refused(answer.status, text))
+        self.answer(method, path, body).await?.into_body()
     }
 
     /// Returns the answer, whatever its status.

@@ -1,7 +1,6 @@
 //! `tidings event`: sends and lists user events.
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
 
 use clap::Subcommand;
 use tidings_server::api::events::UserEvent;
@@ -9,14 +8,13 @@ use tidings_server::failure::Failure;
 
 use super::client::{Client, segment};
 use super::monitor::decoded;
-use super::{
-    block_on, confirm, plain, print_json, print_line, read_json, read_stdin, table, timestamp,
-};
+use super::{block_on, confirm, plain, print_json, print_line, read_json, table, timestamp};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Event {
     /// Send an event to all nodes.
     Send {
+        /// The name of the event, by which handlers select it.
         name: String,
         /// At most 700 bytes; "-" reads standard input.
         #[arg(default_value = "")]
@@ -41,10 +39,7 @@ fn send(agent: &Client, name: &str, payload: &OsStr) -> Result<(), Failure> {
     if name.is_empty() {
         return Err(Failure::Misuse("NAME \"\": expected the name of an event".to_owned()));
     }
-    let payload = match payload.as_bytes() {
-        b"-" => read_stdin()?,
-        bytes => bytes.to_vec(),
-    };
+    let payload = super::flags::payload(payload)?;
     block_on(agent.put(&format!("/v1/event/fire/{}", segment(name)), payload))?;
     confirm("sent to all members")
 }

@@ -12,12 +12,16 @@ use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
 use super::flags::{how_many, timeout, word};
-use super::{block_on, follow, plain, print_json, print_line, read_json, table, to_json};
+use super::selector::Selector;
+use super::{
+    block_on, confirm, follow, plain, print_json, print_line, read_json, table, to_json, warn,
+};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Flag {
     /// Print the flag's value at the agent's node.
     Get {
+        /// The name of the flag.
         name: String,
         /// Print the type, the base value and the stage too, as JSON.
         #[arg(long)]
@@ -31,7 +35,9 @@ pub(crate) enum Flag {
     },
     /// Give a flag one value on all nodes at once. This cancels any rollout.
     Set {
+        /// The name of the flag.
         name: String,
+        /// The new value.
         #[arg(allow_hyphen_values = true)]
         value: String,
         /// bool, integer, number, text or json [default: the flag's type, text for a new flag].
@@ -43,35 +49,45 @@ pub(crate) enum Flag {
     /// Roll out a new value to a percentage of the nodes. Run it again to change the percentage.
     ///
     /// The stage stops by itself when a node that has the new value fails.
+    #[command(mut_arg("patterns", |it| it.help("Only zone=NAME, which is the same as --zone")))]
     Stage {
+        /// The name of the flag.
         name: String,
+        /// The new value.
         #[arg(allow_hyphen_values = true)]
         value: String,
         /// Share of the nodes, which are selected by name.
-        #[arg(long, value_name = "PERCENT", default_value_t = 100.0)]
+        #[arg(long, value_name = "PERCENT", default_value_t = 100.0, value_parser = percent)]
         percent: f64,
-        /// Only nodes whose tag "zone" has this value.
-        #[arg(long, value_name = "ZONE")]
-        zone: Option<String>,
+        #[command(flatten)]
+        selector: Selector,
         #[command(flatten)]
         wait: Wait,
     },
     /// Give all nodes the staged value.
     Promote {
+        /// The name of the flag.
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
     /// End the stage: all nodes return to the old value.
     Rollback {
+        /// The name of the flag.
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
     /// Stop the stage because something is wrong: all nodes return to the old value.
-    Alarm { name: String, reason: String },
+    Alarm {
+        /// The name of the flag.
+        name: String,
+        /// What is wrong. `flag list` shows it.
+        reason: String,
+    },
     /// Delete a flag.
     Delete {
+        /// The name of the flag.
         name: String,
         #[command(flatten)]
         wait: Wait,
@@ -106,13 +122,15 @@ pub(crate) fn run(agent: &Client, command: Flag) -> Result<(), Failure> {
             let asked = to_json(&SetRequest { r#type: kind, value: value.into() })?;
             send_change(agent, (Method::PUT, &path(&name, "")), asked, &wait)
         }
-        Flag::Stage { name, value, percent, zone, wait } => {
+        Flag::Stage { name, value, percent, selector, wait } => {
             if !(0.01..=100.0).contains(&percent) {
                 let text = format!("--percent {percent}: expected 0.01 to 100");
                 return Err(Failure::Misuse(text));
             }
+            let zone = selector.only_zone()?;
             let asked = to_json(&StageRequest { value: value.into(), percent, zone })?;
-            send_change(agent, (Method::PUT, &path(&name, "/stage")), asked, &wait)
+            send_change(agent, (Method::PUT, &path(&name, "/stage")), asked, &wait)?;
+            report_stage(agent, &name)
         }
         Flag::Promote { name, wait } => {
             send_change(agent, (Method::PUT, &path(&name, "/promote")), Vec::new(), &wait)
@@ -144,6 +162,27 @@ fn send_change(
             super::receipt::write(agent, (method, path), body, wanted, false)
         }
     }
+}
+
+/// Says how many members the stage has chosen. A misspelt zone chooses none.
+fn report_stage(agent: &Client, name: &str) -> Result<(), Failure> {
+    let flag = block_on(agent.get(&path(name, ""))).and_then(|json| read_json::<api::Flag>(&json));
+    match flag.map(|flag| flag.stage) {
+        Ok(Some(stage)) if stage.members == Some(0) => warn(&format!(
+            "staged {}, so nothing has changed: raise --percent, or look up the zones in \
+             `tidings members`",
+            describe_stage(&stage)
+        )),
+        Ok(Some(stage)) => confirm(&format!("staged {}", describe_stage(&stage)))?,
+        Ok(None) => warn("another change has ended the stage already"),
+        Err(failure) => warn(&format!("staged, but the members cannot be counted: {failure}")),
+    }
+    Ok(())
+}
+
+fn percent(typed: &str) -> Result<f64, &'static str> {
+    let number = typed.strip_suffix('%').unwrap_or(typed);
+    number.trim().parse().map_err(|_| "expected a percentage from 0.01 to 100")
 }
 
 fn get(agent: &Client, name: &str, json: bool) -> Result<(), Failure> {

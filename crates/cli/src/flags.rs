@@ -1,7 +1,12 @@
 //! Flags and parsers that several commands share.
 
 use std::convert::Infallible;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::time::Duration;
+
+use tidings_server::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Json {
@@ -27,5 +32,32 @@ pub(super) fn how_many(text: &str) -> Result<String, String> {
     match text.parse::<tidings::receipt::Receipt>() {
         Ok(_) => Ok(text.to_owned()),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Consul and curl read the file that `@FILE` names. Here that is text, and `instead` reads a file.
+pub(super) fn warn_of_file(value: &OsStr, instead: &str) {
+    let file = value.as_bytes().strip_prefix(b"@").map(OsStr::from_bytes);
+    if file.is_some_and(|file| Path::new(file).is_file()) {
+        super::warn(&format!("{value:?} is taken as text; to read the file, use {instead}"));
+    }
+}
+
+/// The payload of an event or a query.
+pub(super) fn payload(typed: &OsStr) -> Result<Vec<u8>, Failure> {
+    warn_of_file(typed, "- < FILE");
+    if typed == "-" { super::read_stdin() } else { Ok(typed.as_bytes().to_vec()) }
+}
+
+/// What is wrong with this number of voters or owners, of which a majority has to answer.
+#[cfg(feature = "consensus")]
+pub(super) fn weakness(count: usize, noun: &str) -> Option<String> {
+    let group = super::counted(count, noun);
+    match count {
+        ..3 => Some(format!("with {group}, the quorum survives no failure")),
+        _ if count.is_multiple_of(2) => {
+            Some(format!("{group} survive no more failures than {}", count - 1))
+        }
+        _ => None,
     }
 }

@@ -4,21 +4,11 @@ use clap::Command;
 use tidings_server::failure::Failure;
 
 /// A title, an example, and the commands of the group.
-const GROUPS: [(&str, &str, &[&str]); 5] = [
+pub(crate) const GROUPS: [(&str, &str, &[&str]); 6] = [
     (
         "Run",
         "tidings agent --join 10.0.0.1",
-        &[
-            "agent",
-            "demo",
-            "reload",
-            "leave",
-            "config",
-            "validate",
-            "keygen",
-            "authority",
-            "completions",
-        ],
+        &["agent", "demo", "reload", "can-stop", "leave", "config", "validate", "completions"],
     ),
     (
         "Cluster",
@@ -34,14 +24,12 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "join",
             "force-leave",
             "tags",
-            "keys",
-            "certificates",
             "consensus",
             "ring",
             "kubernetes-reporter",
         ],
     ),
-    ("Services", "tidings services web", &["services"]),
+    ("Services", "tidings services web", &["services", "service", "maintenance"]),
     (
         "Data",
         "tidings kv put greeting hello",
@@ -52,18 +40,35 @@ const GROUPS: [(&str, &str, &[&str]); 5] = [
             "keyspace",
             "publish",
             "flag",
+            "backup",
+            "restore",
             "snapshot",
             "event",
             "aggregate",
             "trace",
         ],
     ),
-    ("Study", "tidings plan --nodes 1000", &["plan", "advise", "sim"]),
+    (
+        "Security",
+        "tidings keyring add /etc/tidings/keyring",
+        &["keyring", "keygen", "keys", "token", "authority", "certificates"],
+    ),
+    ("Study", "tidings plan --nodes 1000 --profile lan", &["plan", "advise", "sim"]),
 ];
 
 /// The commands that ask no agent.
-const WITHOUT_AGENT: [&str; 9] =
-    ["agent", "demo", "config", "validate", "keygen", "authority", "completions", "advise", "sim"];
+const WITHOUT_AGENT: [&str; 10] = [
+    "agent",
+    "demo",
+    "config",
+    "validate",
+    "keygen",
+    "token",
+    "authority",
+    "completions",
+    "advise",
+    "sim",
+];
 
 pub(crate) fn version() -> Result<(), Failure> {
     super::print_line(concat!("tidings ", env!("CARGO_PKG_VERSION")))
@@ -87,6 +92,8 @@ pub(crate) fn grouped(command: Command) -> Command {
         }
     }
     text += "\nOptions:\n{options}\n\n`tidings help COMMAND` explains a command. Read commands also accept -o json.";
+    text +=
+        "\nThe manual is in docs/: in the source, and under /usr/share/doc/tidings in the package.";
     hide_unused_address(command).help_template(text)
 }
 

@@ -9,6 +9,7 @@ use super::print_line;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
+    /// The keyring, which agents read with --keyring.
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }

@@ -18,6 +18,7 @@ const PATH: &str = "/v1/tidings/keyspace";
 pub(crate) enum Keyspace {
     /// Declare a keyspace for all nodes. Options that you omit keep their value.
     Set {
+        /// The name of the keyspace.
         name: String,
         /// any, lww, register, counter, set, flag, map, max or min.
         #[arg(long, value_name = "KIND", value_parser = word)]

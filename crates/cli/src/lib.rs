@@ -1,10 +1,12 @@
 //! The commands, each with its flags in its own file, and what they share to run and to print.
 
 mod aggregate;
+mod aliases;
 mod anomalies;
 mod args;
 mod authority;
 mod backup;
+mod can_stop;
 mod certificates;
 mod client;
 mod config;
@@ -12,12 +14,15 @@ mod config;
 mod consensus;
 mod demo;
 mod event;
+mod everything;
+mod examples;
 mod flag;
 mod flags;
 mod force_leave;
 mod help;
 mod join;
 mod keygen;
+mod keyring;
 mod keys;
 mod keyspace;
 mod kubernetes;
@@ -26,22 +31,27 @@ mod kv;
 mod lab;
 mod leave;
 mod lock;
+mod maintenance;
 mod manual;
 mod members;
 mod monitor;
 mod progress;
 mod publish;
 mod query;
+mod readiness;
 mod receipt;
 mod reload;
 #[cfg(feature = "store")]
 mod ring;
 mod rtt;
+mod selector;
+mod service;
 mod services;
 mod status;
 #[cfg(feature = "store")]
 mod store;
 mod tags;
+mod token;
 mod validate;
 mod why;
 
@@ -70,25 +80,39 @@ pub struct Daemon {
     pub check_http: fn(&Loaded) -> Result<(), Failure>,
 }
 
-/// Calls the function of each command.
+/// Runs the command of a command line.
 pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
-    let agent = Client::new(&args.http_addr);
-    match args.command {
+    match Client::new(&args.http_addr) {
+        Ok(agent) => {
+            readiness::noted(&agent.clone(), args.command, |it| call(Ok(agent), it, daemon))
+        }
+        wrong => call(wrong, args.command, daemon),
+    }
+}
+
+/// Calls the function of each command. A wrong address fails only those that need the agent.
+fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Result<(), Failure> {
+    match command {
         Command::Agent(flags) => (daemon.run)(&flags),
         Command::Demo(flags) => demo::run(&flags),
         Command::Config(flags) => config::run(&flags),
         Command::Validate(flags) => validate::run(&flags, daemon),
         Command::Members(flags) => members::run(&agent?, &flags),
         Command::Services(flags) => services::run(&agent?, &flags),
+        Command::Service(command) => service::run(&agent?, &command),
+        Command::Maintenance(command) => maintenance::run(&agent?, &command),
         Command::Status(flags) => status::run(&agent?, &flags),
-        Command::Trace(flags) => receipt::trace(&agent?, &flags),
+        Command::Trace(flags) => kv::trace(&agent?, &flags),
         Command::Anomalies(flags) => anomalies::run(&agent?, &flags),
         Command::Why(flags) => why::run(&agent?, &flags),
         Command::Rtt(flags) => rtt::run(&agent?, &flags),
         Command::Join(flags) => join::run(&agent?, &flags),
+        Command::CanStop(flags) => can_stop::run(&agent?, &flags),
         Command::Leave(flags) => leave::run(&agent?, &flags),
         Command::ForceLeave(flags) => force_leave::run(&agent?, &flags),
         Command::Reload(flags) => reload::run(&agent?, &flags),
+        Command::Token(command) => token::run(&command),
+        Command::Keyring(command) => keyring::run(agent, &command),
         Command::Keygen(flags) => keygen::run(&flags),
         Command::Keys(flags) => keys::run(&agent?, &flags),
         Command::Authority(command) => authority::run(&command),
@@ -98,6 +122,8 @@ pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
         Command::Kv(flags) => kv::run(&agent?, flags),
         Command::Lock(flags) => lock::run(&agent?, &flags),
         Command::LockTether(tether) => lock::tether::run(&tether),
+        Command::Backup(flags) => everything::save(&agent?, &flags),
+        Command::Restore(flags) => everything::restore(&agent?, &flags),
         Command::Snapshot(command) => backup::run(&agent?, command),
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),
@@ -124,7 +150,7 @@ pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
         #[cfg(feature = "lab")]
         Command::Advise(flags) => lab::advise::run(&flags),
         #[cfg(feature = "lab")]
-        Command::Sim(command) => lab::sim::run(command),
+        Command::Sim(command) => lab::sim::run(agent, command),
         #[cfg(not(feature = "lab"))]
         Command::WithoutLab { .. } => Err(not_built("`sim`, `plan` and `advise` are")),
     }
@@ -187,6 +213,11 @@ fn print_line(text: &str) -> Result<(), Failure> {
 /// Says on a terminal what was done. Scripts see only the exit code.
 fn confirm(text: &str) -> Result<(), Failure> {
     if std::io::stdout().is_terminal() { print_line(text) } else { Ok(()) }
+}
+
+/// Points out a likely mistake on standard error. The exit code stays as it is.
+fn warn(text: &str) {
+    tidings_server::failure::print_error(&format!("warning: {text}"));
 }
 
 /// Describes an effect on the terminal, and fails unless the user agrees.

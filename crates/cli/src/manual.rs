@@ -8,6 +8,7 @@ use tidings_server::failure::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Completions {
+    /// The shell that will read them.
     #[arg(ignore_case = true)]
     shell: clap_complete::Shell,
 }

@@ -6,11 +6,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use tidings_server::api::members::Member;
 use tidings_server::api::search::Search;
-use tidings_server::failure::{Failure, print_error};
+use tidings_server::api::tag_pattern::TagPattern;
+use tidings_server::failure::Failure;
 use tidings_server::text;
 
 use super::client::Client;
-use super::{block_on, plain, print_json, print_line, read_json, table};
+use super::selector::Selector;
+use super::{block_on, plain, print_json, print_line, read_json, table, warn};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
@@ -18,12 +20,11 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "STATUS")]
     #[arg(value_parser = ["alive", "suspect", "failed", "leaving", "left"])]
     status: Option<String>,
-    /// Only members with this tag. Repeat it to require several.
+    /// Only members with exactly this tag. Repeat it to require several.
     #[arg(long, short = 'l', value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
-    /// Only members in this zone. An empty name selects those without a zone.
-    #[arg(long, value_name = "ZONE")]
-    zone: Option<String>,
+    #[command(flatten)]
+    selector: Selector,
     /// Only members with this text in their name, their address or a KEY=VALUE, in any case.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     search: Option<String>,
@@ -38,12 +39,11 @@ impl Flags {
             Some((key, value)) => member.tags.get(key).is_some_and(|own| own == value),
             None => member.tags.contains_key(text::trim(wanted)),
         };
-        let zone = member.tags.get("zone").map_or("", String::as_str);
         let finds = |text: &String| {
             Search::new(text).finds_member(&member.name, &member.addr, &member.tags)
         };
         self.status.as_ref().is_none_or(|status| *status == member.status)
-            && self.zone.as_ref().is_none_or(|wanted| wanted == zone)
+            && self.selector.selects(&member.tags)
             && self.search.as_ref().is_none_or(finds)
             && self.tag.iter().all(has)
     }
@@ -51,22 +51,17 @@ impl Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let json = block_on(agent.get("/v1/tidings/members"))?;
-    let selects = flags.status.is_some() || flags.zone.is_some() || flags.search.is_some();
+    let selects = flags.status.is_some() || !flags.selector.is_empty() || flags.search.is_some();
     if flags.json && !selects && flags.tag.is_empty() {
         return print_json(&json);
     }
+    let members: Vec<Member> = read_json(&json)?;
+    flags.tag.iter().for_each(|tag| warn_of_pattern(tag, &members));
     if flags.json {
         // As trees, the members keep the fields that only a newer agent knows.
         let mut members: Vec<Value> = read_json(&json)?;
         members.retain(|member| Member::deserialize(member).is_ok_and(|m| flags.select(&m)));
         return print_json(Value::from(members).to_string().as_bytes());
-    }
-    let members: Vec<Member> = read_json(&json)?;
-    // An agent that cannot join looks like a healthy cluster of one.
-    if members.len() == 1
-        && let Err(Failure::Failed(why)) = block_on(agent.get("/readyz"))
-    {
-        print_error(&format!("this agent is not ready: {}", plain(&why)));
     }
     let members: Vec<Member> = members.into_iter().filter(|m| flags.select(m)).collect();
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
@@ -78,6 +73,16 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         true => print_line(&format!("\x1b[31m{line}\x1b[0m")),
         false => print_line(line),
     })
+}
+
+/// `query` reads its `--tag` as an expression, so users try one here too.
+fn warn_of_pattern(tag: &str, members: &[Member]) {
+    let Ok(pattern) = tag.parse::<TagPattern>() else { return };
+    let values = || members.iter().filter_map(|member| member.tags.get(&pattern.key));
+    if values().all(|it| *it != pattern.expression) && values().any(|it| pattern.matches(Some(it)))
+    {
+        warn(&format!("no member has exactly the tag {tag:?}: use --match for an expression"));
+    }
 }
 
 fn row(member: Member) -> Vec<String> {

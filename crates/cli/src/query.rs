@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use base64::Engine;
@@ -15,7 +14,8 @@ use tidings_server::failure::Failure;
 use super::client::{Client, segment};
 use super::flags::timeout;
 use super::progress::Progress;
-use super::{block_on, counted, plain, print_json, print_line, read_json, read_stdin, shown};
+use super::selector::Selector;
+use super::{block_on, counted, plain, print_json, print_line, read_json, shown};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Exit code: 0 if all chosen members answered, 1 if some did not, 2 if the \
@@ -29,7 +29,9 @@ pub(crate) struct Flags {
     /// Ask only this member. Repeat it to ask several.
     #[arg(long, value_name = "NAME")]
     node: Vec<String>,
-    /// Ask only members whose whole tag matches a regular expression, such as role='web|api'.
+    #[command(flatten)]
+    selector: Selector,
+    /// The same as --match.
     #[arg(long, value_name = "KEY=VALUE")]
     tag: Vec<String>,
     /// Ask only members that offer this service.
@@ -48,15 +50,12 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     check_name(&flags.name).map_err(|error| Failure::Misuse(error.to_string()))?;
-    let payload = match flags.payload.as_bytes() {
-        b"-" => read_stdin()?,
-        bytes => bytes.to_vec(),
-    };
+    let payload = super::flags::payload(&flags.payload)?;
     if payload.len() > PAYLOAD_BYTES_MAX {
         let text = format!("PAYLOAD is too long: expected at most {PAYLOAD_BYTES_MAX} bytes");
         return Err(Failure::Misuse(text));
     }
-    let json = block_on(ask(agent, &path(flags), payload))?;
+    let json = block_on(ask(agent, &path(flags)?, payload))?;
     let results: Results = read_json(&json)?;
     let printed = match flags.json || flags.format.as_deref() == Some("json") {
         true => print_json(without_controls(&json).as_bytes()),
@@ -79,14 +78,14 @@ fn positive_timeout(text: &str) -> Result<Duration, &'static str> {
     positive.ok_or("expected more than zero and up to 10m, such as 5s")
 }
 
-fn path(flags: &Flags) -> String {
+fn path(flags: &Flags) -> Result<String, Failure> {
+    let tags = [flags.tag.clone(), flags.selector.expressions()?].concat();
     let timeout = segment(&tidings_settings::duration::show(flags.timeout));
     let mut path = format!("/v1/tidings/query/{}?progress&timeout={timeout}", segment(&flags.name));
-    for (name, values) in [("node", &flags.node), ("tag", &flags.tag), ("service", &flags.service)]
-    {
+    for (name, values) in [("node", &flags.node), ("tag", &tags), ("service", &flags.service)] {
         path.extend(values.iter().map(|value| format!("&{name}={}", segment(value))));
     }
-    path
+    Ok(path)
 }
 
 /// Shows the progress, and returns the JSON of the results.

@@ -17,9 +17,11 @@ use super::{block_on, counted, plain, print_json, print_line, read_json, table};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Trace {
-    key: OsString,
+    /// A key that gossip spreads.
+    pub(super) key: OsString,
+    /// The keyspace of the key.
     #[arg(long, default_value = "kv", value_name = "NAME")]
-    keyspace: String,
+    pub(super) keyspace: String,
     /// How long to wait for the members, such as 5s.
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     timeout: Option<Duration>,

@@ -48,7 +48,11 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let json = block_on(agent.get(&path))?;
     let entries: Vec<HealthEntry> = read_json(&json)?;
     if entries.is_empty() {
-        let text = format!("no node offers the service {name:?}: `tidings services` lists all");
+        let advice = match name.as_str() {
+            "register" | "deregister" | "list" => format!("did you mean `tidings service {name}`?"),
+            _ => "`tidings services` lists all".to_owned(),
+        };
+        let text = format!("no node offers the service {name:?}: {advice}");
         return Err(Failure::Failed(text));
     }
     let is_found = |it: &HealthEntry| {
@@ -95,24 +99,47 @@ fn row(entry: &HealthEntry, is_used: bool) -> Vec<String> {
 
 fn list(agent: &Client, search: &Search, json: bool) -> Result<(), Failure> {
     let answer = block_on(agent.get("/v1/tidings/services"))?;
+    let services: Vec<ServiceSummary> = read_json(&answer)?;
+    if services.is_empty() {
+        // This route fails if the agent cannot know the services.
+        block_on(agent.get("/v1/catalog/services"))?;
+    }
     let is_found = |it: &ServiceSummary| search.finds_service(&[&it.name], &it.tags);
     if json {
         return print_found(&answer, search, is_found);
     }
-    let services: Vec<ServiceSummary> = read_json(&answer)?;
     if services.is_empty() {
-        return print_line(&format!(
-            "no services yet. To register one:\n  curl -X PUT http://{}/v1/agent/service/register -d \
-             '{{\"Name\": \"web\", \"Port\": 8080}}'",
-            agent.authority()
-        ));
+        return print_line(
+            "no services yet. To register one:\n  tidings service register web --port 8080",
+        );
     }
     let row = |service: ServiceSummary| {
-        let all = service.passing + service.warning + service.critical;
         let tags: BTreeSet<String> = service.tags.iter().map(|tag| plain(tag)).collect();
         let tags: Vec<String> = tags.into_iter().collect();
-        vec![plain(&service.name), format!("{} of {all}", service.passing), tags.join(" ")]
+        vec![plain(&service.name), passing(&service), tags.join(" ")]
     };
     let rows = services.into_iter().filter(is_found).map(row).collect();
     print_line(&table(&["SERVICE", "PASSING", "TAGS"], rows))
+}
+
+fn passing(service: &ServiceSummary) -> String {
+    let all = service.passing + service.warning + service.critical;
+    let silent = service.avoided.map(|count| format!(" ({count} on a silent host)"));
+    format!("{} of {all}{}", service.passing, silent.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passing_instances_on_a_silent_host_are_marked() {
+        let of = |more: &str| {
+            let counts = r#""passing":3,"warning":0,"critical":1"#;
+            let json = format!(r#"{{"name":"web","tags":[],{counts}{more}}}"#);
+            passing(&read_json(json.as_bytes()).unwrap())
+        };
+        assert_eq!(of(""), "3 of 4");
+        assert_eq!(of(r#","avoided":1"#), "3 of 4 (1 on a silent host)");
+    }
 }

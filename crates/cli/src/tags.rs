@@ -14,11 +14,13 @@ const PATH: &str = "/v1/tidings/tags";
 pub(crate) enum Tags {
     /// Set tags.
     Set {
+        /// The tags to add or change.
         #[arg(required = true, value_name = "KEY=VALUE")]
         tags: Vec<String>,
     },
     /// Remove tags.
     Unset {
+        /// The keys of the tags.
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
     },

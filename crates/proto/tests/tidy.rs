@@ -25,7 +25,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "children connections failure journal log os outbound refused text < api config < backup \
+        "connections failure journal log os outbound refused text < api children config < backup \
          launcher reload_socket verdict < checks < handlers joining",
     ),
     ("crates/http/src", "server < kv ui < consul native"),

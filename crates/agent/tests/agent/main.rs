@@ -23,6 +23,7 @@ mod coordinates;
 #[cfg(target_os = "linux")]
 mod disk;
 mod dns;
+mod everything;
 mod expiry;
 mod external;
 mod flags;
@@ -59,6 +60,7 @@ mod registration;
 mod releases;
 #[cfg(target_os = "linux")]
 mod rollback;
+mod rolling;
 mod service_files;
 mod services;
 mod sessions;
@@ -77,4 +79,5 @@ mod tokens;
 mod typed;
 mod validate;
 mod values;
+mod verdict;
 mod voters;

@@ -1,6 +1,6 @@
 //! `tidings consensus`: founds the Raft log, shows it, and changes its prefixes and voters.
 
-mod recovery;
+pub(crate) mod recovery;
 mod screen;
 
 use std::path::PathBuf;
@@ -12,9 +12,9 @@ use tidings_server::config::strong::{self, PREFIX_EXPECTED};
 use tidings_server::failure::{Failure, print_error};
 
 use super::client::{Client, segment};
-use super::flags::Json;
+use super::flags::{Json, weakness};
 use super::progress::Progress;
-use super::{block_on, confirm, counted, plain, print_json, print_line, read_json, to_json};
+use super::{block_on, confirm, counted, plain, print_json, print_line, read_json, to_json, warn};
 
 const ROUTE: &str = "/v1/tidings/consensus";
 
@@ -81,11 +81,11 @@ pub(crate) enum Prefix {
     },
     /// Give up the addition of a prefix that has not opened yet.
     Cancel {
+        /// A prefix that `prefix list` shows as closing.
         #[arg(value_parser = prefix)]
         prefix: String,
     },
     /// List the prefixes.
-    #[command(alias = "ls")]
     List(Json),
 }
 
@@ -99,7 +99,6 @@ pub(crate) enum Voters {
         output: Json,
     },
     /// List the voters and spares.
-    #[command(alias = "ls")]
     List(Json),
 }
 
@@ -113,23 +112,37 @@ pub(crate) struct Names {
 pub(crate) fn run(agent: &Client, command: Consensus) -> Result<(), Failure> {
     match command {
         Consensus::Init { voters, import, output } => {
-            let body = to_json(&api::Init { voters: voters.names, import })?;
-            show(&operate(agent, "founding the log", Method::PUT, "init", body)?, &output)
+            let body = to_json(&api::Init { voters: voters.names.clone(), import })?;
+            let status = operate(agent, "founding the log", Method::PUT, "init", body)?;
+            voters.warn_of_number();
+            show(&status, &output)
         }
         Consensus::Status(output) => status(agent, &output),
         Consensus::Locks { search, output } => locks(agent, &search.unwrap_or_default(), &output),
         Consensus::Prefix(command) => prefixes(agent, command),
         Consensus::Voters { command: Some(Voters::Set { voters, output }), .. } => {
-            let body = to_json(&api::Voters { voters: voters.names })?;
-            show(&operate(agent, "changing the voters", Method::PUT, "voters", body)?, &output)
+            let body = to_json(&api::Voters { voters: voters.names.clone() })?;
+            let status = operate(agent, "changing the voters", Method::PUT, "voters", body)?;
+            voters.warn_of_number();
+            show(&status, &output)
         }
         Consensus::Voters { command: Some(Voters::List(output)), .. }
         | Consensus::Voters { command: None, output } => {
             list(agent, "voters", screen::voters, &output)
         }
         Consensus::Backup { file } => recovery::backup(agent, &file),
-        Consensus::Recover(flags) => recovery::recover(agent, &flags),
+        Consensus::Recover(flags) => {
+            recovery::recover(agent, &flags).inspect(|()| flags.voters.warn_of_number())
+        }
         Consensus::AllowLocks { yes } => recovery::allow_locks(agent, yes),
+    }
+}
+
+impl Names {
+    fn warn_of_number(&self) {
+        if let Some(weakness) = weakness(self.names.len(), "voter") {
+            warn(&format!("{weakness}: choose three or five with `tidings consensus voters set`"));
+        }
     }
 }
 

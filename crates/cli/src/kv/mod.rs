@@ -1,11 +1,12 @@
 //! `tidings kv`: reads and writes keys and values of any bytes.
 
+mod delete;
 mod lists;
 mod space;
 mod watch;
 
 use std::ffi::{OsStr, OsString};
-use std::io::{ErrorKind, IsTerminal, Write as _};
+use std::io::{ErrorKind, IsTerminal};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,7 +14,6 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use serde::de::IgnoredAny;
 use tidings::session::Session;
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_server::api::kv::OperationRequest;
@@ -25,21 +25,21 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::lists::Search;
 use self::space::Space;
 use super::client::{Client, refused};
-use super::flags::{Json, how_many, timeout, word};
-use super::progress::Progress;
+use super::flags::{Json, how_many, timeout, warn_of_file, word};
 use super::{
-    backup, block_on, confirm, counted, follow, print, print_json, read_json, read_some,
-    read_stdin, shown, to_json,
+    backup, block_on, confirm, follow, print, print_json, read_some, read_stdin, shown, to_json,
 };
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Kv {
     /// Print the value of a key.
     Get {
+        /// The key, such as app/config.
         key: OsString,
         /// Print all keys that start with KEY, with their values.
         #[arg(long, alias = "prefix")]
         recurse: bool,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]
@@ -51,8 +51,8 @@ pub(crate) enum Kv {
         session: InSession,
     },
     /// Write a key.
-    #[command(alias = "set")]
     Put {
+        /// The key, such as app/config.
         key: OsString,
         /// The value; "-" reads standard input.
         #[arg(required_unless_present = "file", conflicts_with = "file")]
@@ -63,6 +63,7 @@ pub(crate) enum Kv {
         /// Delete the key after this time, such as 30s.
         #[arg(long, value_name = "TIME", value_parser = word)]
         ttl: Option<String>,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         /// Wait until this many members have the write: all, certified, quorum, a share such as
@@ -89,11 +90,14 @@ pub(crate) enum Kv {
     /// Write a key, renew it until this command is interrupted, then delete it. This is not a lock;
     /// `tidings lock` is.
     Lease {
+        /// The key, such as app/config.
         key: OsString,
+        /// The value that the key has meanwhile.
         value: OsString,
         /// How long the key survives if this command dies, such as 30s.
         #[arg(long, value_name = "TIME", value_parser = word, default_value = "30s")]
         ttl: String,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
     },
@@ -106,6 +110,7 @@ pub(crate) enum Kv {
     },
     /// Change a value that merges: a counter, set, flag, register, bound or map.
     Update {
+        /// The key, such as app/config.
         key: OsString,
         /// assign, add, insert, remove, enable, disable, raise, lower or clear.
         #[arg(value_parser = word)]
@@ -116,14 +121,15 @@ pub(crate) enum Kv {
         /// Change this field of a map.
         #[arg(long, value_name = "NAME")]
         field: Option<String>,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]
         session: InSession,
     },
     /// Delete a key.
-    #[command(aliases = ["rm", "del"])]
     Delete {
+        /// The key, such as app/config.
         key: OsString,
         /// Delete every key that starts with KEY.
         #[arg(long)]
@@ -136,21 +142,23 @@ pub(crate) enum Kv {
         /// Print the keys that would be deleted, without deleting them.
         #[arg(long, requires = "recurse")]
         dry_run: bool,
-        /// Do not ask on a terminal before deleting all keys of the keyspace.
-        #[arg(long, short, requires = "recurse")]
+        /// Do not ask on a terminal before deleting a held lock, or all keys of the keyspace.
+        #[arg(long, short)]
         yes: bool,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]
         session: InSession,
     },
     /// List the keys that start with a prefix.
-    #[command(alias = "ls")]
     List {
+        /// Only keys that start with this.
         #[arg(default_value = "")]
         prefix: OsString,
         #[command(flatten)]
         search: Search,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         #[command(flatten)]
@@ -170,8 +178,10 @@ pub(crate) enum Kv {
         /// Print the existing keys first, then every later change, without a gap.
         #[arg(long)]
         initial: bool,
+        /// Only keys that start with this.
         #[arg(default_value = "")]
         prefix: OsString,
+        /// The keyspace; `tidings keyspace list` shows all.
         #[arg(long, default_value = "kv", value_name = "NAME")]
         keyspace: String,
         /// Print one JSON object per line.
@@ -218,6 +228,24 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
     match (kept, agent.session()) {
         (Some(kept), Some(text)) => kept.keep(&text),
         _ => Ok(()),
+    }
+}
+
+/// Runs `tidings trace`, and explains why it cannot find a strong key.
+pub(crate) fn trace(agent: &Client, flags: &super::receipt::Trace) -> Result<(), Failure> {
+    let key = flags.key.as_bytes();
+    match super::receipt::trace(agent, flags) {
+        Err(Failure::Failed(text))
+            if text.contains("no such key")
+                && block_on(Space::ask(agent, &flags.keyspace))?.is_strong(key) =>
+        {
+            Err(Failure::Failed(format!(
+                "key {}: strong keys have no trace, because they are in the Raft log; \
+                 `tidings consensus status` shows how much of it each voter has",
+                shown(key)
+            )))
+        }
+        traced => traced,
     }
 }
 
@@ -285,13 +313,14 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
             if space.is_strong(key.as_bytes()) && (lifetime.is_some() || receipt.is_some()) {
                 return Err(Failure::Misuse(STRONG_REFUSES.to_owned()));
             }
+            space.warn_of_slash(key.as_bytes());
             let url = space.path(&key);
             let url = lifetime.map_or(url.clone(), |it| format!("{url}?ttl={}", millis(it)));
             if let Some(receipt) = receipt {
                 let wanted = (receipt.as_str(), timeout, durable);
                 return super::receipt::put(agent, &url, value, wanted, json);
             }
-            let written = change(agent, Method::PUT, &url, value, cas)?;
+            let written = change(&space, Method::PUT, &url, value, cas)?;
             if json { print_json(&written) } else { confirm("written") }
         }
         Kv::Lease { key, value, ttl, keyspace } => {
@@ -310,11 +339,10 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
             block_on(lists::keys(&space(&keyspace, side)?, &key, &Search::default(), false, false))
         }
         Kv::Delete { key, recurse: true, keyspace, yes, side, .. } => {
-            block_on(delete_all(&space(&keyspace, side)?, &key, yes))
+            block_on(delete::all(&space(&keyspace, side)?, &key, yes))
         }
-        Kv::Delete { key, keyspace, cas, side, .. } => {
-            change(agent, Method::DELETE, &space(&keyspace, side)?.path(&key), Vec::new(), cas)?;
-            confirm(&format!("deleted {}", shown(key.as_bytes())))
+        Kv::Delete { key, keyspace, cas, side, yes, .. } => {
+            delete::one(&space(&keyspace, side)?, &key, cas, yes)
         }
         Kv::List { prefix, search, keyspace, json, side, .. } => {
             block_on(lists::keys(&space(&keyspace, side)?, &prefix, &search, json, false))
@@ -330,6 +358,7 @@ const STRONG_REFUSES: &str = "the key is under a strong prefix: it cannot expire
 
 /// The path for what only gossip can do.
 fn gossip_path(space: &Space, key: &OsStr) -> Result<String, Failure> {
+    space.warn_of_slash(key.as_bytes());
     match space.is_strong(key.as_bytes()) {
         true => Err(Failure::Misuse(STRONG_REFUSES.to_owned())),
         false => Ok(space.path(key)),
@@ -341,7 +370,10 @@ pub(super) fn read(value: Option<OsString>, file: Option<PathBuf>) -> Result<Vec
     let value = match (value, file) {
         (_, Some(file)) => read_file(&file)?,
         (Some(value), None) if value == "-" => read_stdin()?,
-        (Some(value), None) => value.into_vec(),
+        (Some(value), None) => {
+            warn_of_file(&value, "--file FILE");
+            value.into_vec()
+        }
         (None, None) => Vec::new(),
     };
     if value.len() > VALUE_BYTES_MAX {
@@ -353,14 +385,21 @@ pub(super) fn read(value: Option<OsString>, file: Option<PathBuf>) -> Result<Vec
 
 /// Writes or deletes a key, with `cas` only if it has this index.
 fn change(
-    agent: &Client,
+    space: &Space,
     method: Method,
     url: &str,
     value: Vec<u8>,
     cas: Option<u64>,
 ) -> Result<Bytes, Failure> {
     let url = cas.map_or(url.to_owned(), |index| format!("{url}?cas={index}"));
-    let answer = block_on(agent.call(method, &url, value.into()))?;
+    let answer = block_on(space.agent.answer(method, &url, value.into()))?;
+    if cas.is_some() && answer.status == StatusCode::NOT_IMPLEMENTED {
+        return Err(Failure::Failed(format!(
+            "--cas needs a strong key: {}",
+            space.strong_advice()
+        )));
+    }
+    let answer = answer.into_body()?;
     let why = match cas.filter(|_| answer.trim_ascii() == b"false") {
         None => return Ok(answer),
         Some(0) => "the key exists".to_owned(),
@@ -460,35 +499,6 @@ async fn is_replaced(agent: &Client, url: &str, own: &[u8]) -> Result<bool, Fail
         StatusCode::OK => Ok(answer.body != own),
         StatusCode::NOT_FOUND => Ok(false),
         status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
-    }
-}
-
-async fn delete_all(space: &Space, prefix: &OsStr, yes: bool) -> Result<(), Failure> {
-    // Some keyspaces refuse a read at times, which must not prevent the delete.
-    let keys = space.under(prefix, "keys").await;
-    let count = keys.and_then(|keys| read_json::<Vec<IgnoredAny>>(&keys)).ok().map(|it| it.len());
-    let keys = count.map_or("all keys".to_owned(), |count| counted(count, "key"));
-    if prefix.is_empty() && !yes && count != Some(0) {
-        ask_first(&format!("Delete everything in the keyspace {:?} ({keys})?", space.name))?;
-    }
-    Progress::new().during(&format!("deleting {keys}"), space.delete_under(prefix)).await?;
-    let count = count.map_or(String::new(), |count| format!(" ({count})"));
-    confirm(&format!("deleted all keys that start with {}{count}", shown(prefix.as_bytes())))
-}
-
-/// Fails unless the user agrees. Without a terminal, there is nobody to ask.
-fn ask_first(question: &str) -> Result<(), Failure> {
-    let (input, mut output) = (std::io::stdin(), std::io::stderr());
-    if !input.is_terminal() || !output.is_terminal() {
-        return Ok(());
-    }
-    let mut answer = String::new();
-    write!(output, "{question} [y/N] ")
-        .and_then(|()| input.read_line(&mut answer))
-        .map_err(|error| Failure::Failed(format!("terminal: {error}")))?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::Failed("nothing was deleted".to_owned())),
     }
 }
 

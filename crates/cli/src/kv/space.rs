@@ -13,7 +13,7 @@ use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
 
 use crate::client::{Answer, Client, refused, segment, segment_of_bytes};
-use crate::{read_json, to_json};
+use crate::{read_json, shown, to_json, warn};
 
 /// A keyspace as one agent has it.
 #[derive(Clone)]
@@ -49,6 +49,29 @@ impl Space {
 
     pub(super) fn is_strong(&self, key: &[u8]) -> bool {
         self.strong.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Users of etcd and ZooKeeper begin keys with a slash, which here makes another key.
+    pub(super) fn warn_of_slash(&self, key: &[u8]) {
+        let Some(rest) = key.strip_prefix(b"/").filter(|rest| !rest.is_empty()) else { return };
+        let effect = match self.is_strong(rest) && !self.is_strong(key) {
+            true => "a gossip key, and not the strong key",
+            false => "not the same key as",
+        };
+        warn(&format!("{} begins with a slash, so it is {effect} {}", shown(key), shown(rest)));
+    }
+
+    /// How to get a strong key.
+    pub(super) fn strong_advice(&self) -> String {
+        let prefixes: Vec<String> = self.strong.iter().map(|prefix| shown(prefix)).collect();
+        let add = "`tidings consensus prefix add PREFIX`";
+        if self.name != DEFAULT_KEYSPACE {
+            format!("only the keyspace {DEFAULT_KEYSPACE:?} has those")
+        } else if prefixes.is_empty() {
+            format!("there is no strong prefix yet; after `tidings consensus init`, run {add}")
+        } else {
+            format!("use a key under {}, or run {add}", prefixes.join(" or "))
+        }
     }
 
     /// The prefixes that cover exactly the strong keys under this one.
@@ -125,7 +148,7 @@ pub(super) fn list_in(answer: Answer) -> Result<Bytes, Failure> {
     }
 }
 
-async fn list(agent: &Client, url: &str) -> Result<Bytes, Failure> {
+pub(super) async fn list(agent: &Client, url: &str) -> Result<Bytes, Failure> {
     list_in(agent.answer(Method::GET, url, Bytes::new()).await?)
 }
 

@@ -11,9 +11,9 @@ use tidings_server::api::ring::{Plan, Status};
 use tidings_server::failure::Failure;
 
 use super::client::{Client, segment, segment_of_bytes};
-use super::flags::Json;
+use super::flags::{Json, weakness};
 use super::progress::Progress;
-use super::{block_on, plain, print_json, print_line, read_json};
+use super::{block_on, plain, print_json, print_line, read_json, warn};
 
 const ROUTE: &str = "/v1/tidings/ring";
 
@@ -46,6 +46,7 @@ pub(crate) enum Ring {
     },
     /// List the members that own a key.
     Owners {
+        /// The key, which need not exist.
         key: OsString,
         #[command(flatten)]
         output: Json,
@@ -70,6 +71,7 @@ pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
     match command {
         Ring::Plan { change, output } => {
             let json = block_on(agent.get(&format!("{ROUTE}/plan?{}", change.query())))?;
+            change.warn_of_copies();
             show(&json, &output, screen::plan)
         }
         Ring::Commit { change, no_wait, output } => commit(agent, &change, no_wait, &output),
@@ -93,6 +95,7 @@ pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
 fn commit(agent: &Client, change: &Change, no_wait: bool, output: &Json) -> Result<(), Failure> {
     let (patient, path) = (agent.patient(), format!("{ROUTE}/commit?{}", change.query()));
     let json = block_on(Progress::new().during("committing", patient.put(&path, Bytes::new())))?;
+    change.warn_of_copies();
     show(&json, output, screen::plan)?;
     if no_wait {
         return Ok(());
@@ -115,6 +118,12 @@ fn show<T: serde::de::DeserializeOwned>(
 }
 
 impl Change {
+    fn warn_of_copies(&self) {
+        if let Some(weakness) = self.copies.and_then(|copies| weakness(copies.into(), "owner")) {
+            warn(&format!("--copies: {weakness}"));
+        }
+    }
+
     fn query(&self) -> String {
         let removed = self.remove.iter().map(|name| format!("&remove={}", segment(name)));
         let copies = self.copies.map(|copies| format!("&copies={copies}"));

@@ -1,6 +1,7 @@
 //! `tidings store`: reads and writes the keys of the partitioned store, and backs them up.
 
-mod backup;
+pub(crate) mod backup;
+mod list;
 
 use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
@@ -23,6 +24,7 @@ use super::{block_on, confirm, counted, kv, plain, print, print_json, read_json,
 pub(crate) enum Store {
     /// Print the value of a key; a set or a hash as JSON.
     Get {
+        /// The key, such as session/7.
         key: OsString,
         /// Print the value, its elements or its fields in Base64.
         #[arg(long)]
@@ -33,8 +35,8 @@ pub(crate) enum Store {
         output: Json,
     },
     /// Write a key.
-    #[command(alias = "set")]
     Put {
+        /// The key, such as session/7.
         key: OsString,
         /// The value; "-" reads standard input.
         #[arg(required_unless_present = "file", conflicts_with = "file")]
@@ -49,12 +51,16 @@ pub(crate) enum Store {
         quorums: Quorums,
     },
     /// Delete a key.
-    #[command(aliases = ["rm", "del"])]
     Delete {
+        /// The key, such as session/7.
         key: OsString,
         #[command(flatten)]
         quorums: Quorums,
     },
+    /// List the keys, in no order. This reads the whole store, even with a prefix.
+    List(list::Flags),
+    #[command(flatten)]
+    Ring(super::ring::Ring),
     /// Save all keys with their kinds and deadlines.
     Backup {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
@@ -105,6 +111,8 @@ pub(crate) fn run(agent: &Client, command: Store) -> Result<(), Failure> {
                 false => confirm("the key had no value"),
             }
         }
+        Store::List(flags) => list::run(agent, &flags),
+        Store::Ring(command) => super::ring::run(agent, command),
         Store::Backup { file } => backup::save(agent, &file),
         Store::Restore { file, dry_run } => backup::restore(agent, &file, dry_run),
     }

@@ -110,8 +110,11 @@ fn a_lost_quorum_is_shown_and_recovered_from() {
 
     shell.refuses("consensus recover a", 2, "--yes");
     let recovered = shell.run("consensus recover a --yes");
-    let (said, report) =
-        (one_line_failure(&recovered, 0), String::from_utf8(recovered.stdout).unwrap());
+    assert!(recovered.status.success(), "{recovered:?}");
+    let [said, report] =
+        [recovered.stderr, recovered.stdout].map(|it| String::from_utf8(it).unwrap());
+    assert_eq!(said.lines().count(), 2, "{said}");
+    has(&said, "warning: with 1 voter, the quorum survives no failure");
     has(&said, "saved the copy of \"a\" to");
     for part in
         [status["log"].as_str().unwrap(), "are lost", "has ended", "No lock is granted for 1m"]

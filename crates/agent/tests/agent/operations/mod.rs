@@ -1,9 +1,11 @@
-//! What operators do with consensus: settings, commands, and strong keys in `kv` and backups.
+//! What operators do with the commands: ordinary tasks, slips, and the operation of consensus.
 
 mod damage;
 mod keys;
 mod log;
 mod settings;
+mod slips;
+mod tasks;
 
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -40,6 +42,13 @@ impl Shell<'_> {
         let output = self.settled(line);
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The standard error of a command that succeeds.
+    fn warnings(&self, line: &str) -> String {
+        let output = self.settled(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
     }
 
     fn json(&self, line: &str) -> Value {

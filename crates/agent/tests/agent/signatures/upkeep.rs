@@ -24,7 +24,10 @@ fn a_renewal_keeps_the_terms_unless_flags_name_others() {
     site.ok("authority issue a --lifetime 30d");
     assert_eq!(shown(&site, "a.cert"), terms(30));
     let reset = site.run("authority issue a --reset");
-    assert_has(&String::from_utf8_lossy(&reset.stderr), &["role administrator is dropped"]);
+    assert_has(
+        &String::from_utf8_lossy(&reset.stderr),
+        &["role administrator is dropped", "no longer names the service \"web\""],
+    );
     assert_eq!(shown(&site, "a.cert"), (json!([]), json!([]), 365));
     site.fails("authority issue web-* --out w.cert", 2, &["not a pattern"]);
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod files;
 mod keys;
+mod listing;
 mod members;
 #[cfg(target_os = "linux")]
 mod open_files;

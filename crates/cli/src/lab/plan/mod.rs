@@ -78,7 +78,7 @@ pub(crate) struct Flags {
     config: Option<PathBuf>,
     /// Use the settings and the size that a running agent reports (see --http-addr).
     #[arg(long)]
-    agent: bool,
+    pub(crate) agent: bool,
     /// Seed of the simulated runs.
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,

@@ -125,9 +125,14 @@ pub(super) fn as_text(
         rows.push(line("estimate", article as f64, note));
         table(&["", "rounds", "time", ""], rows)
     };
+    let caveat = match (parameters.kind, flags.timers) {
+        (Kind::Agent, _) => "",
+        (_, None) => "This is textbook gossip, not Tidings. For Tidings, add --profile lan.\n",
+        (_, Some(_)) => "This is textbook gossip, not Tidings. For Tidings, use --timers agent.\n",
+    };
     format!(
-        "{}\n\n{times}\n\nWait {} before you rely on an update ({} times p99). No time is guaranteed.\n\
-         {}",
+        "{caveat}{}\n\n{times}\n\nWait {} before you rely on an update ({} times p99). No time is \
+         guaranteed.\n{}",
         model(parameters, timers, plan),
         show(flags.margin * plan.seconds(plan.within(0.99))),
         flags.margin,

@@ -3,6 +3,7 @@
 
 mod epidemic;
 mod fuzz;
+mod ignored;
 mod paper;
 mod question;
 mod reconcile;
@@ -19,10 +20,14 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
+use crate::client::Client;
+
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Sim {
     /// Run a scenario file on a virtual network.
     Run(run::Flags),
+    /// Calculate how long an update takes to reach all nodes, and what it costs.
+    Plan(super::plan::Flags),
     /// Simulate how one update spreads by push, pull or push-pull.
     Epidemic(epidemic::Flags),
     /// Simulate rumor mongering, where nodes stop sending an update (Demers et al. 1987).
@@ -53,9 +58,10 @@ pub(crate) struct Effort {
     pub(crate) seed: u64,
 }
 
-pub(crate) fn run(command: Sim) -> Result<(), Failure> {
+pub(crate) fn run(agent: Result<Client, Failure>, command: Sim) -> Result<(), Failure> {
     match command {
         Sim::Run(flags) => run::run(&flags),
+        Sim::Plan(flags) => super::plan::run(agent, &flags),
         Sim::Epidemic(flags) => epidemic::run(&flags),
         Sim::Rumor(flags) => rumor::run(&flags),
         Sim::Sweep(flags) => sweep::run(&flags),

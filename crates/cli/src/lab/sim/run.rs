@@ -14,6 +14,7 @@ use tidings_server::failure::Failure;
 use tidings_sim::{script, setup};
 
 use super::Effort;
+use super::ignored::Ignored;
 use crate::{print, print_line};
 
 #[derive(clap::Args, Debug)]
@@ -57,18 +58,25 @@ pub(super) fn read_file(path: &Path) -> Result<String, Failure> {
 }
 
 fn read(path: &Path, text: &str) -> Result<Scenario, Failure> {
-    let read = || scenario_of(path, &Document::parse(&path.display().to_string(), text)?);
-    read().map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))
+    let ignored = Ignored::default();
+    let read = || scenario_of(path, &Document::parse(&path.display().to_string(), text)?, &ignored);
+    read()
+        .inspect(|_| ignored.warn())
+        .map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))
 }
 
 /// Reads a scenario. Paths in it are relative to its folder.
-pub(super) fn scenario_of(path: &Path, document: &Document) -> Result<Scenario, ScenarioError> {
+pub(super) fn scenario_of(
+    path: &Path,
+    document: &Document,
+    ignored: &Ignored,
+) -> Result<Scenario, ScenarioError> {
     let folder = path.parent().unwrap_or(Path::new("")).to_owned();
     let load = |file: &Path| -> Result<Config, String> {
-        config::gossip_of_file(&folder.join(file)).map_err(|failure| match failure {
-            Failure::Misuse(why) | Failure::Failed(why) => why,
-            Failure::PipeClosed => "closed".to_owned(),
-        })
+        let file = folder.join(file);
+        let gossip = config::gossip_of_file(&file).map_err(|failure| failure.to_string())?;
+        ignored.note(&file)?;
+        Ok(gossip)
     };
     Scenario::of(document, &load)
 }

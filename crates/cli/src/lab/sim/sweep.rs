@@ -12,6 +12,7 @@ use tidings_lab::scenario::sweep::{Cell, SweepPlan};
 use tidings_server::failure::Failure;
 
 use super::Effort;
+use super::ignored::Ignored;
 use super::run::{read_file, scenario_of};
 use crate::print_line;
 
@@ -34,11 +35,13 @@ pub(crate) struct Flags {
 
 pub(crate) fn run(flags: &Flags) -> Result<(), Failure> {
     let text = read_file(&flags.file)?;
+    let ignored = Ignored::default();
     let read = || {
         let document = Document::parse(&flags.file.display().to_string(), &text)?;
-        SweepPlan::read(&document, &text, &|document| scenario_of(&flags.file, document))
+        SweepPlan::read(&document, &text, &|document| scenario_of(&flags.file, document, &ignored))
     };
     let plan = read().map_err(|refusal: ScenarioError| Failure::Misuse(refusal.to_string()))?;
+    ignored.warn();
     let out = flags.out.clone().unwrap_or_else(|| flags.file.with_extension("jsonl"));
     let mut rows = earlier_rows(&plan, &out)?;
     let earlier = rows.len();

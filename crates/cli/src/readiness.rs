@@ -1,0 +1,94 @@
+//! Says so if a command relies on an agent that is not ready, which looks like an empty cluster.
+
+use std::time::Duration;
+
+use hyper::body::Bytes;
+use hyper::{Method, StatusCode};
+use tidings_server::failure::Failure;
+
+use super::args::Command;
+use super::client::Client;
+use super::flag::Flag;
+use super::keyring::Keyring;
+use super::keyspace::Keyspace;
+use super::kv::Kv;
+use super::{block_on, plain, warn};
+
+/// Runs a command. The note joins its error, so that an error stays one line.
+pub(crate) fn noted(
+    agent: &Client,
+    command: Command,
+    run: impl FnOnce(Command) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let is_endless = is_endless(&command);
+    let why = (is_endless || relies_on_gossip(&command)).then(|| why_not_ready(agent));
+    let Some(why) = why.flatten() else { return run(command) };
+    let note = format!("this agent is not ready, so it may not know the cluster: {why}");
+    if is_endless {
+        warn(&note);
+        return run(command);
+    }
+    let joined = |text: String| match text.contains(&why) {
+        true => format!("this agent is not ready: {text}"),
+        false => format!("{note}. Its answer: {text}"),
+    };
+    match run(command) {
+        Err(Failure::Failed(text)) => Err(Failure::Failed(joined(text))),
+        Err(Failure::Misuse(text)) => Err(Failure::Misuse(joined(text))),
+        done => {
+            warn(&note);
+            done
+        }
+    }
+}
+
+fn is_endless(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Monitor(_) | Command::Kv(Kv::Watch { .. }) | Command::Flag(Flag::Watch { .. })
+    )
+}
+
+/// An agent also finds the Raft log and the store by gossip. It refuses writes of `kv` by itself.
+fn relies_on_gossip(command: &Command) -> bool {
+    match command {
+        Command::Members(_)
+        | Command::Services(_)
+        | Command::Service(_)
+        | Command::Maintenance(_)
+        | Command::Why(_)
+        | Command::Rtt(_)
+        | Command::Trace(_)
+        | Command::ForceLeave(_)
+        | Command::Keys(_)
+        | Command::Keyring(Keyring::List(_))
+        | Command::Certificates(_)
+        | Command::Aggregate(_)
+        | Command::Event(_)
+        | Command::Query(_)
+        | Command::Keyspace(Keyspace::List { .. })
+        | Command::Flag(Flag::Get { .. } | Flag::List { .. })
+        | Command::Kv(Kv::Get { .. } | Kv::List { .. } | Kv::Conflicts { .. }) => true,
+        #[cfg(feature = "store")]
+        Command::Store(super::store::Store::Restore { dry_run, .. }) => !dry_run,
+        #[cfg(feature = "store")]
+        Command::Ring(_) | Command::Store(_) => true,
+        #[cfg(feature = "consensus")]
+        Command::Consensus(_) => true,
+        #[cfg(feature = "lab")]
+        Command::Plan(flags) | Command::Sim(super::lab::sim::Sim::Plan(flags)) => flags.agent,
+        _ => false,
+    }
+}
+
+/// If the agent does not answer, the command itself reports that.
+fn why_not_ready(agent: &Client) -> Option<String> {
+    let asked = agent.answer(Method::GET, "/readyz", Bytes::new());
+    let answer = block_on(async {
+        tokio::time::timeout(WAIT, asked).await.map_err(|it| agent.failed(&it))?
+    });
+    let refusal = answer.ok().filter(|it| it.status == StatusCode::SERVICE_UNAVAILABLE)?;
+    Some(plain(String::from_utf8_lossy(&refusal.body).trim()))
+}
+
+const WAIT: Duration = Duration::from_secs(5);
