@@ -28,10 +28,8 @@ impl Progress {
     }
 
     /// Shows a bar before the text. `done` goes from 0 to 1.
-    #[cfg(feature = "store")]
     pub(super) fn bar(&mut self, done: f64, text: std::fmt::Arguments<'_>) {
-        let percent = (100.0 * done).clamp(0.0, 100.0) as usize;
-        self.show(format_args!("[{:-<25}] {percent:3} %  {text}", "#".repeat(percent / 4)));
+        self.show(format_args!("{}  {text}", Bar(done)));
     }
 
     /// Shows a text and the elapsed time until `work` is done.
@@ -52,6 +50,16 @@ impl Progress {
         if std::mem::take(&mut self.drawn) {
             let _ = write!(stderr(), "\r\x1b[K");
         }
+    }
+}
+
+/// A share from 0 to 1, as a bar and a percentage.
+pub(super) struct Bar(pub(super) f64);
+
+impl std::fmt::Display for Bar {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let percent = (100.0 * self.0).clamp(0.0, 100.0) as usize;
+        write!(f, "[{:-<25}] {percent:3} %", "#".repeat(percent / 4))
     }
 }
 

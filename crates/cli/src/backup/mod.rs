@@ -49,8 +49,10 @@ pub(crate) enum Snapshot {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Export {
+    /// Export only the keys that start with this.
     #[arg(default_value = "")]
     prefix: OsString,
+    /// The keyspace to read.
     #[arg(long, default_value = "kv", value_name = "NAME")]
     keyspace: String,
     #[command(flatten)]
@@ -64,6 +66,7 @@ pub(crate) struct Import {
     /// Put the keys below PREFIX/.
     #[arg(long)]
     prefix: Option<OsString>,
+    /// The keyspace to write.
     #[arg(long, default_value = "kv", value_name = "NAME")]
     keyspace: String,
 }
@@ -78,7 +81,7 @@ pub(crate) struct Part {
     prefix: Option<OsString>,
 }
 
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Debug, Default)]
 pub(crate) struct Source {
     /// Read the directory of a stopped agent, without changing it.
     #[arg(long, value_name = "DIR")]
@@ -95,9 +98,9 @@ pub(crate) struct Source {
 pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
     match command {
         Snapshot::Save { file, part, source } => {
-            save::save(agent, &file, &part.selection()?, &source)?;
+            save::save(agent, &file, &part.selection()?, &source, None)?;
             if source.has_store(agent) {
-                print_error("the snapshot leaves out the store: `tidings store backup` saves that");
+                print_error("the snapshot leaves out the store: `tidings backup` saves everything");
             }
             Ok(())
         }
@@ -105,6 +108,25 @@ pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
             restore::restore(agent, &file, &part.selection()?, dry_run)
         }
     }
+}
+
+/// Saves all keys of an agent. `expected` is about their number.
+pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<(), Failure> {
+    save::save(agent, file, &Selection::new(None, None), &Source::default(), Some(expected))
+}
+
+pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
+    restore::restore(agent, file, &Selection::new(None, None), false)
+}
+
+/// Whether the agent has a key, a flag or a policy that a restore could replace.
+pub(crate) fn has_data(agent: &Client) -> Result<bool, Failure> {
+    for record in Source::default().download(agent, &Selection::new(None, None))? {
+        if !matches!(record?, Record::Keyspace(keyspace) if matches!(keyspace.policy(), Ok(None))) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Part {

@@ -12,14 +12,14 @@ use hyper::{Method, StatusCode};
 use tempfile::SpooledTempFile;
 use tidings::kv::{Policy, Values};
 use tidings_server::api::snapshot::Outcome;
-use tidings_server::backup::consul;
 use tidings_server::backup::file::{Reader, Writer};
 use tidings_server::backup::record::{KeyspaceRecord, Record, Selection};
+use tidings_server::backup::{consul, kind};
 use tidings_server::failure::{Failure, print_error};
 
 use super::{Import, ROUTE, Records};
 use crate::client::Client;
-use crate::progress::Progress;
+use crate::progress::{Bar, Progress};
 use crate::{block_on, confirm, counted, plain, print_line, read_json};
 
 /// A request is sent when it has this size.
@@ -33,6 +33,7 @@ pub(super) fn restore(
     selection: &Selection,
     dry_run: bool,
 ) -> Result<(), Failure> {
+    kind::refuse_folder(file).map_err(|advice| invalid(file, advice))?;
     let mut checked = Checked::new();
     let read = open(file).and_then(Reader::new).and_then(|records| {
         let mut selected = records.filter(|it| it.as_ref().map_or(true, |it| selection.has(it)));
@@ -48,7 +49,7 @@ pub(super) fn restore(
     if dry_run {
         return checked.records()?.try_for_each(|record| print_line(&record?.to_string()));
     }
-    block_on(send(agent, ROUTE, checked, "restored"))
+    print_line(&block_on(send(agent, ROUTE, checked, "restored"))?)
 }
 
 pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {
@@ -62,13 +63,16 @@ pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {
         }
     };
     let (folder, mut checked) = (flags.prefix.unwrap_or_default(), Checked::new());
-    let read = source.and_then(|source| {
+    let read = source.and_then(|mut source| {
+        if let Some(kind) = kind::Kind::of(source.fill_buf().map_err(|error| error.to_string())?) {
+            return Err(kind.advice().to_owned());
+        }
         consul::read(source, |entry| {
             checked.add(&entry.record(&flags.keyspace, folder.as_bytes())?)
         })
     });
     read.map_err(|error| invalid(name, &error))?;
-    block_on(send(agent, &format!("{ROUTE}?import"), checked, "imported"))
+    confirm(&block_on(send(agent, &format!("{ROUTE}?import"), checked, "imported"))?)
 }
 
 /// A private copy of the input, which may be a pipe, or change while it is restored.
@@ -133,12 +137,19 @@ impl Checked {
     }
 }
 
-async fn send(agent: &Client, route: &str, checked: Checked, done: &str) -> Result<(), Failure> {
+/// Returns a summary.
+async fn send(
+    agent: &Client,
+    route: &str,
+    checked: Checked,
+    done: &str,
+) -> Result<String, Failure> {
     let (total, mut records) = (checked.keys, checked.writes()?.peekable());
     let (mut restored, mut expired, mut refused) = (0, 0, 0);
     let (mut progress, mut printed) = (Progress::new(), String::new());
     while records.peek().is_some() {
-        let state = format!("{done} {restored} of {total} keys");
+        let bar = Bar(restored as f64 / total as f64);
+        let state = format!("{bar}  {done} {restored} of {total} keys");
         let outcome = progress.during(&state, put(agent, route, batch(&mut records)?)).await;
         let stopped = format!("stopped after at least {restored} of {total} keys");
         let outcome = outcome.map_err(|it| if restored == 0 { it } else { it.after(&stopped) })?;
@@ -157,7 +168,7 @@ async fn send(agent: &Client, route: &str, checked: Checked, done: &str) -> Resu
     let expired = if expired == 0 { String::new() } else { format!(", {expired} had expired") };
     let summary = format!("{done} {}{expired}", counted(restored, "key"));
     match refused {
-        0 => confirm(&summary),
+        0 => Ok(summary),
         _ => Err(Failure::Failed(format!("{summary}, and the agent refused {refused}"))),
     }
 }

@@ -16,17 +16,19 @@ use tidings_server::failure::{Failure, print_error};
 use super::{Export, Records, Source};
 use crate::client::Client;
 use crate::progress::Progress;
-use crate::{confirm, counted, output_failure};
+use crate::{counted, output_failure, print_line};
 
 pub(super) fn save(
     agent: &Client,
     file: &Path,
     selection: &Selection,
     source: &Source,
+    expected: Option<u64>,
 ) -> Result<(), Failure> {
     if file == "-" {
         let records = source.records(agent, selection)?;
-        return write(records, io::stdout().lock(), beside_output(), output_failure).map(|_| ());
+        return write(records, io::stdout().lock(), beside_output(), expected, output_failure)
+            .map(|_| ());
     }
     let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
     let partial = Replacement::begin(file).map_err(failed)?;
@@ -35,9 +37,9 @@ pub(super) fn save(
         return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
     }
     let records = source.records(agent, selection)?;
-    let keys = write(records, partial.file(), Progress::new(), failed)?;
+    let keys = write(records, partial.file(), Progress::new(), expected, failed)?;
     partial.finish().map_err(failed)?;
-    confirm(&format!("saved {} to {}", counted(keys, "key"), file.display()))
+    print_line(&format!("saved {} to {}", counted(keys, "key"), file.display()))
 }
 
 pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
@@ -73,6 +75,7 @@ fn write(
     records: Records,
     out: impl Write,
     mut progress: Progress,
+    expected: Option<u64>,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<u64, Failure> {
     let (mut out, mut writer, mut keys) = (BufWriter::new(out), Writer::default(), 0);
@@ -80,7 +83,10 @@ fn write(
         let record = record?;
         writer.record(&record, &mut out).map_err(&failed)?;
         keys += u64::from(!matches!(record, Record::Keyspace(_)));
-        progress.show(format_args!("saved {keys} keys"));
+        match expected {
+            Some(all) => progress.bar(keys as f64 / all as f64, format_args!("saved {keys} keys")),
+            None => progress.show(format_args!("saved {keys} keys")),
+        }
     }
     writer.finish(&mut out).and_then(|()| out.flush()).map_err(failed)?;
     Ok(keys)

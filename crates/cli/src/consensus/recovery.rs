@@ -10,6 +10,7 @@ use hyper::body::Bytes;
 use percent_encoding::percent_decode;
 use tidings_files::Replacement;
 use tidings_server::api::consensus::{BACKUP_BYTES_MAX, Recovered, SALVAGED_FROM, Status};
+use tidings_server::backup::kind::{Kind, refuse_folder};
 use tidings_server::failure::{Failure, print_error};
 use tidings_server::text;
 
@@ -22,7 +23,7 @@ use crate::{agree, block_on, confirm, counted, plain, print, print_json, print_l
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
     #[command(flatten)]
-    voters: Names,
+    pub(super) voters: Names,
     /// A backup; "-" reads standard input [default: the most advanced voter that answers].
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
@@ -39,7 +40,7 @@ pub(crate) struct Flags {
     output: Json,
 }
 
-pub(super) fn backup(agent: &Client, path: &Path) -> Result<(), Failure> {
+pub(crate) fn backup(agent: &Client, path: &Path) -> Result<(), Failure> {
     if path == "-" {
         if io::stdout().is_terminal() {
             return Err(Failure::Misuse("a backup is binary: expected a file or a pipe".into()));
@@ -49,7 +50,8 @@ pub(super) fn backup(agent: &Client, path: &Path) -> Result<(), Failure> {
     let file = Replacement::begin(path).map_err(|error| file_failure(path, &error))?;
     let backup = download(agent, "backup")?.body;
     file.finish_with(&backup).map_err(|error| file_failure(path, &error))?;
-    confirm(&format!("saved {} to {}", counted(backup.len(), "byte"), path.display()))
+    let size = counted(backup.len(), "byte");
+    print_line(&format!("saved the Raft log ({size}) to {}", path.display()))
 }
 
 pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
@@ -65,11 +67,19 @@ pub(super) fn recover(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         None if flags.empty => Vec::new(),
         None => salvage(agent)?,
     };
-    let voters = flags.voters.names.iter().map(|name| format!("&voter={}", segment(name)));
     let empty = if flags.empty { "&empty" } else { "" };
-    let path = format!("recover?force={}{empty}{}", flags.force, voters.collect::<String>());
-    let json = operate(agent, "founding the new log", Method::PUT, &path, backup)?;
+    let json = found(agent, &format!("force={}{empty}", flags.force), &flags.voters.names, backup)?;
     if flags.output.json { print_json(&json) } else { print_line(&report(&read_json(&json)?)) }
+}
+
+/// Founds the first log of a new cluster from a backup.
+pub(crate) fn restore(agent: &Client, path: &Path, voters: &[String]) -> Result<(), Failure> {
+    let done: Recovered = read_json(&found(agent, "force=false", voters, read(path)?)?)?;
+    print_line(&format!(
+        "restored {}\n{}",
+        counted(done.status.keys, "strong key"),
+        withheld(&done)
+    ))
 }
 
 pub(super) fn allow_locks(agent: &Client, yes: bool) -> Result<(), Failure> {
@@ -78,6 +88,17 @@ pub(super) fn allow_locks(agent: &Client, yes: bool) -> Result<(), Failure> {
     }
     operate(agent, "ending the wait", Method::PUT, "allow-locks", Vec::new())?;
     confirm("locks are granted again")
+}
+
+fn found(
+    agent: &Client,
+    query: &str,
+    voters: &[String],
+    backup: Vec<u8>,
+) -> Result<Bytes, Failure> {
+    let voters = voters.iter().map(|name| format!("&voter={}", segment(name)));
+    let path = format!("recover?{query}{}", voters.collect::<String>());
+    operate(agent, "founding the new log", Method::PUT, &path, backup)
 }
 
 /// Spares the user a question and a file. The agent checks this again when it counts.
@@ -132,19 +153,24 @@ fn salvage(agent: &Client) -> Result<Vec<u8>, Failure> {
 }
 
 fn report(recovered: &Recovered) -> String {
-    let Recovered { status, kept_until, sessions_ended, locks_withheld_ms } = recovered;
-    let withheld = tidings_settings::duration::show(Duration::from_millis(*locks_withheld_ms));
+    let Recovered { status, kept_until, sessions_ended, .. } = recovered;
     let lost = match kept_until {
         0 => "All strong keys of the old log are lost.".to_owned(),
         _ => format!("Writes after index {kept_until} of the old log are lost, if there were any."),
     };
     format!(
-        "{}\n\n{lost}\n\
-         The recovery has ended {}.\n\
-         No lock is granted for {withheld}, so that former holders notice their loss first.\n\
-         Once they have all stopped, `tidings consensus allow-locks` ends this wait.",
+        "{}\n\n{lost}\nThe recovery has ended {}.\n{}",
         screen::status(status),
         counted(sessions_ended, "session"),
+        withheld(recovered)
+    )
+}
+
+fn withheld(recovered: &Recovered) -> String {
+    let time = tidings_settings::duration::show(Duration::from_millis(recovered.locks_withheld_ms));
+    format!(
+        "No lock is granted for {time}, so that former holders notice their loss first.\n\
+         Once they have all stopped, `tidings consensus allow-locks` ends this wait."
     )
 }
 
@@ -164,6 +190,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let source: Box<dyn Read> = if path == "-" {
         Box::new(io::stdin().lock())
     } else {
+        refuse_folder(path).map_err(|advice| bad(&advice))?;
         let file = File::open(text::path(path)).map_err(|error| bad(&error))?;
         if file.metadata().is_ok_and(|it| it.len() > BACKUP_BYTES_MAX as u64) {
             return Err(too_long());
@@ -172,6 +199,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     };
     let mut backup = Vec::new();
     source.take(BACKUP_BYTES_MAX as u64 + 1).read_to_end(&mut backup).map_err(|it| bad(&it))?;
+    Kind::Consensus.refuse_others(&backup).map_err(|advice| bad(&advice))?;
     if backup.len() > BACKUP_BYTES_MAX { Err(too_long()) } else { Ok(backup) }
 }
 

@@ -10,6 +10,7 @@ use hyper::{Method, StatusCode};
 use tidings_files::Replacement;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
+use tidings_server::backup::kind::refuse_folder;
 use tidings_server::backup::store::{Item, Reader, Writer};
 use tidings_server::failure::{Failure, print_error};
 use tidings_store::io::Error;
@@ -38,7 +39,7 @@ impl From<Failure> for Stop {
     }
 }
 
-pub(super) fn save(agent: &Client, path: &Path) -> Result<(), Failure> {
+pub(crate) fn save(agent: &Client, path: &Path) -> Result<(), Failure> {
     if path == "-" {
         if io::stdout().is_terminal() {
             return Err(Failure::Misuse("a backup is binary: expected a file or a pipe".into()));
@@ -54,7 +55,7 @@ pub(super) fn save(agent: &Client, path: &Path) -> Result<(), Failure> {
     print_line(&format!("saved {} to {}", counted(keys, "key"), path.display()))
 }
 
-pub(super) fn restore(agent: &Client, path: &Path, dry_run: bool) -> Result<(), Failure> {
+pub(crate) fn restore(agent: &Client, path: &Path, dry_run: bool) -> Result<(), Failure> {
     let failed = |error: io::Error| match error.kind() {
         ErrorKind::InvalidData => Failure::Misuse(format!("{path:?}: {error}")),
         _ => Failure::Failed(format!("{path:?}: {error}")),
@@ -101,6 +102,7 @@ fn download(
 
 /// The file is read twice, so a pipe is copied to a temporary file first.
 fn open(path: &Path) -> io::Result<File> {
+    refuse_folder(path).map_err(|advice| io::Error::new(ErrorKind::InvalidData, advice))?;
     let mut pipe: Box<dyn Read> = match path == "-" {
         true => Box::new(io::stdin().lock()),
         false if path.is_file() => return File::open(path),

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
 
+use super::kind::Kind;
 use super::record::Record;
 use crate::text::Decoder;
 
@@ -67,6 +68,7 @@ impl<R: BufRead> Reader<R> {
         let source = Decoder::new(source);
         let mut reader = Reader { source, checksum: blake3::Hasher::new(), lines: 0, ended: false };
         let line = reader.line()?.unwrap_or_default();
+        Kind::Snapshot.refuse_others(&line)?;
         let header = serde_json::from_slice::<Header>(&line).ok();
         match header.filter(|header| header.format == FORMAT).map(|header| header.version) {
             Some(VERSION) => Ok(reader),

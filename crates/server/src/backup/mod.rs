@@ -3,7 +3,9 @@
 pub mod capture;
 pub mod consul;
 pub mod file;
+pub mod kind;
 pub mod logical;
+pub mod manifest;
 pub mod record;
 pub mod restore;
 #[cfg(feature = "store")]

@@ -12,6 +12,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use tidings_proto::wire::record::{self, Bytes, DecodeError, Decoded, Wire};
 use tidings_store::record::Value;
 
+use super::kind::Kind;
+
 /// A longer block is refused. The largest record of the store fits after a block that is almost full.
 pub const BLOCK_BYTES_MAX: usize = 8 << 20;
 
@@ -83,6 +85,7 @@ impl<R: Read> Reader<R> {
             let offset = FIRST_LINE.len() as u64;
             return Ok(Reader { source, hash: [0; 32], offset, read: offset });
         }
+        Kind::Store.refuse_others(&line).map_err(|advice| invalid(advice.to_owned()))?;
         let text = match line.strip_prefix(NAME) {
             Some(b"1\r") => "its line ends were converted: copy the backup as a binary file",
             Some([b'1'..=b'9', _]) => "its format is not 1: expected a later release of Tidings",

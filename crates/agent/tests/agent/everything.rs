@@ -1,0 +1,164 @@
+//! Tests `tidings backup` and `tidings restore`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use tempfile::TempDir;
+
+use crate::support::{Agent, eventually, one_line_failure, tidings};
+
+const FILES: [&str; 4] = ["manifest", "consensus.backup", "store.backup", "keys.snapshot"];
+const KEYS: [(&str, &str); 3] = [("kv", "plain"), ("kv", "s/strong"), ("store", "large")];
+
+#[test]
+fn one_folder_brings_back_all_kinds_of_keys_in_a_new_cluster_and_in_the_old_one() {
+    let dir = TempDir::new().unwrap();
+    let (old, new) = (Site::saved(dir.path()), Site::member("b", dir.path()));
+    assert_eq!(fs::metadata(dir.path().join("monday")).unwrap().permissions().mode() & 0o77, 0);
+    new.fails("restore monday", 2, "--voter NAME");
+    assert!(new.ok("restore monday --voter b").contains("Step 4 of 4"));
+    new.expect("saved");
+    assert_eq!(new.agent.get("/v1/tidings/consensus").json()["keys"], 1);
+
+    old.write("later");
+    old.ok("kv put s/other stays");
+    old.fails("backup monday", 2, "not empty");
+    old.fails("restore monday", 2, "--yes");
+    old.expect("later");
+    assert!(old.ok("restore monday --yes").contains("Step 2 of 2"));
+    old.expect("saved");
+    assert_eq!(old.ok("kv get s/other").trim(), "stays");
+}
+
+#[test]
+fn nothing_is_restored_from_a_damaged_folder_or_into_an_unfit_cluster() {
+    let dir = TempDir::new().unwrap();
+    let (old, new) = (Site::saved(dir.path()), Site::member("b", dir.path()));
+    old.write("later");
+    old.ok("backup tuesday");
+    for name in FILES {
+        let path = dir.path().join("monday").join(name);
+        let whole = fs::read(&path).unwrap();
+        let (mut flipped, half) = (whole.clone(), whole.len() / 2);
+        flipped[half] ^= 1;
+        let foreign = fs::read(dir.path().join("tuesday").join(name)).unwrap();
+        for bytes in [&flipped[..], &whole[..half], &foreign, b""] {
+            fs::write(&path, bytes).unwrap();
+            new.fails("restore monday --voter b", 2, "damaged");
+        }
+        fs::remove_file(&path).unwrap();
+        new.fails(
+            "restore monday --dry-run",
+            2,
+            if name == "manifest" { "unfinished" } else { name },
+        );
+        fs::write(&path, whole).unwrap();
+    }
+    assert!(new.ok("restore monday --dry-run").contains("is complete"));
+    new.ok("consensus init b");
+    new.fails("restore monday --yes", 1, "prefix add \"s/\"");
+    assert_eq!(new.agent.get("/v1/kv/?keys").text(), "[]");
+
+    let storeless = Site::start("c", dir.path(), &["--voter"]);
+    let refused = storeless.run("restore monday --voter c");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("nothing was restored"),
+        "{refused:?}"
+    );
+    storeless.ok("consensus init c");
+}
+
+#[test]
+fn each_restore_names_the_command_for_the_files_of_the_others() {
+    let dir = TempDir::new().unwrap();
+    let site = Site::saved(dir.path());
+    let kinds = [
+        ("restore", "monday"),
+        ("snapshot restore", "monday/keys.snapshot"),
+        ("store restore", "monday/store.backup"),
+        ("consensus recover --from", "monday/consensus.backup"),
+    ];
+    for (right, file) in kinds {
+        for (wrong, _) in kinds.iter().filter(|(command, _)| *command != right) {
+            let line = format!("{} {file}", wrong.replace("recover", "recover a"));
+            site.fails(&line, 2, &format!("`tidings {right} F"));
+        }
+    }
+    site.fails("kv import monday/keys.snapshot", 2, "`tidings snapshot restore");
+}
+
+#[test]
+fn a_cluster_with_only_gossip_is_asked_about_once_it_has_keys() {
+    let dir = TempDir::new().unwrap();
+    let [old, new] = ["a", "b"].map(|name| Site::start(name, dir.path(), &[]));
+    old.ok("kv put k v");
+    assert!(old.ok("backup all").starts_with("saved 1 key to all/keys.snapshot"));
+    assert!(new.ok("restore all").contains("restored 1 key"));
+    new.fails("restore all", 2, "--yes");
+}
+
+/// A cluster of one agent, and the folder in which its commands run.
+struct Site<'a> {
+    agent: Agent,
+    dir: &'a Path,
+}
+
+impl<'a> Site<'a> {
+    fn start(name: &str, dir: &'a Path, flags: &[&str]) -> Site<'a> {
+        let data = dir.join(name);
+        let agent = Agent::start(name, &[&["--data-dir", data.to_str().unwrap()], flags].concat());
+        agent.wait_until_ready();
+        Site { agent, dir }
+    }
+
+    fn member(name: &str, dir: &'a Path) -> Site<'a> {
+        let site = Site::start(name, dir, &["--voter", "--store"]);
+        eventually("the store is offered", || site.run("ring plan").status.success().then_some(()));
+        site
+    }
+
+    /// It has a key of each kind, and the backup `monday`.
+    fn saved(dir: &'a Path) -> Site<'a> {
+        let site = Site::member("a", dir);
+        for line in ["consensus init a", "consensus prefix add s/", "ring commit"] {
+            site.ok(line);
+        }
+        site.write("saved");
+        let said = site.ok("backup monday");
+        assert!(FILES[1..].iter().all(|name| said.contains(name)), "{said}");
+        site
+    }
+
+    fn write(&self, value: &str) {
+        for (command, key) in KEYS {
+            self.ok(&format!("{command} put {key} {value}"));
+        }
+    }
+
+    fn expect(&self, value: &str) {
+        for (command, key) in KEYS {
+            assert_eq!(self.ok(&format!("{command} get {key}")).trim(), value, "{key}");
+        }
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = tidings();
+        command.args(["--http-addr", &self.agent.http]).args(line.split(' '));
+        command.current_dir(self.dir).stdin(Stdio::null()).output().unwrap()
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, code: i32, why: &str) {
+        let said = one_line_failure(&self.run(line), code);
+        assert!(said.contains(why), "{line}: {said}");
+    }
+}

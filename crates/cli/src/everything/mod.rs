@@ -1,0 +1,95 @@
+//! `tidings backup` and `tidings restore`: the Raft log, the store and all other keys in one folder.
+
+mod folder;
+#[cfg(feature = "consensus")]
+mod log;
+mod restore;
+#[cfg(feature = "store")]
+mod ring;
+mod save;
+
+use std::path::PathBuf;
+
+use tidings_server::api::status::Status;
+use tidings_server::failure::Failure;
+
+use crate::client::Client;
+use crate::{block_on, plain, read_json};
+
+pub(crate) use self::restore::restore;
+pub(crate) use self::save::save;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Backup {
+    /// A new or empty folder.
+    folder: PathBuf,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Restore {
+    /// A folder of `tidings backup`.
+    folder: PathBuf,
+    /// A voter for a cluster that has no Raft log yet; may be repeated [default: as in the backup].
+    #[arg(long = "voter", value_name = "NAME")]
+    voters: Vec<String>,
+    /// Only check the folder. This needs no agent.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before replacing keys in a cluster that is in use.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// One part of a restore. All are planned before the first one runs.
+struct Step<'a> {
+    title: String,
+    run: Box<dyn FnOnce() -> Result<(), Failure> + 'a>,
+}
+
+impl<'a> Step<'a> {
+    fn new(title: &str, run: impl FnOnce() -> Result<(), Failure> + 'a) -> Step<'a> {
+        Step { title: plain(title), run: Box::new(run) }
+    }
+}
+
+/// What the agent's cluster has.
+struct Cluster {
+    name: String,
+    has_log: bool,
+    has_ring: bool,
+    gossip_keys: u64,
+}
+
+impl Cluster {
+    /// An agent that has not synced may know neither the log nor the ring.
+    fn of(agent: &Client) -> Result<Cluster, Failure> {
+        let status: Status = read_json(&block_on(agent.get("/v1/tidings/status"))?)?;
+        if !status.synced {
+            let why = plain(&status.not_ready.unwrap_or_default());
+            return Err(Failure::Failed(format!("the agent is not ready: {why}")));
+        }
+        Ok(Cluster {
+            name: status.cluster,
+            has_log: status.consensus.is_some_and(|it| it.log.is_some()),
+            has_ring: status.store.is_some_and(|it| it.epoch.is_some()),
+            gossip_keys: status.entries.live as u64,
+        })
+    }
+}
+
+/// A build without a feature must not leave out its data.
+fn check_build(needs_log: bool, needs_store: bool) -> Result<(), Failure> {
+    let lacks_log = needs_log && cfg!(not(feature = "consensus"));
+    match lacks_log || needs_store && cfg!(not(feature = "store")) {
+        true => Err(crate::not_built("backups of the Raft log or the store are")),
+        false => Ok(()),
+    }
+}
+
+/// A closed output would exit with 0, but here it has ended the work halfway.
+fn unfinished(failure: Failure, state: &str) -> Failure {
+    match failure {
+        Failure::PipeClosed => Failure::Failed(format!("{state}: {failure}")),
+        other => other.after(state),
+    }
+}

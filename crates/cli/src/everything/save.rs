@@ -1,0 +1,40 @@
+//! `tidings backup`.
+
+use std::path::Path;
+
+use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
+use tidings_server::failure::Failure;
+use tidings_server::os;
+
+use super::{Backup, Cluster, check_build, folder, unfinished};
+use crate::client::Client;
+use crate::{backup, print_line};
+
+pub(crate) fn save(agent: &Client, Backup { folder }: &Backup) -> Result<(), Failure> {
+    let cluster = Cluster::of(agent)?;
+    check_build(cluster.has_log, cluster.has_ring)?;
+    folder::create(folder)?;
+    let saved = save_files(agent, &cluster, folder).and_then(|it| folder::finish(folder, &it));
+    saved
+        .map_err(|failure| unfinished(failure, &format!("the backup {folder:?} is unfinished")))?;
+    print_line(&format!("The backup of the cluster {:?} is complete.", cluster.name))
+}
+
+/// The snapshot comes last, because a restore writes its strong keys over those of the log.
+fn save_files(agent: &Client, cluster: &Cluster, folder: &Path) -> Result<Manifest, Failure> {
+    let taken_ms = os::unix_ms();
+    let consensus = match cluster.has_log {
+        #[cfg(feature = "consensus")]
+        true => Some(super::log::save(agent, folder)?),
+        _ => None,
+    };
+    let store = match cluster.has_ring {
+        #[cfg(feature = "store")]
+        true => Some(super::ring::save(agent, folder)?),
+        _ => None,
+    };
+    let path = folder.join(SNAPSHOT_FILE);
+    backup::save_all(agent, &path, cluster.gossip_keys)?;
+    let snapshot = folder::checksum(&path)?;
+    Ok(Manifest { cluster: cluster.name.clone(), taken_ms, consensus, store, snapshot })
+}
