@@ -87,6 +87,9 @@ class Upgrade:
         """Restarts one agent with another binary, while clients write at the others."""
         others = [other for other in self.agents if other is not agent]
         expect_no_damage(agent)
+        # The previous release may not have the command, but has to give the answers for it.
+        if upgraded := next((it for it in self.agents if it.binary == TIDINGS), None):
+            upgraded.run(f"can-stop {agent.name} --wait --timeout 20s")
         done = threading.Event()
         with concurrent.futures.ThreadPoolExecutor() as pool:
             clients = pool.submit(self.write_until, done, others)

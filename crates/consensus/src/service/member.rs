@@ -220,11 +220,12 @@ impl Member {
         let confirmed = async { self.replica.leading().and(self.replica.confirm().await) };
         let patience = self.heartbeat * VOTER_SILENCE_BEATS / 4;
         let leads = matches!(timeout(patience, confirmed).await, Ok(Some(_)));
-        let ReplicaStatus { learners, term, last, applied, .. } = self.replica.status();
+        let ReplicaStatus { learners, is_joint, term, last, applied, .. } = self.replica.status();
         let directory = Appended(self.directory());
         let stalled_for = Appended(directory.0.as_ref().map(|_| self.replica.stalled_for()));
         self.state(|state| Copy {
             digests: Appended(directory.0.as_ref().map(|_| state.digests())),
+            is_joint: Appended(directory.0.as_ref().map(|_| is_joint)),
             founding: self.founding.clone(),
             begun: self.has_begun(),
             leads,

@@ -207,6 +207,8 @@ pub(super) struct Copy {
     /// How long its entries have waited for the disk without a flush.
     pub(super) stalled_for: Appended<Duration>,
     pub(super) digests: Appended<Vec<Digest>>,
+    /// A change of the voters is half done, so a quorum needs a majority of the old and of the new.
+    pub(super) is_joint: Appended<bool>,
 }
 
 /// A message on a stream is one byte for its kind, the number of its call, and its content.
@@ -314,5 +316,6 @@ record!(Copy {
     withholds_locks,
     directory,
     stalled_for,
-    digests
+    digests,
+    is_joint
 });

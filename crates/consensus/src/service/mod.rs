@@ -5,7 +5,7 @@
 //! | every node | `knowledge` of the log, `contact` with the leader, `forwarding`, `links`, `serving` |
 //! | both ends of a request | the `rights` of its sender |
 //! | a voter | its file (`seat`), its answers (`member`, `relay`), its `duties`, `timers` and `voters` |
-//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `status`, `remedy`, all by `survey` |
+//! | the node that an operator asks | `founding`, `prefixes`, `recovery`, `retiring`, `readiness`, `status`, `remedy`, all by `survey` |
 
 mod answering;
 mod backup;
@@ -22,6 +22,7 @@ mod member;
 mod messages;
 mod options;
 mod prefixes;
+mod readiness;
 mod recovery;
 mod relay;
 mod remedy;
@@ -49,6 +50,7 @@ use self::messages::{Answer, Found, Subject, Task};
 pub use self::options::{
     Consistency, Counters, Place, SessionScope, Settings, VoterCounters, Wait,
 };
+pub use self::readiness::Readiness;
 pub use self::retiring::Remainder;
 use self::shared::Shared;
 use self::survey::Absent;

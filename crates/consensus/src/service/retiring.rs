@@ -37,7 +37,7 @@ impl Consensus {
         let (Some(directory), Some(_)) = (self.directory(), self.0.seat.member()) else {
             return Ok(None);
         };
-        let (status, me) = (self.status().await?, self.0.cluster.name());
+        let (status, me) = (self.readiness().await?.status, self.0.cluster.name());
         let spares = self.0.spares(&directory.voters, me);
         let (voters, others): (Vec<_>, Vec<_>) =
             status.voters.iter().partition(|it| matches!(it.role, Role::Leader | Role::Follower));

@@ -73,14 +73,8 @@ fn cost_for_log(left: tidings_consensus::service::Remainder) -> Option<String> {
 
 #[cfg(feature = "store")]
 async fn cost_for_store(node: &Node) -> Option<String> {
-    match node.ring().quorums_at_stake().await {
-        Ok(0) => None,
-        Ok(count) => Some(format!(
-            "{count} of the store's partitions have no quorum without this agent: keep its data \
-             directory, and start the missing members or change them with `tidings ring commit`"
-        )),
-        Err(error) => Some(format!("the store may have no quorum without this agent: {error}")),
-    }
+    let reason = super::can_stop::store::obstacle(node, node.name()).await?.reason;
+    Some(format!("{reason}; keep the data directory of this agent"))
 }
 
 #[cfg(feature = "consensus")]

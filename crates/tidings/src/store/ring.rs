@@ -101,19 +101,6 @@ impl Ring {
             .await
     }
 
-    /// How many partitions would lose their quorum without this node. This exists for the agent too.
-    #[doc(hidden)]
-    pub async fn quorums_at_stake(&self) -> Result<usize, Error> {
-        let is_own = |member: &tidings_store::ring::Member| *member.name == *self.node.name();
-        if !self.current().is_some_and(|ring| ring.members().any(is_own)) {
-            return Ok(0);
-        }
-        let mut survey = self.survey().await?;
-        let before = survey.without_quorum();
-        survey.members.retain(|(member, _)| !is_own(member));
-        Ok(survey.without_quorum() - before)
-    }
-
     async fn survey(&self) -> Result<Survey, Error> {
         match Store::new(self.node.clone()).send(Command::Survey).await? {
             Reply::Survey(survey) => Ok(survey),

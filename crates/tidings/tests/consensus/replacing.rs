@@ -217,26 +217,23 @@ async fn a_spare_that_comes_after_a_retirement_does_not_wait_and_a_retired_node_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_knows_which_quorums_would_end_with_it() {
+async fn a_voter_knows_whether_the_quorum_would_end_with_it() {
     let mut cluster = Cluster::storing(6).await;
-    let without = async |cluster: &Cluster, name| {
-        let partitions = cluster.node(name).ring().quorums_at_stake().await.unwrap();
-        (cluster.on(name).remainder().await.unwrap(), partitions)
-    };
+    let without = async |cluster: &Cluster, name| cluster.on(name).remainder().await.unwrap();
     let left = |working, has_spare| Some(Remainder { voters: 3, working, has_spare });
-    assert_eq!(without(&cluster, "a").await, (left(2, false), 0));
+    assert_eq!(without(&cluster, "a").await, left(2, false));
     cluster.network.crash("b");
     pass(3).await;
-    assert_eq!(without(&cluster, "a").await, (left(1, false), 1024));
+    assert_eq!(without(&cluster, "a").await, left(1, false));
     cluster.start("d").await;
     pass(2).await;
-    assert_eq!(without(&cluster, "a").await, (left(1, true), 1024));
+    assert_eq!(without(&cluster, "a").await, left(1, true));
     for name in ["d", "x"] {
-        assert_eq!(without(&cluster, name).await, (None, 0));
+        assert_eq!(without(&cluster, name).await, None);
     }
     assert!(!cluster.on("d").lacks_quorum().await);
     cluster.network.crash("c");
     pass(3).await;
-    assert_eq!(without(&cluster, "a").await.0, left(0, false));
+    assert_eq!(without(&cluster, "a").await, left(0, false));
     assert!(cluster.on("d").lacks_quorum().await);
 }
