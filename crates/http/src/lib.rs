@@ -22,7 +22,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use tidings::errors::Stopped;
+use tidings_server::handlers::Read;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 
 use self::server::serve::serve;
 
@@ -42,8 +44,13 @@ pub use server::{AgentInfo, App, Setup};
 
 /// Serves HTTP until the process ends, on a separate thread, so clients cannot delay gossip.
 /// `files_max` is how many files its connections may take.
-pub fn start(listener: std::net::TcpListener, app: Arc<App>, files_max: usize) -> io::Result<()> {
-    let router = router(app);
+pub fn start(
+    listener: std::net::TcpListener,
+    app: Arc<App>,
+    files_max: usize,
+    watches: mpsc::Receiver<Read>,
+) -> io::Result<()> {
+    let router = router(Arc::clone(&app));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
         let _inside = runtime.enter();
@@ -53,6 +60,7 @@ pub fn start(listener: std::net::TcpListener, app: Arc<App>, files_max: usize) -
         let Ok(pipeline) = router.await else {
             return; // the node has stopped, and the agent ends with it
         };
+        tokio::spawn(consul::watches::answer(app, watches));
         // A task like the connections, so the runtime treats them equally.
         let _ = tokio::spawn(serve(listener, pipeline, files_max)).await;
     };
@@ -71,6 +79,7 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         tokio::spawn(async move { shared.keys.follow().await });
         let shared = Arc::clone(&app);
         tokio::spawn(async move { shared.samples.take(&shared.node).await });
+        tokio::spawn(native::keep_watch(Arc::clone(&app)));
         tokio::spawn(native::follow(Arc::clone(&app), changes));
         if let Some(questions) = app.node.questions() {
             tokio::spawn(native::answer(Arc::clone(&app.registrar), questions));

@@ -1,5 +1,6 @@
 //! Keeps the latest alarms, user events and changes of members in the order of their arrival.
 
+mod alarms;
 mod filter;
 mod members;
 
@@ -8,28 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidings::Event;
 use tidings::watch::{Alarm, Change, UserEvent, What};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use self::alarms::Alarms;
+pub use self::alarms::{AlarmRecord, Cause};
 pub use self::filter::EventFilter;
 use self::members::MemberChanges;
 
 /// User events kept, as many as in Consul.
 const EVENTS_MAX: usize = 256;
-/// Alarms kept. If there are more, the oldest is dropped.
-const ALARMS_MAX: usize = 32;
-/// Alarms of one kind. If there are more, the oldest of this kind is dropped, so that a flood of one
-/// kind does not hide the others.
-const ALARMS_OF_KIND_MAX: usize = 8;
-
-#[derive(Clone, Debug)]
-pub struct AlarmRecord {
-    pub at_ms: u64,
-    pub alarm: &'static str,
-    pub text: String,
-    /// The node or address that caused it, if it is about misbehaviour.
-    source: Option<String>,
-}
 
 /// A user event that was meant for this node.
 #[derive(Debug)]
@@ -45,7 +34,8 @@ pub struct Journal {
     admits: Box<dyn Fn(&EventFilter) -> bool + Send + Sync>,
     events: Mutex<VecDeque<Arc<Listed>>>,
     arrivals: watch::Sender<u64>,
-    alarms: Mutex<VecDeque<AlarmRecord>>,
+    alarms: Mutex<Alarms>,
+    raised: Notify,
     /// For each kind of misbehaviour, the number of alarms, and the time and the source of the latest.
     latest: Mutex<BTreeMap<&'static str, (u64, (u64, String))>>,
     members: Mutex<MemberChanges>,
@@ -53,8 +43,8 @@ pub struct Journal {
 
 impl Journal {
     pub fn new(admits: impl Fn(&EventFilter) -> bool + Send + Sync + 'static) -> Journal {
-        let (events, arrivals, alarms, latest, members) = Default::default();
-        Journal { admits: Box::new(admits), events, arrivals, alarms, latest, members }
+        let (events, arrivals, alarms, raised, latest, members) = Default::default();
+        Journal { admits: Box::new(admits), events, arrivals, alarms, raised, latest, members }
     }
 
     pub fn note(&self, change: &Change) {
@@ -75,7 +65,23 @@ impl Journal {
     }
 
     pub fn alarms(&self) -> Vec<AlarmRecord> {
-        self.alarms.lock().map(|alarms| alarms.iter().cloned().collect()).unwrap_or_default()
+        self.locked_alarms().0.clone()
+    }
+
+    pub fn open_alarms(&self) -> Vec<AlarmRecord> {
+        self.locked_alarms().0.iter().filter(|it| it.is_open()).cloned().collect()
+    }
+
+    /// Only one task may wait.
+    pub async fn wait_for_open_alarm(&self) {
+        while self.open_alarms().is_empty() {
+            self.raised.notified().await;
+        }
+    }
+
+    /// Returns whether this ends the alarm.
+    pub fn review(&self, alarm: &AlarmRecord, cause: Cause, now_ms: u64) -> bool {
+        self.locked_alarms().review(alarm, cause, now_ms)
     }
 
     /// The time and the source of the latest alarm of this kind.
@@ -96,6 +102,10 @@ impl Journal {
     /// The number of user events that have arrived.
     pub fn arrivals(&self) -> watch::Receiver<u64> {
         self.arrivals.subscribe()
+    }
+
+    fn locked_alarms(&self) -> MutexGuard<'_, Alarms> {
+        self.alarms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn members(&self) -> MutexGuard<'_, MemberChanges> {
@@ -123,33 +133,14 @@ impl Journal {
             let (count, last) = latest.entry(alarm.name()).or_default();
             (*count, *last) = (*count + 1, (at_ms, source.clone()));
         }
-        let record = AlarmRecord { at_ms, alarm: alarm.name(), text: alarm.to_string(), source };
-        if let Ok(mut alarms) = self.alarms.lock() {
-            list_alarm(&mut alarms, record);
-        }
+        self.locked_alarms().raise(at_ms, alarm);
+        self.raised.notify_one();
     }
-}
-
-/// Adds an alarm, or replaces an earlier one about the same matter.
-fn list_alarm(alarms: &mut VecDeque<AlarmRecord>, new: AlarmRecord) {
-    let is_same = |old: &AlarmRecord| {
-        let same_source = new.source.is_some() && new.source == old.source;
-        old.alarm == new.alarm && (same_source || old.text == new.text)
-    };
-    let of_kind = alarms.iter().filter(|old| old.alarm == new.alarm).count();
-    let oldest_of_kind = alarms.iter().position(|old| old.alarm == new.alarm);
-    let surplus = oldest_of_kind.filter(|_| of_kind >= ALARMS_OF_KIND_MAX);
-    if let Some(at) = alarms.iter().position(is_same).or(surplus) {
-        alarms.remove(at);
-    }
-    if alarms.len() == ALARMS_MAX {
-        alarms.pop_front();
-    }
-    alarms.push_back(new);
 }
 
 #[cfg(test)]
 mod tests {
+    use super::alarms::ALARMS_OF_KIND_MAX;
     use super::*;
 
     #[test]
@@ -169,7 +160,7 @@ mod tests {
             journal.note_alarm(3, &unknown(host, 0));
         }
         let alarms = journal.alarms();
-        assert_eq!((alarms.len(), alarms[0].alarm), (1 + ALARMS_OF_KIND_MAX, "disk_failed"));
+        assert_eq!((alarms.len(), alarms[0].alarm.name()), (1 + ALARMS_OF_KIND_MAX, "disk_failed"));
         assert_eq!(journal.latest("unknown_key"), Some((3, "10.0.0.199".to_owned())));
         assert_eq!(journal.latest("flood"), None);
     }

@@ -5,13 +5,17 @@
 //! | Part | Job |
 //! |---|---|
 //! | `handlers` | Runs programs for queries, events and member changes. |
+//! | `joining` | Gives the node its seeds, also from a program. |
 //! | `checks` | Keeps the registered services, and runs their health checks. |
 //! | `launcher` | Starts those programs with the original limit of open files. |
 //! | `reload_socket` | How `tidings reload` reaches an agent under systemd. |
 //! | `backup` | The formats of snapshots and backups, and how they are taken and restored. |
+//! | `verdict` | Judges the health of the cluster from facts that the agent has gathered. |
 //! | `api` | The shapes of the JSON that routes write and commands read. |
 //! | `config` | The settings and flags of the agent. |
-//! | `children`, `connections`, `outbound` | Running programs, clients, and other servers. |
+//! | `refused` | Counts the commands that the Redis port lacks. |
+//! | `children` | Runs programs within limits. |
+//! | `connections`, `outbound` | Clients, and other servers. |
 //! | `failure`, `journal`, `log`, `os`, `text` | Errors, events, the log, the system, and text. |
 
 pub mod api;
@@ -22,10 +26,13 @@ pub mod config;
 pub mod connections;
 pub mod failure;
 pub mod handlers;
+pub mod joining;
 pub mod journal;
 pub mod launcher;
 pub mod log;
 pub mod os;
 pub mod outbound;
+pub mod refused;
 pub mod reload_socket;
 pub mod text;
+pub mod verdict;

@@ -9,6 +9,7 @@ pub(crate) mod changes;
 pub(crate) mod departure;
 pub(crate) mod flag;
 mod handle;
+mod member_log;
 pub(crate) mod mirror;
 mod weak;
 

@@ -247,6 +247,19 @@ impl Node {
         crate::mutex::locked(&self.shared().registry.first_alarms).clone()
     }
 
+    /// Logs an alarm and gives it to the watchers. This exists for the agent.
+    #[doc(hidden)]
+    pub async fn raise_alarm(&self, alarm: crate::watch::Alarm) {
+        // A node that has stopped has no watchers left.
+        let _ = self.handle.send_request(DriverRequest::Report(alarm)).await;
+    }
+
+    /// Logs the end of an alarm. This exists for the agent too.
+    #[doc(hidden)]
+    pub async fn end_alarm(&self, alarm: crate::watch::Alarm) {
+        let _ = self.handle.send_request(DriverRequest::ReportEnd(alarm)).await; // as above
+    }
+
     /// Follows all changes of members, beginning with a snapshot.
     pub fn watch_members(&self) -> Watch {
         self.shared().registry.watch(true, self.shared().state::<Options>().watch_buffer)

@@ -116,7 +116,7 @@ fn the_broadcast_changes_at_run_time_and_the_status_says_why() {
         cluster.configure(settings);
         let status = agent.get("/v1/tidings/status").json();
         assert_eq!(status["broadcast"], json!({ "path": path, "why": why, "branches": 6 }));
-        let screen = printed(agent, &["status"]);
+        let screen = printed(agent, &["status", "--all"]);
         assert!(screen.contains(&format!("\nbroadcast     {line}")), "{screen}");
         let planned = printed(agent, &["plan", "--agent"]);
         assert_eq!(planned.contains("along a tree"), path == "tree", "{planned}");

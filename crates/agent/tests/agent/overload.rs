@@ -35,7 +35,7 @@ fn a_minority_reports_the_cut_and_gives_up_ownership() {
     }
     let owning = |a: &Agent| a.get("/v1/tidings/status").json()["owning"].clone();
     eventually("the minority gives up", || (owning(&a) == "no").then_some(()));
-    let printed = run(&["--http-addr", &a.http, "status"]);
+    let printed = run(&["--http-addr", &a.http, "status", "--all"]);
     assert!(String::from_utf8_lossy(&printed.stdout).contains("this side must NOT own"));
     let mut gone = Vec::new();
     while gone.len() < 2 {

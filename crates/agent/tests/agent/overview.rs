@@ -70,7 +70,7 @@ fn an_alarm_comes_with_its_remedy() {
         alarms.into_iter().find(|it| it["alarm"] == "foreign_cluster")
     });
     assert_eq!(alarm["remedy"], "check `--join` and `--cluster` there");
-    assert!(print(&a, &["status"]).contains("what to do  check `--join`"));
+    assert!(print(&a, &["status"]).contains("what to do  Check `--join`"));
 }
 
 #[test]

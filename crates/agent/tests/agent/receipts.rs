@@ -63,7 +63,7 @@ fn a_receipt_confirms_a_write_or_lists_the_missing_members() {
     assert!(metrics.lines().any(|l| l.starts_with(family)), "{metrics}");
     let status = c.get("/v1/tidings/status").json();
     assert!(status["delays"]["kv/kv"]["p99_ms"].as_f64().is_some(), "{}", status["delays"]);
-    assert!(text(&run_with(&c, &["status"])).contains("\nin sync       "));
+    assert!(text(&run_with(&c, &["status", "--all"])).contains("\nin sync       "));
 
     c.signal("STOP");
     let put = a.put("/v1/tidings/kv/kv/k?receipt=all&timeout=2s", b"w");

@@ -1,5 +1,7 @@
 //! Names the command that ends a state from which the log does not come back by itself.
 
+use tidings_proto::base::shell;
+
 use super::knowledge::shows_rollback;
 use super::messages::{Copy, Hello};
 use super::status::Greeted;
@@ -63,7 +65,7 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
 }
 
 fn joined<'a>(names: impl Iterator<Item = &'a String>) -> String {
-    names.map(String::as_str).collect::<Vec<_>>().join(" ")
+    names.map(|name| shell::word(name)).collect::<Vec<_>>().join(" ")
 }
 
 pub(super) const TAKE_BACK: &str = "to use them, stop the voter, remove `.old-ID` from their \

@@ -157,7 +157,9 @@ fn without_disks(rows: &[VoterStatus], hanging: &BTreeMap<&String, Duration>) ->
     let works =
         |row: &&VoterStatus| row.trouble.is_none() && !hanging.contains_key(&row.voter.name);
     (!hanging.is_empty() && 2 * voting().filter(works).count() <= voting().count()).then(|| {
-        let names: Vec<String> = hanging.keys().map(|name| format!("{name:?}")).collect();
+        // In advice, backticks enclose a command.
+        let quoted = |name| format!("{name:?}").replace('`', "'");
+        let names: Vec<String> = hanging.keys().map(quoted).collect();
         format!("writes fail until a majority can flush: check the disks of {}", names.join(", "))
     })
 }

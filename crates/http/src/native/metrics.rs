@@ -1,7 +1,7 @@
 //! `/metrics`: the counters of the core and the gauges of the agent, in the text format of
 //! Prometheus.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tidings::keyring::KeyStatus;
-use tidings::services::{Catalog, Health};
+use tidings::services::Health;
 use tidings::stats::Stats;
 use tidings_proto::View;
 use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
@@ -18,8 +18,11 @@ use tidings_proto::node::PaceStatus;
 use tidings_server::api::deprecated;
 use tidings_server::config::tokens::wrong;
 use tidings_server::journal::AlarmRecord;
+use tidings_server::verdict::facts::Facts;
+use tidings_server::verdict::judge;
 use tidings_server::{handlers, log, os};
 
+use super::service_counts::ServiceCounts;
 use crate::server::{ApiError, App};
 
 /// Unavailable services that get a series, by the order of their names. The others are only
@@ -37,7 +40,9 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
         page.gauge(name, help, value);
     }
     page.keys(&app.node.keys().await?);
-    page.services(&ServiceCounts::of(&app.catalog));
+    let services = ServiceCounts::of(&app.catalog);
+    page.services(&services);
+    page.verdict(&super::verdict::gather(&app, &services).await?);
     page.alarms(&app.journal.alarms(), os::unix_ms());
     page.histograms(&delays);
     page.agent(&app);
@@ -204,14 +209,35 @@ impl Page {
         }
     }
 
+    fn verdict(&mut self, facts: &Facts) {
+        let (verdict, help) = (judge(facts), "0 for ok, 1 for warning, 2 for critical.");
+        self.gauge("tidings_verdict", help, f64::from(verdict.level as u8));
+        for problem in &verdict.problems {
+            let (name, level) = (&problem.name, problem.level.as_str());
+            let name = format!("tidings_problem{{name=\"{name}\",level=\"{level}\"}}");
+            self.gauge(&name, "1 while the verdict has this problem.", 1.0);
+        }
+        let Some(ring) = &facts.quorums.ring else { return };
+        let help = "Partitions of which too few owners answer and count.";
+        self.gauge("tidings_store_partitions_without_quorum", help, ring.without_quorum as f64);
+        let help = "Partitions with an owner that does not answer or count.";
+        self.gauge("tidings_store_partitions_missing_copies", help, ring.missing_copies as f64);
+    }
+
     /// An age, because a counter would not show an alarm from before the first scrape, and a
     /// timestamp would have to be compared with the clock of another host.
     fn alarms(&mut self, oldest_first: &[AlarmRecord], now_ms: u64) {
-        let latest: BTreeMap<_, _> = oldest_first.iter().map(|it| (it.alarm, it.at_ms)).collect();
+        let latest: BTreeMap<_, _> =
+            oldest_first.iter().map(|it| (it.alarm.name(), it.at_ms)).collect();
         for (alarm, at_ms) in latest {
             let name = format!("tidings_alarm_age_seconds{{alarm=\"{alarm}\"}}");
             let age = now_ms.saturating_sub(at_ms) as f64 / 1000.0;
             self.gauge(&name, "Time since this agent last raised the alarm.", age);
+        }
+        let open = oldest_first.iter().filter(|it| it.is_open());
+        for alarm in BTreeSet::from_iter(open.map(|it| it.alarm.name())) {
+            let name = format!("tidings_alarm_open{{alarm=\"{alarm}\"}}");
+            self.gauge(&name, "1 while an alarm of this kind is open.", 1.0);
         }
     }
 
@@ -261,6 +287,9 @@ impl Page {
         for wrong in [&wrong::HTTP, &wrong::REDIS] {
             let name = format!("tidings_tokens_refused_total{{port=\"{}\"}}", wrong.port);
             self.counter(&name, "Requests and logins with an unknown token.", wrong.count() as f64);
+        }
+        for (name, help, count) in tidings_server::refused::REDIS.counters() {
+            self.counter(&name, help, count as f64);
         }
         for (name, help, count) in handlers::counters() {
             self.counter(name, help, count as f64);
@@ -320,48 +349,6 @@ impl Page {
 /// Escapes the value of a label.
 fn escaped(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
-}
-
-/// The health of all services.
-#[derive(Default)]
-struct ServiceCounts {
-    /// Indexed by [`Health`].
-    instances: [usize; 3],
-    available: usize,
-    /// Services that still work, but have a critical check on a live node. Instances on failed
-    /// members do not count, because `tidings_members` already shows that fault.
-    degraded: usize,
-    /// Services with only critical instances.
-    unavailable: Vec<String>,
-}
-
-impl ServiceCounts {
-    fn of(catalog: &Catalog) -> ServiceCounts {
-        let names = catalog.names().borrow().clone();
-        let mut counts = ServiceCounts::default();
-        for name in names.tags.keys() {
-            let listing = catalog.packed(name);
-            counts.add(name, listing.named(name).map(|it| (it.health, it.host.alive)));
-        }
-        counts
-    }
-
-    /// Takes the health of each instance, and whether its node is alive.
-    fn add(&mut self, name: &str, instances: impl IntoIterator<Item = (Health, bool)>) {
-        let (mut serves, mut critical, mut check_fails) = (false, false, false);
-        for (health, alive) in instances {
-            self.instances[health as usize] += 1;
-            serves |= health != Health::Critical;
-            critical |= health == Health::Critical;
-            check_fails |= health == Health::Critical && alive;
-        }
-        match serves {
-            true if check_fails => self.degraded += 1,
-            true => self.available += 1,
-            false if critical => self.unavailable.push(name.to_owned()),
-            false => {} // its last instance was removed after the names were read
-        }
-    }
 }
 
 #[cfg(test)]

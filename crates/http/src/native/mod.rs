@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod anomalies;
+mod can_stop;
 mod caught_up;
 #[cfg(feature = "consensus")]
 mod consensus;
@@ -24,6 +25,7 @@ mod reports;
 #[cfg(feature = "store")]
 mod ring;
 mod rtt;
+mod service_counts;
 mod services;
 mod signatures;
 mod snapshot;
@@ -32,6 +34,7 @@ mod status;
 mod store;
 mod tags;
 pub mod trials;
+mod verdict;
 mod watch;
 
 use std::sync::Arc;
@@ -44,6 +47,7 @@ use super::server::{App, gzip};
 
 pub use ready::ready;
 pub(super) use reports::answer;
+pub(super) use verdict::keep_watch;
 pub(super) use watch::follow;
 
 pub(super) fn routes() -> Router<Arc<App>> {
@@ -60,6 +64,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
     let routes = routes.merge(ring::routes()).merge(store::routes());
     routes
         .route("/v1/tidings/status", get(status::status))
+        .route("/v1/tidings/verdict", get(verdict::verdict))
         .route("/v1/tidings/overview", get(overview::overview))
         .route("/v1/tidings/history", get(overview::history))
         .route("/v1/tidings/members", get(members::members))
@@ -70,6 +75,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/tidings/query/{name}", put(query::ask))
         .route("/v1/tidings/tags", get(tags::tags).put(tags::set_tags))
         .route("/v1/tidings/tags/{key}", delete(tags::unset_tag))
+        .route("/v1/tidings/can-stop", get(can_stop::can_stop))
         .route("/v1/tidings/leave", put(leave::leave))
         .route("/v1/tidings/reload", put(reload::reload).post(reload::reload))
         .route("/v1/tidings/anomalies", get(anomalies::anomalies))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use tidings::services::{Catalog, Health};
 use tidings::{Members, Status};
 use tidings_proto::View;
 use tidings_proto::base::policy::is_reserved;
@@ -14,6 +13,7 @@ use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
 use tidings_server::api::remedies::remedy;
 use tidings_server::api::status::Alarm;
 use tidings_server::os;
+use tidings_server::verdict::judge;
 
 use super::ready::why_not_ready;
 use crate::server::query::Query;
@@ -26,6 +26,8 @@ pub(super) async fn overview(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    let services = super::service_counts::ServiceCounts::of(&app.catalog);
+    let verdict = judge(&super::verdict::gather(&app, &services).await?);
     let of_node = app.node.query(|view, _| of_node(view)).await?;
     let members = app.node.members();
     let (zones, zones_total) = zones(&members);
@@ -38,7 +40,8 @@ pub(super) async fn overview(
         members: states,
         zones,
         zones_total,
-        services: services(&app.catalog),
+        verdict,
+        services: ServiceCounts { total: services.total(), unhealthy: services.unhealthy },
         #[cfg(feature = "consensus")]
         consensus: super::consensus::summary(&app),
         #[cfg(feature = "consensus")]
@@ -63,9 +66,12 @@ pub(super) async fn history(
 pub(super) fn alarms(app: &App) -> impl DoubleEndedIterator<Item = Alarm> {
     app.journal.alarms().into_iter().map(|it| Alarm {
         at_ms: it.at_ms,
-        alarm: it.alarm.to_owned(),
-        text: it.text,
-        remedy: remedy(it.alarm).to_owned(),
+        began_ms: Some(it.began_ms),
+        ended_ms: it.ended_ms,
+        open: it.is_open(),
+        alarm: it.alarm.name().to_owned(),
+        text: it.alarm.to_string(),
+        remedy: remedy(it.alarm.name()).to_owned(),
     })
 }
 
@@ -104,15 +110,5 @@ fn of_node(view: &View<'_>) -> Overview {
         keys: keyspaces.iter().map(|name| view.live_entries(name)).sum(),
         keyspaces: keyspaces.iter().map(ToString::to_string).collect(),
         ..Overview::default()
-    }
-}
-
-fn services(catalog: &Catalog) -> ServiceCounts {
-    let names = catalog.names().borrow().clone();
-    let is_unhealthy =
-        |name: &&Arc<str>| catalog.packed(name).named(name).any(|it| it.health != Health::Passing);
-    ServiceCounts {
-        total: names.tags.len(),
-        unhealthy: names.tags.keys().filter(is_unhealthy).count(),
     }
 }

@@ -41,6 +41,12 @@ pub async fn ready(node: &tidings::Node, within: Duration) -> Result<(), String>
 }
 
 pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
+    let disk = || "the data directory does not accept writes".to_owned();
+    why_outside(view).or_else(|| view.writes_refused().then(disk))
+}
+
+/// Why this node takes no part in its cluster.
+pub(super) fn why_outside(view: &View<'_>) -> Option<String> {
     if view.left() {
         return Some("this node has left the cluster".to_owned());
     }
@@ -64,8 +70,18 @@ pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
             })
         }
         Some(error) => Some(error.to_string()),
-        None => {
-            view.writes_refused().then(|| "the data directory does not accept writes".to_owned())
-        }
+        None => None,
+    }
+}
+
+/// Why gossip takes another member for stopped. A suspect is alive until it is declared failed.
+#[cfg(feature = "consensus")]
+pub(super) fn why_down(members: &tidings::Members, name: &str) -> Option<&'static str> {
+    use tidings::Status;
+    match members.get(name).map(|member| member.status) {
+        Some(Status::Alive | Status::Suspect) => None,
+        Some(Status::Failed) => Some("has failed"),
+        Some(Status::Leaving | Status::Left) => Some("has left"),
+        None => Some("is not in the cluster"),
     }
 }

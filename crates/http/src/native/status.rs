@@ -31,6 +31,7 @@ pub(super) async fn status(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
+    let verdict = Some(super::verdict::current(&app).await?);
     let read = |view: &View<'_>, stats: &Stats| {
         (of_node(view, stats), stats.datagrams_sent, stats.datagrams_received)
     };
@@ -38,6 +39,8 @@ pub(super) async fn status(
     let (sent, received) = app.samples.datagrams_per_second(sent, received);
     let key = app.node.keys().await?.into_iter().find(|key| key.in_use);
     let status = api::Status {
+        verdict,
+        bytes_per_s: app.samples.bytes_per_second(),
         encryption: key.map(|key| key.key),
         signatures: super::signatures::summary(&app).await?,
         cluster: app.about.cluster.clone(),

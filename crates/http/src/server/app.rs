@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::answers::Answers;
 use super::guard::Guard;
+use super::polls::Polls;
 use super::reload::ReloadRequest;
 use super::samples::Samples;
 use super::{feed, keys, listing};
@@ -65,6 +66,7 @@ pub struct App {
     pub tokens: watch::Sender<Option<Tokens>>,
     pub(crate) journal: Journal,
     pub(crate) samples: Samples,
+    pub(crate) polls: Polls,
     /// Signalled when a leave over HTTP is done.
     pub leaving: Notify,
     pub(crate) reloads: mpsc::Sender<ReloadRequest>,
@@ -94,6 +96,7 @@ pub struct AgentInfo {
     pub(crate) data_dir: Option<String>,
     /// Whether signatures are on.
     pub(crate) signs: bool,
+    votes_or_stores: bool,
     #[cfg(feature = "consensus")]
     pub(crate) is_voter: bool,
     #[cfg(feature = "store")]
@@ -125,6 +128,7 @@ impl App {
             stages: super::stages::Stages::new(),
             answers: Answers::default(),
             registrar,
+            polls: Polls::new(about.votes_or_stores),
             node,
             about,
             tokens: watch::Sender::new(guard.tokens()),
@@ -196,6 +200,7 @@ impl AgentInfo {
             profile: Mutex::new(settings.profile.clone()),
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             signs: settings.signatures.is_on(),
+            votes_or_stores: settings.voter || settings.store,
             #[cfg(feature = "consensus")]
             is_voter: settings.voter,
             #[cfg(feature = "store")]

@@ -11,6 +11,7 @@ use tidings_proto::node::Measurement;
 use tidings_proto::{Now, Time, View};
 use tidings_server::api::members::MeasuredRoundTrip;
 use tidings_server::api::overview::History;
+use tidings_server::api::status::Rates;
 use tidings_server::os;
 use tokio::time::Instant;
 
@@ -98,6 +99,19 @@ impl Samples {
         let rate =
             |now: u64, then: u64| (now.saturating_sub(then) as f64 / seconds * 10.0).round() / 10.0;
         (rate(sent, sent_then), rate(received, received_then))
+    }
+
+    /// Over the last minute. `None` until the first step has ended.
+    pub(crate) fn bytes_per_second(&self) -> Option<Rates> {
+        let steps = &self.locked().steps;
+        let last = || steps.iter().rev().take(STEPS_FOR_RATES);
+        let mean = |of: fn(&Step) -> u64| {
+            Some(last().map(of).sum::<u64>().checked_div(last().len() as u64)? as f64)
+        };
+        Some(Rates {
+            sent: mean(|it| it.sent_bytes_per_s)?,
+            received: mean(|it| it.received_bytes_per_s)?,
+        })
     }
 
     pub(crate) fn history(&self) -> History {

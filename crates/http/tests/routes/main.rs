@@ -5,6 +5,7 @@ mod answers;
 mod avoiding;
 mod blocking;
 mod browse;
+mod can_stop;
 mod catalog;
 mod cluster;
 mod consul_agent;
@@ -31,5 +32,6 @@ mod store;
 mod strong;
 mod support;
 mod values;
+mod verdict;
 #[cfg(feature = "consensus")]
 mod voters;

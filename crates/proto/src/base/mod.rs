@@ -9,6 +9,7 @@ pub mod operation;
 pub mod policy;
 pub mod rng;
 pub mod session;
+pub mod shell;
 pub mod slots;
 pub mod time;
 pub mod token;

@@ -11,6 +11,9 @@ use crate::limits::FLAPPERS_MAX;
 /// Penalty of one return. A refuted suspicion adds nothing, because the accuser may be faulty or
 /// malicious.
 const RETURN: f32 = 1.0;
+/// Penalty of a return after a clean leave. An operator may restart a member ten times in a row,
+/// but an endless loop is still damped.
+const CLEAN_RETURN: f32 = 0.19;
 /// A member is suppressed from this penalty on. Three returns within a half-life reach it, two
 /// never do.
 const SUPPRESS: f32 = 2.0;
@@ -47,6 +50,15 @@ impl Flaps {
     /// address. Returns true if this starts its suppression. A half-life of zero turns suppression
     /// off.
     pub fn add(&mut self, name: u64, half_life: Duration, now: Time) -> bool {
+        self.charge(name, RETURN, half_life, now)
+    }
+
+    /// The same for a member that had announced its leave.
+    pub fn add_clean(&mut self, name: u64, half_life: Duration, now: Time) -> bool {
+        self.charge(name, CLEAN_RETURN, half_life, now)
+    }
+
+    fn charge(&mut self, name: u64, amount: f32, half_life: Duration, now: Time) -> bool {
         if half_life.is_zero() {
             return false;
         }
@@ -55,8 +67,8 @@ impl Flaps {
         }
         let none = Penalty { level: 0.0, at: now, suppressed: false };
         let penalty = self.penalties.entry(name).or_insert(none);
-        let level = (penalty.level(half_life, now) + RETURN).min(CEILING);
-        let was = penalty.suppressed && level - RETURN >= REUSE;
+        let level = (penalty.level(half_life, now) + amount).min(CEILING);
+        let was = penalty.suppressed && level - amount >= REUSE;
         *penalty = Penalty { level, at: now, suppressed: was || level >= SUPPRESS };
         penalty.suppressed && !was
     }
@@ -107,6 +119,12 @@ mod tests {
             assert!(flaps.is_suppressed(7, HALF_LIFE, at(30)));
             assert!(!flaps.is_suppressed(8, HALF_LIFE, at(30)));
         }
+    }
+
+    #[test]
+    fn only_a_loop_of_clean_restarts_is_suppressed() {
+        let mut flaps = Flaps::default();
+        assert_eq!((1..99).find(|_| flaps.add_clean(7, HALF_LIFE, at(0))), Some(11));
     }
 
     #[test]

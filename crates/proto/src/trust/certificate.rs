@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use super::{PublicKey, Signature, Signer, Verify, message};
 use crate::limits::NAME_BYTES_MAX;
@@ -90,6 +91,13 @@ impl Grant {
     /// The time of the issue by the clock of the authority.
     pub fn begins_ms(&self) -> u64 {
         self.issued_ms % BEYOND_CLOCKS
+    }
+
+    /// The time that is left, but only in the last quarter of its life, and for 30 days at most.
+    pub fn left_if_due(&self, wall_ms: u64) -> Option<Duration> {
+        let left = self.expires_ms.saturating_sub(wall_ms);
+        let life = self.expires_ms.saturating_sub(self.begins_ms());
+        (left <= (life / 4).min(30 * 86_400_000)).then(|| Duration::from_millis(left))
     }
 }
 

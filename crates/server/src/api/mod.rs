@@ -5,6 +5,7 @@
 
 pub mod aggregate;
 pub mod browse;
+pub mod can_stop;
 pub mod catalog;
 pub mod conflict;
 #[cfg(feature = "consensus")]
@@ -31,6 +32,8 @@ pub mod snapshot;
 pub mod status;
 #[cfg(feature = "store")]
 pub mod store;
+pub mod tag_pattern;
+pub mod verdict;
 pub mod watch;
 pub mod writers;
 

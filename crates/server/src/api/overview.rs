@@ -3,10 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::status::{Alarm, Consensus};
+use super::verdict::Verdict;
 
 /// The cluster at a glance. Its size does not grow with the members, services or keys.
 #[derive(Default, Serialize)]
 pub struct Overview {
+    pub verdict: Verdict,
     pub name: String,
     pub addr: String,
     pub cluster: String,

@@ -23,6 +23,12 @@ pub fn remedy(alarm: &str) -> &'static str {
         "two_values" => "look for a copied data directory, or a defective or foreign program",
         "policy_conflict" => "use the same settings on all nodes",
         "bit_rot" | "bit_rot_mended" => "replace the memory of the host if it happens again",
+        "join_command_failed" => {
+            "run the program as the agent's user, correct it, and run `tidings reload`"
+        }
+        "watch_failed" => {
+            "correct that handler and reload. For a strong key, run `tidings consensus status`"
+        }
         "merge_hook" => "correct the program",
         _ => of_network(alarm),
     }
@@ -123,6 +129,12 @@ fn store_remedy(alarm: &str) -> &'static str {
         "store_deletes_lost" => {
             "repeat the writes and deletes that matter, such as revoked sessions"
         }
+        "store_no_quorum" | "store_copies_missing" => {
+            "start those members, or run the command that `tidings status` names"
+        }
+        "redis_refused" => {
+            "set up the client to do without that command, or give it a Redis server"
+        }
         "store_clock" => "set that clock, and run NTP on the host",
         "store_outdated" => {
             "nothing after a restore or a return to the ring; otherwise find out why the disk \
@@ -169,6 +181,7 @@ mod tests {
     fn every_alarm_has_the_remedy_of_the_reference() {
         let page = include_str!("../../../../docs/reference/alarms.md");
         let mut documented = BTreeMap::new();
+        let (_, page) = page.split_once("\n| alarm |").unwrap();
         for row in page.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix(" |")) {
             let cells: Vec<&str> = row.split(" | ").collect();
             documented.extend(cells[0].split(", ").map(|name| (name.trim_matches('`'), cells[2])));

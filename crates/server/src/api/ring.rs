@@ -16,6 +16,9 @@ pub struct Status {
     pub progress: Option<f64>,
     /// Partitions of which too few owners answer and count.
     pub without_quorum: usize,
+    /// Partitions with an owner that does not answer or count.
+    #[serde(default)]
+    pub missing_copies: usize,
     /// By name. A member that is replaced stands beside its successor.
     pub members: Vec<Member>,
     /// Live nodes that offer a store, but are no members.

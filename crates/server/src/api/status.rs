@@ -6,10 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::overview::Zone;
 use super::signatures::Signatures;
+use super::verdict::Verdict;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
+    /// An older agent reports none.
+    pub verdict: Option<Verdict>,
     pub name: String,
     pub id: String,
     pub addr: String,
@@ -70,6 +73,8 @@ pub struct Status {
     /// The counters of dropped things that are above zero.
     pub drops: BTreeMap<String, u64>,
     pub datagrams_per_s: Rates,
+    /// Of datagrams and all streams.
+    pub bytes_per_s: Option<Rates>,
     pub log_lines_dropped: u64,
     pub alarms: Vec<Alarm>,
     /// What service files and registrations say that the agent does not use as it is written.
@@ -268,7 +273,13 @@ pub struct Rates {
 
 #[derive(Serialize, Deserialize)]
 pub struct Alarm {
+    /// When it was last raised.
     pub at_ms: u64,
+    pub began_ms: Option<u64>,
+    /// `null` while it is open.
+    pub ended_ms: Option<u64>,
+    #[serde(default = "super::yes")]
+    pub open: bool,
     pub alarm: String,
     pub text: String,
     /// What to do about it.

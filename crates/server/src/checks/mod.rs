@@ -32,6 +32,7 @@ mod results;
 mod runner;
 mod script;
 
+pub use self::state::is_maintenance;
 pub use certified::check_services;
 pub(crate) use definition::Probe;
 pub use definition::{CheckDefinition, Definition, Source};

@@ -12,6 +12,8 @@ use crate::os;
 /// While services report, the agent saves the time this often. So after a restart, it knows for how
 /// long no service has reported.
 pub(super) const REPORTS_SAVED_EVERY: Duration = Duration::from_secs(1);
+/// The log has only the beginning of a longer output.
+const LOGGED_CHARS_MAX: usize = 300;
 
 /// Why a report of a service does not count.
 #[derive(Debug, PartialEq, Eq)]
@@ -102,6 +104,9 @@ impl Registrar {
         running.recent.add(os::unix_ms(), result, &output);
         (running.health, running.output) = (running.count(result), cut(output));
         let health = running.health;
+        if health != before {
+            running.log_change(before);
+        }
         if health != Health::Critical {
             running.removal = None;
         }
@@ -136,6 +141,16 @@ impl Registrar {
 }
 
 impl Running {
+    fn log_change(&self, before: Health) {
+        let (check, service) = (self.definition.id.as_str(), service_id(&self.owner));
+        let output = String::from_iter(self.output.trim().chars().take(LOGGED_CHARS_MAX));
+        let (was, now) = (before.as_str(), self.health.as_str());
+        match self.health {
+            Health::Passing => tracing::info!(check, service, was, output, "check is {now}"),
+            _ => tracing::warn!(check, service, was, output, "check is {now}"),
+        }
+    }
+
     /// The health after one more result, once enough of them agree.
     fn count(&mut self, result: Health) -> Health {
         let definition = &self.definition;

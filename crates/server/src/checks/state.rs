@@ -176,6 +176,12 @@ impl State {
     }
 
     pub(super) fn set_maintenance(&mut self, owner: &str, reason: Option<String>) {
+        let service = service_id(owner);
+        match (&reason, self.maintenance.contains_key(owner)) {
+            (Some(reason), false) => tracing::info!(service, reason, "maintenance begins"),
+            (None, true) => tracing::info!(service, "maintenance ends"),
+            _ => {}
+        }
         match reason {
             Some(reason) => self.maintenance.insert(owner.to_owned(), reason),
             None => self.maintenance.remove(owner),
@@ -235,6 +241,11 @@ pub(super) fn maintenance_check(owner: &str, reason: &str) -> Check {
     (check.name, check.notes) = (name.to_owned(), reason.to_owned());
     check.kind = "maintenance".to_owned();
     check
+}
+
+/// Whether the check with this id stands for maintenance mode.
+pub fn is_maintenance(check: &str) -> bool {
+    check == NODE_MAINTENANCE || check.starts_with(SERVICE_MAINTENANCE)
 }
 
 /// The id of the service, unless the owner is the node.

@@ -15,10 +15,17 @@ const LINES_MAX: usize = 32;
 /// The alarms that were logged recently: what they are about, and when.
 #[derive(Debug, Default)]
 pub(crate) struct AlarmLog {
-    lines: VecDeque<(String, Instant)>,
+    lines: VecDeque<((&'static str, String), Instant)>,
 }
 
 impl AlarmLog {
+    /// If the alarm returns, it is logged at once.
+    pub(crate) fn end(&mut self, alarm: &Alarm) {
+        let about = (alarm.name(), alarm.subject());
+        self.lines.retain(|(known, _)| *known != about);
+        tracing::info!("alarm ended: {}: {alarm}", alarm.name());
+    }
+
     /// Returns the line to log, if any.
     pub(crate) fn line(&mut self, alarm: &Alarm, now: Instant) -> Option<String> {
         if matches!(
@@ -28,9 +35,7 @@ impl AlarmLog {
             self.lines.clear(); // the next failure is a new one
         }
         self.lines.retain(|(_, written)| now - *written < REPEATED_AFTER);
-        let line = format!("{}: {alarm}", alarm.name());
-        // A node that misbehaves can give each alarm another text.
-        let about = alarm.source().map_or(line.clone(), |source| alarm.name().to_owned() + &source);
+        let about = (alarm.name(), alarm.subject());
         if self.lines.iter().any(|(known, _)| *known == about) {
             return None;
         }
@@ -38,7 +43,7 @@ impl AlarmLog {
             self.lines.pop_front();
         }
         self.lines.push_back((about, now));
-        Some(line)
+        Some(format!("{}: {alarm}", alarm.name()))
     }
 }
 

@@ -229,13 +229,13 @@ impl Driver {
 const CHOICE_INTERVAL: Duration = Duration::from_millis(100);
 /// Probe periods without a packet after which a node counts as cut off.
 const SILENT_PERIODS: u32 = 5;
-/// Time between two alarms about the same address.
-const UNKNOWN_SENDER_INTERVAL: Duration = Duration::from_secs(60);
+/// Time between two alarms about the same address. It is less than [`Alarm::QUIET`].
+const UNKNOWN_SENDER_INTERVAL: Duration = Duration::from_secs(30);
 /// Addresses reported in this time.
 const REPORTED_MAX: usize = 8;
 /// Addresses whose packets are counted. If there are more, the quietest is dropped.
 const UNKNOWN_SENDERS_MAX: usize = 32;
-/// Broken packets or connections within a minute that are worth an alarm. A bad network causes some.
+/// Broken packets or connections in that time that are worth an alarm. A bad network causes some.
 const FAULTS_MIN: u64 = 10;
 
 #[cfg(test)]
@@ -261,7 +261,7 @@ mod tests {
     fn the_busiest_of_many_addresses_are_reported() {
         let (mut strangers, start) = (UnknownSenders::default(), Instant::now());
         let mut reported = Vec::new();
-        for second in 0..62 {
+        for second in 0..32 {
             let now = start + Duration::from_secs(second);
             for n in 0..=255 {
                 let ip = host(n);
@@ -270,8 +270,8 @@ mod tests {
                 reported.extend(busy.map(|_| (second, host(200))));
             }
         }
-        assert_eq!(reported.iter().filter(|(second, _)| *second < 60).count(), REPORTED_MAX);
-        assert!(reported.contains(&(60, host(200))), "{reported:?}");
+        assert_eq!(reported.iter().filter(|(second, _)| *second < 30).count(), REPORTED_MAX);
+        assert!(reported.contains(&(30, host(200))), "{reported:?}");
     }
 
     #[test]

@@ -112,7 +112,8 @@ impl MirrorWriter {
     ) {
         if view.member_index() != self.member_index {
             let shared = self.shared.clone();
-            self.copy_members(view, &mut locked(&shared.members), attachments);
+            let updated = self.copy_members(view, &mut locked(&shared.members), attachments);
+            updated.iter().for_each(|(old, new)| super::member_log::log_update(old, new));
         }
         self.shared.keys.update(view, outputs);
         for output in outputs {
@@ -132,12 +133,14 @@ impl MirrorWriter {
         }
     }
 
+    /// Returns the old and the new record of each member that has changed.
     fn copy_members(
         &mut self,
         view: &View<'_>,
         members: &mut Members,
         attachments: &mut [Box<dyn Attachment>],
-    ) {
+    ) -> Vec<(Arc<Member>, Arc<Member>)> {
+        let mut updated = Vec::new();
         for (slot, mut member) in view.members_since(self.member_index) {
             let slot = slot as usize;
             self.slots.resize(self.slots.len().max(slot + 1), None);
@@ -150,9 +153,11 @@ impl MirrorWriter {
             if self.slots[slot].as_deref() != member.as_ref() {
                 let old = std::mem::replace(&mut self.slots[slot], member.map(Arc::new));
                 members.replace(old.as_ref(), self.slots[slot].clone());
+                updated.extend(old.zip(self.slots[slot].clone()).filter(|(a, b)| a.id == b.id));
             }
         }
         self.member_index = view.member_index();
+        updated
     }
 
     fn copy_flag(&self, view: &View<'_>, name: &str) {

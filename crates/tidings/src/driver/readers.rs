@@ -17,7 +17,7 @@ use crate::watch::{Indexes, Registry, Subscribers};
 
 /// The loop's side of all that handles read without asking it.
 pub(super) struct Readers {
-    alarms: AlarmLog,
+    pub(super) alarms: AlarmLog,
     pub(super) subscribers: Subscribers,
     wakeup: mpsc::Receiver<()>,
     pub(super) mirror: MirrorWriter,
@@ -52,7 +52,7 @@ impl Driver {
         self.attachments.iter_mut().for_each(|it| it.note(&event, self.identity.id));
         match &mut event {
             Event::Member { change, member } => {
-                tracing::info!(name = member.name, addr = %member.addr, "{}", change.as_str());
+                super::member_log::log_event(*change, member);
                 self.key_watch.member_changed();
                 hide_reserved_tags(Arc::make_mut(member));
             }

@@ -34,6 +34,8 @@ pub(crate) enum DriverRequest {
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
     /// Reports an alarm from outside the core.
     Report(Alarm),
+    /// Logs the end of an alarm.
+    ReportEnd(Alarm),
     Keys(KeyRequest),
     Signing(SigningRequest),
     #[cfg_attr(not(feature = "consensus"), allow(dead_code))]
@@ -113,6 +115,7 @@ impl Driver {
                     }
                 }
                 Some(DriverRequest::Query(question)) => self.answer(question),
+                Some(DriverRequest::ReportEnd(alarm)) => self.readers.alarms.end(&alarm),
                 Some(DriverRequest::Report(alarm)) => {
                     let now = self.clock.now();
                     self.publish(Event::Alarm(alarm), now);
@@ -199,6 +202,7 @@ impl Driver {
     fn answer(&self, question: Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>) {
         let mut stats = self.core.stats().clone();
         self.losses.add_to(&mut stats);
+        self.exchanges.lasting.0.add_to(&mut stats);
         question(&self.core.view(), &stats);
     }
 }

@@ -12,6 +12,7 @@ use tidings_consensus::Consensus;
 use tidings_consensus::raft::Gate;
 use tidings_proto::{Now, Time};
 use tidings_store::io::{Error, Input, Output, Refusal, Silent, Trouble};
+use tidings_store::ring::Step;
 use tidings_store::{Disk, Store};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -230,7 +231,13 @@ impl Driver {
             }
             Output::Opened(id) => self.gossip.offer(id),
             Output::Adopted(ring) => {
-                tracing::info!(step = ?ring.step(), "the store follows epoch {}", ring.epoch);
+                let step = match ring.step() {
+                    Some(Step::Copying) => "new owners copy their partitions",
+                    Some(Step::Switching) => "reads switch to the new owners",
+                    Some(Step::Releasing) => "old owners release their partitions",
+                    None => "no change is under way",
+                };
+                tracing::info!("the store follows epoch {}: {step}", ring.epoch);
                 self.attached.follow(&ring);
                 self.attached.inbox.push(Arrival::Members);
                 self.gossip.spread(ring);

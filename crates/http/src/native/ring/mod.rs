@@ -1,5 +1,6 @@
 //! `/v1/tidings/ring`: who owns the keys of the store, and changes of that.
 
+pub(super) mod health;
 mod nodes;
 mod status;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use tidings_proto::base::shell::word;
 use tidings_server::api::ring as api;
 use tidings_server::api::status::Store as Summary;
 use tidings_store::io::{Command, Condition, Refusal, Reply, Report, Survey};
@@ -65,7 +66,7 @@ pub(in crate::native) fn summary(app: &App) -> Option<Summary> {
     })
 }
 
-fn trouble(condition: &Condition) -> Option<&'static str> {
+pub(super) fn trouble(condition: &Condition) -> Option<&'static str> {
     let all = [
         (condition.has_disk_failed, "cannot use its disk"),
         (condition.is_stranger, "has lost its store"),
@@ -76,9 +77,25 @@ fn trouble(condition: &Condition) -> Option<&'static str> {
     all.into_iter().find_map(|(holds, text)| holds.then_some(text))
 }
 
-async fn ask(app: &App) -> Result<api::Status, ApiError> {
+pub(super) async fn survey(app: &App) -> Result<Survey, ApiError> {
     let reply = app.node.store().send(Command::Survey).await.map_err(store::refusal)?;
     let Reply::Survey(survey) = reply else { unreachable!("a survey has its own reply") };
+    Ok(survey)
+}
+
+/// The partitions with an owner that does not answer or count.
+pub(super) fn missing_copies(survey: &Survey) -> usize {
+    let silent = survey.members.iter().filter(|(_, report)| report.is_err());
+    let silent = BTreeSet::from_iter(silent.map(|(member, _)| member.id));
+    let is_short = |&partition: &Partition| {
+        let mut owners = survey.ring.read_layout().owners(partition);
+        owners.any(|it| silent.contains(&it.id) || survey.lacks(it.id, partition))
+    };
+    Partition::all().filter(is_short).count()
+}
+
+async fn ask(app: &App) -> Result<api::Status, ApiError> {
+    let survey = survey(app).await?;
     let mut status = shape(&survey, &Nodes::of(app).await?);
     if status.step.is_some() && consensus::summary(app).is_some_and(|log| !log.has_quorum()) {
         let text = "the change waits for a quorum of the Raft log: see `tidings consensus status`";
@@ -116,6 +133,7 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
         step: ring.step().map(step_name),
         progress: ring.step().map(|_| progress(ring.epoch, &members)),
         without_quorum: survey.without_quorum(),
+        missing_copies: missing_copies(survey),
         warnings: delays.chain(members.iter().filter_map(fullness)).chain(remedy.clone()).collect(),
         remedy,
         members,
@@ -130,14 +148,15 @@ fn fullness(member: &api::Member) -> Option<String> {
 }
 
 /// What ends the wait of members that cannot repair their partitions.
-fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
+pub(super) fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
     let Impasse { partitions, silent, damaged } = survey.impasse();
-    let names = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| &*it.name)).join(", ");
+    let names = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| word(&it.name))).join(", ");
     // A commit replaces a wiped member by itself.
     let is_wiped =
         |it: &Member| nodes.offers.iter().any(|new| new.name == it.name && new.id != it.id);
     let absent: Vec<_> = silent.iter().copied().filter(|it| !is_wiped(it)).collect();
-    let removals: String = absent.iter().map(|it| format!(" --remove {}", it.name)).collect();
+    let removals: String =
+        absent.iter().map(|it| format!(" --remove {}", word(&it.name))).collect();
     let way_out = match (&absent[..], &damaged[..]) {
         _ if partitions == 0 => return None,
         ([], []) => format!(

@@ -371,11 +371,46 @@ pub enum Alarm {
         /// Whether it is ahead or behind.
         is_ahead: bool,
     },
+    /// Too few owners of some partitions answer and count. The agent raises this.
+    StoreNoQuorum {
+        /// How many partitions have no quorum.
+        partitions: usize,
+        /// The members that do not answer or count.
+        owners: Vec<String>,
+    },
+    /// Some partitions have a quorum, but not all of their copies. The agent raises this.
+    StoreCopiesMissing {
+        /// How many partitions lack a copy.
+        partitions: usize,
+        /// The members that do not answer or count.
+        owners: Vec<String>,
+    },
+    /// The Redis port of the agent has refused a command that it does not support.
+    RedisRefused {
+        /// The names of the commands that it has refused lately.
+        command: String,
+    },
+    /// The program from which the agent takes its seeds has failed.
+    JoinCommandFailed {
+        /// What went wrong.
+        reason: String,
+    },
+    /// The agent cannot read what a handler watches.
+    WatchFailed {
+        /// What the handler watches.
+        watch: String,
+        /// What went wrong.
+        reason: String,
+    },
 }
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 54;
+    pub const KINDS: usize = 59;
+
+    /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
+    #[doc(hidden)]
+    pub const QUIET: Duration = Duration::from_secs(45);
 
     /// A small number for each kind of alarm, so that each kind has its own rate limit.
     #[doc(hidden)]
@@ -435,6 +470,11 @@ impl Alarm {
             Alarm::StoreWaiting { .. } => 51,
             Alarm::StoreDeletesLost { .. } => 52,
             Alarm::StoreClock { .. } => 53,
+            Alarm::StoreNoQuorum { .. } => 54,
+            Alarm::StoreCopiesMissing { .. } => 55,
+            Alarm::RedisRefused { .. } => 56,
+            Alarm::JoinCommandFailed { .. } => 57,
+            Alarm::WatchFailed { .. } => 58,
         }
     }
 }

@@ -67,11 +67,33 @@ impl Alarm {
         "store_waiting",
         "store_deletes_lost",
         "store_clock",
+        "store_no_quorum",
+        "store_copies_missing",
+        "redis_refused",
+        "join_command_failed",
+        "watch_failed",
     ];
 
     /// The kind of the alarm as logs and documents name it, such as `name_conflict`.
     pub fn name(&self) -> &'static str {
         Alarm::NAMES[self.kind()]
+    }
+
+    /// Tells the alarms of one kind apart. It stays the same while the numbers in the text change,
+    /// and however a node that misbehaves varies what it sends.
+    #[doc(hidden)]
+    pub fn subject(&self) -> String {
+        match self {
+            Alarm::StoreClock { name, .. } | Alarm::WatchFailed { watch: name, .. } => name.clone(),
+            Alarm::StoreNoQuorum { .. }
+            | Alarm::StoreCopiesMissing { .. }
+            | Alarm::StoreFull { .. }
+            | Alarm::StoreWaiting { .. }
+            | Alarm::RedisRefused { .. }
+            | Alarm::ConsensusNearlyFull { .. } => String::new(),
+            Alarm::CertificateExpires { left } => left.is_zero().to_string(),
+            _ => self.source().unwrap_or_else(|| self.to_string()),
+        }
     }
 
     /// Which address or node misbehaves, for alarms about misbehaviour.
@@ -260,6 +282,29 @@ impl Alarm {
             Alarm::StoreClock { name, by, is_ahead } => {
                 let side = if *is_ahead { "ahead" } else { "behind" };
                 write!(f, "the clock of {name} is {} s {side}", by.as_secs())
+            }
+            _ => self.describe_agent(f),
+        }
+    }
+
+    fn describe_agent(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Alarm::StoreNoQuorum { partitions, owners } => {
+                let owners = owners.join(", ");
+                write!(f, "{partitions} partitions of the store have no quorum without {owners}")
+            }
+            Alarm::StoreCopiesMissing { partitions, owners } => {
+                let owners = owners.join(", ");
+                write!(f, "{partitions} partitions of the store lack their copies on {owners}")
+            }
+            Alarm::RedisRefused { command } => {
+                write!(f, "the Redis port has refused {command}, which it does not support")
+            }
+            Alarm::JoinCommandFailed { reason } => {
+                write!(f, "the program of join_command has failed: {reason}")
+            }
+            Alarm::WatchFailed { watch, reason } => {
+                write!(f, "a handler cannot watch {watch}: {reason}")
             }
             _ => self.describe_signatures(f),
         }

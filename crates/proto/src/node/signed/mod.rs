@@ -158,12 +158,12 @@ impl SignedCx<'_> {
         self.run_spreading();
     }
 
-    /// Warns once an hour in the last quarter of the certificate's life, for 30 days at most.
+    /// Warns once an hour while the certificate is due for renewal.
     fn warn_of_expiry(&mut self) {
         let (grant, now) = (&self.guard().trust.certificate.grant, self.env.now);
-        let left = Duration::from_millis(grant.expires_ms.saturating_sub(now.wall_ms));
-        let life = Duration::from_millis(grant.expires_ms.saturating_sub(grant.begins_ms()));
-        if left <= (life / 4).min(30 * 24 * HOUR) && self.signed.warn_at <= now.mono {
+        if let Some(left) = grant.left_if_due(now.wall_ms)
+            && self.signed.warn_at <= now.mono
+        {
             self.signed.warn_at = now.mono + if left.is_zero() { HOUR } else { left.min(HOUR) };
             self.env.alarm(Alarm::CertificateExpires { left });
         }

@@ -4,6 +4,8 @@
 use crate::dissemination::queue::Topic;
 use crate::io::{Alarm, MemberChange};
 use crate::membership::facts::Facts;
+use crate::membership::flaps::Flaps;
+use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, name_hash};
 use crate::node::env::Env;
 use crate::node::gossip::rates::Limit;
@@ -15,6 +17,15 @@ pub(crate) fn is_restart(before: &Facts, after: &Facts) -> bool {
 }
 
 impl Swim {
+    /// Whether a member of this name has announced its leave. Its successor may have another id.
+    pub(crate) fn has_left(&self, name: &str) -> bool {
+        let mut has_left = false;
+        self.table.each_named(name, |slot| {
+            has_left |= matches!(self.table.standing(slot), Standing::Leaving | Standing::Left);
+        });
+        has_left
+    }
+
     pub(crate) fn is_suppressed(&self, slot: Slot, env: &Env) -> bool {
         let flaps = &self.flaps;
         let name = || name_hash(&self.table.facts(slot).name);
@@ -25,14 +36,17 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    pub(crate) fn on_flap(&mut self, slot: Slot) {
+    pub(crate) fn on_flap(&mut self, slot: Slot, had_left: bool) {
         self.env.stats.flaps += 1;
         let name = name_hash(&self.swim.table.facts(slot).name);
-        if self.swim.flaps.add(name, self.env.config.flap_half_life, self.env.now.mono) {
+        let add = if had_left { Flaps::add_clean } else { Flaps::add };
+        if add(&mut self.swim.flaps, name, self.env.config.flap_half_life, self.env.now.mono) {
             self.env.stats.flaps_suppressed += 1;
             self.suppression_changed(name);
-            let name = self.swim.table.facts(slot).name.to_string();
-            self.env.alarm(Alarm::Flapping { name });
+            if !had_left {
+                let name = self.swim.table.facts(slot).name.to_string();
+                self.env.alarm(Alarm::Flapping { name });
+            }
             self.member_event(MemberChange::Update, slot);
         }
     }

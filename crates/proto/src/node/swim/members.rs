@@ -211,6 +211,7 @@ impl SwimCx<'_> {
         self.swim.unmet.remove(facts.id);
         let replacing =
             self.swim.table.find_name(&facts.name).is_some() || facts.replaces.is_some();
+        let had_left = replacing && self.swim.has_left(&facts.name);
         if record.standing.is_live() {
             self.retire_replaced(&facts);
         }
@@ -251,7 +252,7 @@ impl SwimCx<'_> {
             self.persist_member(slot, true);
             self.resolve_name_conflict(slot);
             if replacing && via != Source::Joining {
-                self.on_flap(slot);
+                self.on_flap(slot, had_left);
             }
         }
         if self.swim.broadcasts_newcomer(via) && self.may_broadcast(slot, Topic::Member) {
@@ -377,6 +378,7 @@ impl SwimCx<'_> {
             facts.as_deref().is_some_and(|new| is_restart(self.swim.table.facts(slot), new));
         let alive = precedence.standing == Standing::Alive;
         let returns = alive && (!was.live || was.leaving || another);
+        let had_left = was.leaving || self.swim.table.standing(slot) == Standing::Left;
         // A refutation must spread at once, so flap damping does not apply to it.
         let damped = !is_live || was.leaving || another;
         self.overrule_suspicion(slot, precedence, renewed);
@@ -409,7 +411,7 @@ impl SwimCx<'_> {
             self.swim.notices.push(MemberNotice::Warns);
         }
         if returns {
-            self.on_flap(slot);
+            self.on_flap(slot, had_left);
         }
         let rebutted = alive && is_short;
         if !rebutted {

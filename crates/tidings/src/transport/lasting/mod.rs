@@ -32,7 +32,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tidings_proto::base::hash::HashKey;
-use tidings_proto::io::RequestError;
+use tidings_proto::io::{RequestError, Stats};
 use tidings_proto::trust::certificate::{self, NodeCertificate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -42,7 +42,7 @@ use self::framing::{Codec, Role};
 pub(crate) use self::halves::{Receiver, Sender};
 use self::opening::{Opening, Verdict};
 pub(crate) use self::peer::StreamPeer;
-use self::socket::Socket;
+use self::socket::{Socket, Traffic};
 use super::certified::Distrust;
 use super::stream::{self, Unanswered};
 use crate::host::{Connection, Host};
@@ -60,6 +60,7 @@ pub(crate) struct Streams {
     state: Mutex<State>,
     /// When the first certificate of an open stream expires.
     expires_ms: AtomicU64,
+    traffic: Arc<Traffic>,
 }
 
 struct State {
@@ -125,7 +126,14 @@ impl Streams {
         let (protocols, open, serving) = (BTreeMap::new(), Vec::new(), JoinSet::new());
         let state = Mutex::new(State { keys, phase: Phase::Starting, protocols, open, serving });
         let (name, cluster) = (name.to_owned(), HashKey::for_cluster(cluster));
-        Streams { host, name, cluster, state, expires_ms: AtomicU64::new(u64::MAX) }
+        let (expires_ms, traffic) = (AtomicU64::new(u64::MAX), Arc::default());
+        Streams { host, name, cluster, state, expires_ms, traffic }
+    }
+
+    /// Adds the bytes of these streams, which the core does not see.
+    pub(crate) fn add_to(&self, stats: &mut Stats) {
+        stats.stream_bytes_sent += self.traffic.sent.load(Ordering::Relaxed);
+        stats.stream_bytes_received += self.traffic.received.load(Ordering::Relaxed);
     }
 
     /// Accepts streams of these protocols from now on, and calls all others unsupported.
@@ -269,7 +277,8 @@ impl Streams {
         (role, place): (Option<certificate::Role>, Option<OwnedSemaphorePermit>),
     ) -> io::Result<(Sender, Receiver)> {
         connection.make_lasting()?;
-        let (socket, key) = (Socket::new(connection, place), agreed.as_ref().map(|it| it.key.id));
+        let socket = Socket::new(connection, place, self.traffic.clone());
+        let key = agreed.as_ref().map(|it| it.key.id);
         let peer = agreed.and_then(|agreed| agreed.peer);
         let certificate = peer.as_ref().map(|peer| peer.certificate.clone());
         let open = OpenStream { socket: Arc::downgrade(&socket), addr, key, peer, role };

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
@@ -14,7 +15,15 @@ use crate::mutex::locked;
 /// `None` once it is closed. Closing does not depend on its users, which may be waiting elsewhere.
 pub(super) struct Socket(Mutex<Option<Open>>);
 
+/// The bytes of all lasting streams of a node.
+#[derive(Default)]
+pub(super) struct Traffic {
+    pub(super) sent: AtomicU64,
+    pub(super) received: AtomicU64,
+}
+
 struct Open {
+    traffic: Arc<Traffic>,
     connection: Connection,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -23,8 +32,12 @@ struct Open {
 }
 
 impl Socket {
-    pub(super) fn new(connection: Connection, place: Option<OwnedSemaphorePermit>) -> Arc<Socket> {
-        let open = Open { connection, reader: None, writer: None, _place: place };
+    pub(super) fn new(
+        connection: Connection,
+        place: Option<OwnedSemaphorePermit>,
+        traffic: Arc<Traffic>,
+    ) -> Arc<Socket> {
+        let open = Open { traffic, connection, reader: None, writer: None, _place: place };
         Arc::new(Socket(Mutex::new(Some(open))))
     }
 
@@ -39,7 +52,10 @@ impl Socket {
     ) -> Poll<io::Result<()>> {
         let mut open = locked(&self.0);
         let open = open.as_mut().ok_or_else(closed)?;
+        let before = buffer.filled().len();
         let read = Pin::new(&mut open.connection).poll_read(cx, buffer);
+        let count = buffer.filled().len() - before;
+        open.traffic.received.fetch_add(count as u64, Ordering::Relaxed);
         open.reader = read.is_pending().then(|| cx.waker().clone());
         read
     }
@@ -48,6 +64,9 @@ impl Socket {
         let mut open = locked(&self.0);
         let open = open.as_mut().ok_or_else(closed)?;
         let written = Pin::new(&mut open.connection).poll_write(cx, bytes);
+        if let Poll::Ready(Ok(count)) = written {
+            open.traffic.sent.fetch_add(count as u64, Ordering::Relaxed);
+        }
         open.writer = written.is_pending().then(|| cx.waker().clone());
         written
     }

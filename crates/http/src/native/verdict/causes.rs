@@ -1,0 +1,87 @@
+//! Ends the alarms whose cause is gone.
+
+use std::time::Duration;
+
+use tidings::Status;
+use tidings::errors::Stopped;
+use tidings::watch::Alarm;
+use tidings_proto::View;
+use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_server::journal::{AlarmRecord, Cause};
+use tidings_server::verdict::facts::{Absent, Quorums};
+
+use crate::server::App;
+
+/// How long a subsystem may take to report the cause of its own alarm.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
+
+pub(super) async fn review(app: &App, quorums: &Quorums) -> Result<(), Stopped> {
+    let open = app.journal.open_alarms();
+    if open.is_empty() {
+        return Ok(());
+    }
+    let judged = app.node.query(|view, _| {
+        let causes = Vec::from_iter(open.into_iter().map(|it| (in_gossip(&it.alarm, view), it)));
+        (causes, view.now().wall_ms)
+    });
+    let (causes, now_ms) = judged.await?;
+    for (cause, record) in causes {
+        let cause = in_quorums(app, &record, quorums).unwrap_or(cause);
+        if app.journal.review(&record, cause, now_ms) {
+            app.node.end_alarm(record.alarm).await;
+        }
+    }
+    Ok(())
+}
+
+fn in_gossip(alarm: &Alarm, view: &View<'_>) -> Cause {
+    match alarm {
+        Alarm::NoSeed { .. } | Alarm::TooFewSeeds { .. } => Cause::lasts_if(!view.synced()),
+        Alarm::Alone { .. } if view.alive() > 1 => Cause::Gone,
+        Alarm::StartedAlone { seeds, .. } if 2 * view.alive() > *seeds => Cause::Gone,
+        Alarm::DiskFailed => Cause::lasts_if(view.writes_refused()),
+        Alarm::CertificateExpires { .. } => {
+            Cause::lasts_if(super::certificate_left(view).is_some())
+        }
+        Alarm::CertificateRefused { .. } if view.refusal().is_some() => Cause::Lasts,
+        Alarm::ConsensusHiddenKey { key } => {
+            Cause::lasts_if(view.entry(DEFAULT_KEYSPACE, key).is_some_and(|it| it.value.is_some()))
+        }
+        Alarm::Stranger { addr, .. }
+            if view.members().any(|it| it.addr == *addr && it.status == Status::Failed) =>
+        {
+            Cause::Lasts
+        }
+        Alarm::DatagramsBlocked { name } | Alarm::UnreachableAddress { name, .. } => {
+            // Only a probe of that member raises these, and two can be two rounds apart.
+            let rounds = view.config().probe_period * 2 * view.alive() as u32;
+            match view.member(name).is_some_and(|it| it.status != Status::Left) {
+                true => Cause::Repeats(rounds.max(Alarm::QUIET)),
+                false => Cause::Gone,
+            }
+        }
+        _ => Cause::Repeats(Alarm::QUIET),
+    }
+}
+
+fn in_quorums(app: &App, record: &AlarmRecord, quorums: &Quorums) -> Option<Cause> {
+    let (log, ring, me) = (quorums.log.as_ref(), quorums.ring.as_ref(), app.node.name());
+    let is_among = |absent: &[Absent], name: &str| absent.iter().any(|it| it.name == name);
+    let lasts = match &record.alarm {
+        Alarm::ConsensusNoQuorum { .. } => !log?.has_quorum,
+        Alarm::ConsensusVoterSilent { name } => is_among(&log?.absent, name),
+        Alarm::ConsensusStorage { .. } if is_among(&log?.absent, me) => true,
+        Alarm::StoreNoQuorum { .. } => ring?.without_quorum > 0,
+        Alarm::StoreCopiesMissing { .. } => ring?.missing_copies > 0,
+        Alarm::StoreWaiting { .. } => is_among(&ring?.absent, me),
+        #[cfg(feature = "store")]
+        Alarm::StoreFull { .. } => app.node.store().report()?.condition.0?.room.is_low,
+        #[cfg(feature = "store")]
+        Alarm::StoreDisk { .. } => app.node.store().report()?.condition.0?.has_disk_failed,
+        _ => return None,
+    };
+    // Answers from before the alarm do not show that it has ended.
+    Some(Cause::lasts_if(
+        lasts || app.polls.began().is_some_and(|at| at < record.raised + REPORT_DELAY),
+    ))
+}

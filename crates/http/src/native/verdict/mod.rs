@@ -1,0 +1,90 @@
+//! `/v1/tidings/verdict`: gathers the facts that `tidings_server::verdict` judges.
+//!
+//! That happens when somebody asks. Only an agent that votes, stores or has an open alarm also
+//! looks by itself, in `watching`.
+
+mod causes;
+#[cfg(feature = "consensus")]
+mod log;
+mod quorums;
+mod watching;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use tidings::{Member, Members, Status};
+use tidings_proto::View;
+use tidings_proto::io::Ownership;
+use tidings_server::api::verdict::Verdict;
+use tidings_server::verdict::facts::{Facts, Own, Services};
+use tidings_server::verdict::judge;
+
+pub(crate) use self::watching::keep_watch;
+use super::ready::why_outside;
+use super::service_counts::ServiceCounts;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, json};
+
+/// Probe periods without a packet after which this agent may be cut off.
+const SILENT_PERIODS: u32 = 10;
+
+pub(super) async fn verdict(
+    State(app): State<Arc<App>>,
+    query: Query,
+) -> Result<Response, ApiError> {
+    json(&current(&app).await?, query.pretty())
+}
+
+pub(super) async fn current(app: &App) -> Result<Verdict, ApiError> {
+    Ok(judge(&gather(app, &ServiceCounts::of(&app.catalog)).await?))
+}
+
+/// This also ends the alarms whose cause is gone, so read those afterwards.
+pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts, ApiError> {
+    let quorums = quorums::known(app, &*app.polls.latest().await).await?;
+    causes::review(app, &quorums).await?;
+    let members = app.node.members();
+    let is_missed = |it: &Member| matches!(it.status, Status::Suspect | Status::Failed);
+    let doubted = members.iter().any(is_missed).then(|| members.clone());
+    let own = app.node.query(move |view, _| own(view, doubted.as_ref())).await?;
+    let failed = members.iter().filter(|it| it.status == Status::Failed);
+    Ok(Facts {
+        own,
+        members: members.iter().filter(|it| it.status != Status::Left).count(),
+        failed: failed.map(|it| it.name.clone()).collect(),
+        services: Services {
+            total: services.total(),
+            unavailable: services.unavailable.clone(),
+            ailing: services.ailing.clone(),
+        },
+        quorums,
+        alarms: app.journal.open_alarms().into_iter().map(|it| it.alarm).collect(),
+    })
+}
+
+/// `doubted` has all members, if any of them is suspected or has failed.
+fn own(view: &View<'_>, doubted: Option<&Members>) -> Own {
+    Own {
+        name: view.me().name,
+        outside: why_outside(view),
+        has_disk_failed: view.writes_refused(),
+        hears_nobody: doubted.is_some_and(|members| hears_nobody(view, members)),
+        must_not_own: view.owning() == Ownership::No,
+        certificate_left: certificate_left(view),
+        requires_signatures: view.trust().is_some_and(|trust| trust.requires),
+    }
+}
+
+fn hears_nobody(view: &View<'_>, members: &Members) -> bool {
+    let (now, me) = (view.now().mono, view.me().id);
+    let others = members.iter().filter(|it| it.id != me);
+    let mut heard = others.filter_map(|it| view.contact(it.id)?.last_heard).peekable();
+    heard.peek().is_some()
+        && heard.all(|at| now.since(at) > view.config().probe_period * SILENT_PERIODS)
+}
+
+fn certificate_left(view: &View<'_>) -> Option<Duration> {
+    view.trust()?.certificate.grant.left_if_due(view.now().wall_ms)
+}

@@ -1,0 +1,65 @@
+//! Finds troubles of the Raft log and the store without traffic, and ends alarms without a viewer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidings::watch::Alarm;
+use tidings_server::verdict::facts::{Quorums, Ring};
+use tokio::time::sleep;
+
+use super::{causes, quorums};
+use crate::native::ready::why_outside;
+use crate::server::{ApiError, App};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// A new trouble counts if it is still there after this time. An election takes less.
+const SECOND_LOOK: Duration = Duration::from_secs(1);
+
+/// Runs until the node stops, which is the only error.
+pub(crate) async fn keep_watch(app: Arc<App>) -> Result<(), ApiError> {
+    if !app.polls.are_taken {
+        loop {
+            app.journal.wait_for_open_alarm().await;
+            sleep(INTERVAL).await;
+            causes::review(&app, &Quorums::default()).await?;
+        }
+    }
+    let mut troubles_before = 0;
+    loop {
+        let mut poll = quorums::ask(&app).await;
+        let mut known = quorums::known(&app, &poll).await?;
+        if troubles(&known) > troubles_before {
+            sleep(SECOND_LOOK).await;
+            poll = quorums::ask(&app).await;
+            known = quorums::known(&app, &poll).await?;
+        }
+        troubles_before = troubles(&known);
+        app.polls.publish(poll);
+        causes::review(&app, &known).await?;
+        if let Some(alarm) = known.ring.as_ref().and_then(alarm_of).filter(|it| is_due(&app, it))
+            && app.node.query(|view, _| why_outside(view)).await?.is_none()
+        {
+            app.node.raise_alarm(alarm).await;
+        }
+        app.polls.rest(INTERVAL).await;
+    }
+}
+
+fn troubles(Quorums { log, ring, .. }: &Quorums) -> usize {
+    log.as_ref().map_or(0, |it| it.absent.len() + usize::from(!it.has_quorum))
+        + ring.as_ref().map_or(0, |it| it.absent.len())
+}
+
+fn alarm_of(ring: &Ring) -> Option<Alarm> {
+    let owners = ring.absent.iter().map(|it| it.name.clone()).collect();
+    match (ring.without_quorum, ring.missing_copies) {
+        (0, 0) => None,
+        (0, partitions) => Some(Alarm::StoreCopiesMissing { partitions, owners }),
+        (partitions, _) => Some(Alarm::StoreNoQuorum { partitions, owners }),
+    }
+}
+
+fn is_due(app: &App, alarm: &Alarm) -> bool {
+    let open = app.journal.open_alarms();
+    !open.iter().any(|it| it.alarm == *alarm && it.raised.elapsed() < Alarm::QUIET / 2)
+}

@@ -1,0 +1,135 @@
+//! Tests that the verdict names each trouble in time and without traffic, and that it ends.
+
+#[cfg(feature = "store")]
+mod quorums;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::support::{Agent, private_file, sleep};
+
+fn verdict(agent: &Agent) -> Value {
+    agent.get("/v1/tidings/verdict").json()
+}
+
+fn alarms(agent: &Agent) -> Vec<Value> {
+    agent.get("/v1/tidings/overview").json()["alarms"].as_array().unwrap().clone()
+}
+
+#[track_caller]
+fn within<T>(seconds: u64, agent: &Agent, look: impl Fn(Value) -> Option<T>) -> T {
+    for _ in 0..seconds {
+        if let Some(found) = look(verdict(agent)) {
+            return found;
+        }
+        sleep(Duration::from_secs(1));
+    }
+    panic!("after {seconds} s: {:#} {:?}", verdict(agent), alarms(agent));
+}
+
+/// Waits for a problem with this text, and for its gauge. Returns its advice.
+#[track_caller]
+fn expect(agent: &Agent, level: &str, name: &str, text: &str) -> String {
+    let is_it = |it: &&Value| it["name"] == name && it["what"].as_str().unwrap().contains(text);
+    let problem = within(15, agent, |it| it["problems"].as_array()?.iter().find(is_it).cloned());
+    let gauge = format!("tidings_problem{{name=\"{name}\",level=\"{level}\"}} 1\n");
+    assert!(agent.get("/metrics").text().contains(&gauge), "{problem}");
+    problem["next"].as_str().unwrap().to_owned()
+}
+
+#[track_caller]
+fn expect_calm(agent: &Agent) {
+    let have_ended = || alarms(agent).iter().all(|it| it["open"] == false);
+    within(60, agent, |it| (it["level"] == "ok" && have_ended()).then_some(()));
+    let page = agent.get("/metrics").text();
+    assert!(page.contains("\ntidings_verdict 0\n") && !page.contains("tidings_alarm_open"));
+}
+
+fn leave(agent: &mut Agent) {
+    assert_eq!(agent.put("/v1/tidings/leave?force", b"").status, 200);
+    agent.kill();
+}
+
+#[test]
+fn a_silent_host_is_named_and_suspects_that_it_is_cut_off() {
+    let a = Agent::start("a", &["--profile", "lan"]);
+    let [_b, c] = ["b", "c"].map(|it| Agent::start(it, &["--profile", "lan", "--join", &a.gossip]));
+    within(15, &c, |it| (it["summary"] == "All 3 members are alive.").then_some(()));
+    a.network().partition(["c"]);
+    let next = expect(&a, "warning", "members_failed", "1 of 3 members has failed: c.");
+    assert!(next.ends_with("`tidings force-leave c`."), "{next}");
+    expect(&c, "critical", "cut_off", "hears no other member");
+    sleep(Duration::from_secs(120));
+    expect(&c, "critical", "cut_off", "2 of 3");
+    for route in ["status", "overview"] {
+        assert_eq!(a.get(&format!("/v1/tidings/{route}")).json()["verdict"], verdict(&a));
+    }
+    a.network().heal();
+    [&a, &c].into_iter().for_each(expect_calm);
+}
+
+#[test]
+fn the_alarms_of_a_new_cluster_last_until_it_has_formed() {
+    let seeds = ["--join", "a:7946", "--join", "b:7946", "--join", "c:7946"];
+    let file = private_file("seed_majority = true");
+    let flags = [&["--config", file.path().to_str().unwrap()], &seeds[..]].concat();
+    let start = |name| Agent::start(name, &flags);
+    let a = start("a");
+    sleep(Duration::from_secs(90));
+    expect(&a, "critical", "not_ready", "");
+    assert!(alarms(&a).iter().all(|it| it["open"] == true && it["ended_ms"].is_null()));
+    let _others = ["b", "c"].map(start);
+    a.wait_until_ready();
+    assert_eq!(verdict(&a)["level"], "ok");
+    let ended = &alarms(&a)[0];
+    assert!(ended["ended_ms"].as_u64().unwrap() > ended["began_ms"].as_u64().unwrap(), "{ended}");
+}
+
+#[test]
+fn an_alarm_about_a_stranger_stays_open_until_that_is_quiet() {
+    let a = Agent::start("a", &[]);
+    let stranger = Agent::start("x", &["--cluster", "other", "--join", &a.gossip]);
+    expect(&a, "warning", "foreign_cluster", "");
+    let began = alarms(&a)[0]["began_ms"].clone();
+    sleep(Duration::from_secs(200));
+    let open = Vec::from_iter(
+        alarms(&a).into_iter().map(|it| (it["began_ms"].clone(), it["open"] == true)),
+    );
+    assert_eq!(open, [(began, true)]);
+    drop(stranger);
+    expect_calm(&a);
+}
+
+#[test]
+fn maintenance_is_a_problem_only_if_it_leaves_no_instance() {
+    let a = Agent::start("a", &[]);
+    for id in ["1", "2"] {
+        let service = format!(r#"{{"Name":"web","ID":"{id}"}}"#);
+        assert_eq!(a.put("/v1/agent/service/register", service.as_bytes()).status, 200);
+    }
+    for (id, level) in [("1", "ok"), ("2", "critical")] {
+        let path = format!("/v1/agent/service/maintenance/{id}?enable=true");
+        assert_eq!(a.put(&path, b"").status, 200);
+        sleep(Duration::from_secs(2));
+        assert_eq!(verdict(&a)["level"], level);
+    }
+}
+
+#[test]
+fn crashes_are_flapping_and_clean_restarts_are_not() {
+    let (a, dir) = (Agent::start("a", &[]), tempfile::tempdir().unwrap());
+    let restart = |name, flags: &[&str], stop: fn(&mut Agent)| {
+        for _ in 0..5 {
+            let mut agent = Agent::start(name, &[&["--join", &a.gossip], flags].concat());
+            sleep(Duration::from_secs(2));
+            stop(&mut agent);
+        }
+    };
+    restart("b", &[], leave);
+    restart("c", &["--data-dir", dir.path().to_str().unwrap()], leave);
+    let status = a.get("/v1/tidings/status").json();
+    assert!(alarms(&a).is_empty() && status["members"]["suppressed"] == 0, "{status}");
+    restart("d", &[], Agent::kill);
+    expect(&a, "warning", "flapping", "");
+}

@@ -1,0 +1,92 @@
+//! What an agent knows when it judges its cluster.
+
+use std::time::Duration;
+
+use tidings::watch::Alarm;
+
+#[derive(Default)]
+pub struct Facts {
+    pub own: Own,
+    /// Those that have not left, including the failed ones.
+    pub members: usize,
+    pub failed: Vec<String>,
+    pub services: Services,
+    pub quorums: Quorums,
+    /// The open ones, oldest first.
+    pub alarms: Vec<Alarm>,
+}
+
+/// About the agent itself.
+#[derive(Default)]
+pub struct Own {
+    pub name: String,
+    /// Why it takes no part in the cluster.
+    pub outside: Option<String>,
+    pub has_disk_failed: bool,
+    /// It has heard no member for a while. Without witnesses, it is slow to declare them failed.
+    pub hears_nobody: bool,
+    /// The split policy has decided against its side.
+    pub must_not_own: bool,
+    /// The time that its certificate has left, once that is due for renewal.
+    pub certificate_left: Option<Duration>,
+    pub requires_signatures: bool,
+}
+
+#[derive(Default)]
+pub struct Services {
+    pub total: usize,
+    /// Those with only critical instances.
+    pub unavailable: Vec<String>,
+    /// The others of which a check warns or fails on a live member.
+    pub ailing: Vec<String>,
+}
+
+/// About the Raft log and the store.
+#[derive(Default)]
+pub struct Quorums {
+    pub log: Option<Log>,
+    pub ring: Option<Ring>,
+    /// Whether the settings call for a log or a ring.
+    pub wants_log: bool,
+    pub wants_ring: bool,
+}
+
+#[derive(Default)]
+pub struct Log {
+    pub voters: Vec<String>,
+    pub has_quorum: bool,
+    pub absent: Vec<Absent>,
+    /// That of `tidings consensus status`.
+    pub remedy: Option<String>,
+    pub withholds_locks: bool,
+}
+
+#[derive(Default)]
+pub struct Ring {
+    pub partitions: usize,
+    pub without_quorum: usize,
+    pub missing_copies: usize,
+    pub absent: Vec<Absent>,
+    pub full: Vec<String>,
+    pub failed_disks: Vec<String>,
+    /// That of `tidings ring status`.
+    pub remedy: Option<String>,
+}
+
+/// A voter or an owner that does not do its part.
+pub struct Absent {
+    pub name: String,
+    /// Such as "does not answer".
+    pub why: String,
+    pub need: Need,
+}
+
+/// What brings a member back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    Start,
+    /// A commit of the ring, because it was wiped or renamed.
+    Commit,
+    /// It runs, so its own status has to tell.
+    Look,
+}

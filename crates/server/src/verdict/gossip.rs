@@ -1,0 +1,94 @@
+//! The problems of the agent itself, of members and of services.
+
+use std::time::Duration;
+
+use tidings_proto::base::shell::word;
+
+use super::facts::{Facts, Own, Services};
+use super::words::{listed, problem, some_have};
+use crate::api::remedies::remedy;
+use crate::api::verdict::Level::{Critical, Warning};
+use crate::api::verdict::Problem;
+
+/// The alarms that explain why an agent cannot join, the most telling first.
+const OBSTACLES: [&str; 5] =
+    ["certificate_refused", "join_command_failed", "too_few_seeds", "unknown_key", "no_seed"];
+
+pub(super) fn disk(own: &Own) -> Option<Problem> {
+    own.has_disk_failed.then(|| {
+        let what = format!("the data directory of {} refuses writes", own.name);
+        let cost = "writes of gossip keys fail at this agent";
+        problem("disk_failed", Critical, &what, cost, remedy("disk_failed"))
+    })
+}
+
+pub(super) fn certificate(own: &Own) -> Option<Problem> {
+    let (left, name) = (own.certificate_left?, &own.name);
+    let next =
+        format!("run `tidings authority issue {}`, and copy the file to that host", word(name));
+    let (level, cost) = match (own.requires_signatures, left.is_zero()) {
+        (true, true) => (Critical, "its peers refuse it, so its clients get old data or errors"),
+        (true, false) => (Warning, "nothing fails until then; afterwards its peers refuse it"),
+        (false, _) => (Warning, "nothing fails until its peers require signatures"),
+    };
+    let (kind, state) = match left.as_secs() {
+        _ if left.is_zero() => ("certificate_expired", "has expired".to_owned()),
+        s @ ..120 => ("certificate_expires", format!("expires in {s} s")),
+        s @ ..7200 => ("certificate_expires", format!("expires in {} minutes", s / 60)),
+        s @ ..172_800 => ("certificate_expires", format!("expires in {} hours", s / 3600)),
+        s => ("certificate_expires", format!("expires in {} days", s / 86_400)),
+    };
+    Some(problem(kind, level, &format!("the certificate of {name} {state}"), cost, &next))
+}
+
+pub(super) fn not_ready(Facts { own, alarms, .. }: &Facts) -> Option<Problem> {
+    let what = format!("the agent {} is not ready: {}", own.name, own.outside.as_ref()?);
+    let cost = "its clients get errors or old data";
+    let cause = OBSTACLES.into_iter().find(|name| alarms.iter().any(|it| it.name() == *name));
+    let next = match own.certificate_left {
+        Some(Duration::ZERO) if own.requires_signatures => remedy("certificate_expires"),
+        _ => cause.map_or("wait; if this lasts, read the log of this agent", remedy),
+    };
+    Some(problem("not_ready", Critical, &what, cost, next))
+}
+
+pub(super) fn cut_off(Facts { own, members, failed, .. }: &Facts) -> Option<Problem> {
+    let why = match failed.len() {
+        lost @ 1.. if own.must_not_own || 2 * lost > *members => {
+            format!("has lost {lost} of {members} members")
+        }
+        _ if own.hears_nobody && *members > 2 => "hears no other member".to_owned(),
+        _ => return None,
+    };
+    let what = format!("the agent {} may be cut off: it {why}", own.name);
+    let cost = "its clients see only the services and the writes of this side";
+    let next = "check the network of this host, and compare `tidings members` on another one";
+    Some(problem("cut_off", Critical, &what, cost, next))
+}
+
+pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
+    let first = word(failed.first()?);
+    let what =
+        format!("{} failed: {}", some_have(failed.len(), *members, "member"), listed(failed));
+    let cost = "lookups leave out the services of a failed member";
+    let next = format!(
+        "start {first} or repair its network; `tidings why {first}` has the evidence. If it is \
+         gone for good, run `tidings force-leave {first}`"
+    );
+    Some(problem("members_failed", Warning, &what, cost, &next))
+}
+
+pub(super) fn services(Services { total, unavailable, ailing }: &Services) -> [Option<Problem>; 2] {
+    let of = |names: &[String], kind, level, state: &str, cost| {
+        let next =
+            format!("run `tidings why --service {}` to see the checks", word(names.first()?));
+        let what =
+            format!("{} {state}: {}", some_have(names.len(), *total, "service"), listed(names));
+        Some(problem(kind, level, &what, cost, &next))
+    };
+    let (none, fewer) = ("lookups find no instance", "lookups may find fewer instances");
+    [
+        of(unavailable, "service_unavailable", Critical, "no healthy instance", none),
+        of(ailing, "service_degraded", Warning, "a check that does not pass", fewer),
+    ]
+}

@@ -1,0 +1,51 @@
+//! Judges a cluster: what is wrong, what that costs clients, and what to do next. It does no I/O.
+
+mod alarms;
+pub mod facts;
+mod gossip;
+mod quorums;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use std::cmp::Reverse;
+
+use self::facts::Facts;
+use crate::api::verdict::{Level, Verdict};
+
+pub fn judge(facts: &Facts) -> Verdict {
+    let own = &facts.own;
+    // Within a level, causes stand before their effects.
+    let mut found = vec![gossip::disk(own), gossip::certificate(own), gossip::not_ready(facts)];
+    // What an agent outside the cluster knows about it is out of date.
+    if own.outside.is_none() {
+        found.push(gossip::cut_off(facts));
+        found.extend(quorums::problems(&facts.quorums));
+        found.push(gossip::failed(facts));
+        found.extend(gossip::services(&facts.services));
+    }
+    let mut problems = Vec::from_iter(found.into_iter().flatten());
+    for alarm in facts.alarms.iter().rev() {
+        if problems.iter().all(|known| known.name != alarm.name()) {
+            problems.extend(alarms::problem_of(alarm));
+        }
+    }
+    problems.sort_by_key(|problem| Reverse(problem.level));
+    let (level, summary) = match problems.first() {
+        Some(worst) => (worst.level, worst.what.clone()),
+        None => (Level::Ok, all_is_well(facts)),
+    };
+    Verdict { level, summary, problems }
+}
+
+fn all_is_well(facts: &Facts) -> String {
+    let services = match facts.services.total {
+        0 => "",
+        1 => ", and the service is healthy",
+        _ => ", and all services are healthy",
+    };
+    match facts.members {
+        1 => format!("One member is alive{services}."),
+        count => format!("All {count} members are alive{services}."),
+    }
+}

@@ -1,0 +1,138 @@
+//! The problems of the Raft log and of the store.
+
+use tidings_proto::base::shell::word;
+
+use super::facts::{Absent, Log, Need, Quorums, Ring};
+use super::words::{listed, problem, some_have};
+use crate::api::remedies::remedy;
+use crate::api::verdict::Level::{Critical, Warning};
+use crate::api::verdict::Problem;
+
+pub(super) fn problems(quorums: &Quorums) -> Vec<Option<Problem>> {
+    let mut found = match &quorums.log {
+        Some(log) => vec![voters(log), stuck(log), withheld(log)],
+        None => vec![quorums.wants_log.then(not_founded)],
+    };
+    match &quorums.ring {
+        Some(ring) => found.extend([copies(ring), disks(ring), full(ring)]),
+        None => found.push(quorums.wants_ring.then(no_layout)),
+    }
+    found
+}
+
+fn not_founded() -> Problem {
+    let next = "run `tidings consensus init VOTER...`";
+    problem("consensus_not_founded", Warning, "there is no Raft log yet", LOCKS_FAIL, next)
+}
+
+fn voters(log: &Log) -> Option<Problem> {
+    let (why, down) = (reasons(&log.absent), in_need(&log.absent, Need::Start));
+    let start =
+        |otherwise: &str| format!("start {} or repair the network. {otherwise}", listed(&down));
+    if !log.has_quorum {
+        let next = match &log.remedy {
+            _ if 2 * down.len() >= log.voters.len() => start(&recovery(log)),
+            Some(remedy) => remedy.clone(),
+            None => SEE_LOG.to_owned(),
+        };
+        let what = format!("the Raft log has no quorum{why}");
+        return Some(problem("consensus_no_quorum", Critical, &what, LOCKS_FAIL, &next));
+    }
+    log.absent.first()?;
+    let what = format!("{} trouble{why}", some_have(log.absent.len(), log.voters.len(), "voter"));
+    let cost = match 2 * (log.absent.len() + 1) < log.voters.len() {
+        true => "nothing fails yet, but the Raft log survives fewer failures",
+        false => "nothing fails yet, but locks and strong keys may stop if another voter fails",
+    };
+    let next = match down.is_empty() {
+        true => SEE_LOG.to_owned(),
+        false => start("To replace a voter, run `tidings consensus voters set VOTER...`"),
+    };
+    Some(problem("consensus_voter_silent", Warning, &what, cost, &next))
+}
+
+fn recovery(log: &Log) -> String {
+    let whole = log.voters.iter().filter(|name| log.absent.iter().all(|it| it.name != **name));
+    let whole = Vec::from_iter(whole.map(|name| word(name))).join(" ");
+    let source = if whole.is_empty() { "--from BACKUP VOTER..." } else { &whole };
+    format!("If a majority is lost for good, run `tidings consensus recover {source}`")
+}
+
+fn stuck(log: &Log) -> Option<Problem> {
+    let next = log.remedy.as_ref().filter(|_| log.has_quorum)?;
+    let what = "the Raft log has a leader, but the disks of its voters hang or were rolled back";
+    let cost = "locks and strong keys fail, or give wrong answers";
+    Some(problem("consensus_stuck", Critical, what, cost, next))
+}
+
+fn withheld(log: &Log) -> Option<Problem> {
+    let what = "the Raft log was recovered a short time ago";
+    let next = "wait, or run `tidings consensus allow-locks` if all former holders have stopped";
+    log.withholds_locks
+        .then(|| problem("consensus_locks_withheld", Warning, what, "no lock is granted", next))
+}
+
+fn no_layout() -> Problem {
+    let (what, cost) = ("the store has no layout yet", "all requests to the store fail");
+    let next = "start all of its members, and run `tidings ring commit`";
+    problem("store_no_layout", Warning, what, cost, next)
+}
+
+fn copies(ring: &Ring) -> Option<Problem> {
+    let (fail, fragile) = (
+        "reads and writes of their keys fail",
+        "nothing fails yet, but their keys survive fewer failures",
+    );
+    let (name, level, count, state, cost) = match (ring.without_quorum, ring.missing_copies) {
+        (0, 0) => return None,
+        (0, count) => ("store_copies_missing", Warning, count, "too few copies", fragile),
+        (count, _) => ("store_no_quorum", Critical, count, "no quorum", fail),
+    };
+    let some = some_have(count, ring.partitions, "partition");
+    let what = format!("in the store, {some} {state}{}", reasons(&ring.absent));
+    let next = ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring));
+    Some(problem(name, level, &what, cost, &next))
+}
+
+fn way_to_copies(ring: &Ring) -> String {
+    let down = in_need(&ring.absent, Need::Start);
+    if !down.is_empty() {
+        let removals: String = down.iter().map(|name| format!(" --remove {name}")).collect();
+        format!(
+            "start {} or repair the network. If that is impossible, run \
+             `tidings ring commit{removals}`",
+            listed(&down)
+        )
+    } else if ring.absent.iter().any(|it| it.need == Need::Commit) {
+        "run `tidings ring commit`".to_owned()
+    } else {
+        "run `tidings ring status`, which shows a repair and what it waits for".to_owned()
+    }
+}
+
+fn disks(ring: &Ring) -> Option<Problem> {
+    ring.failed_disks.first()?;
+    let what = format!("the store cannot use its disk on {}", listed(&ring.failed_disks));
+    let cost = "keys fail unless most of their owners have a working disk";
+    Some(problem("store_disk", Critical, &what, cost, remedy("store_disk")))
+}
+
+fn full(ring: &Ring) -> Option<Problem> {
+    ring.full.first()?;
+    let what = format!("the disk of the store is nearly full on {}", listed(&ring.full));
+    let cost = "additions get fewer copies, and fail if most owners of the key are full";
+    Some(problem("store_full", Critical, &what, cost, remedy("store_full")))
+}
+
+/// Begins with a colon, unless it is empty.
+fn reasons(absent: &[Absent]) -> String {
+    let each = Vec::from_iter(absent.iter().map(|it| format!("{} {}", it.name, it.why)));
+    if each.is_empty() { String::new() } else { format!(": {}", listed(&each)) }
+}
+
+fn in_need(absent: &[Absent], need: Need) -> Vec<String> {
+    absent.iter().filter(|it| it.need == need).map(|it| word(&it.name)).collect()
+}
+
+const LOCKS_FAIL: &str = "locks, sessions, strong keys and changes of the ring fail";
+const SEE_LOG: &str = "run `tidings consensus status`";

@@ -1,0 +1,62 @@
+//! Tests the verdict on given facts.
+
+use std::time::Duration;
+
+use tidings::watch::Alarm;
+
+use super::facts::{Absent, Log, Need};
+use super::*;
+
+fn found(facts: &Facts) -> Vec<String> {
+    judge(facts).problems.iter().map(|it| format!("{} {}", it.level.as_str(), it.name)).collect()
+}
+
+#[test]
+fn the_worst_problem_comes_first_and_no_name_twice() {
+    let mut facts = Facts { members: 3, failed: vec!["b".into()], ..Facts::default() };
+    facts.alarms = ["EVAL", "MULTI"].map(|it| Alarm::RedisRefused { command: it.into() }).into();
+    facts.alarms.push(Alarm::StoreDeletesLost { partitions: 1 });
+    let expected =
+        ["critical store_deletes_lost", "warning members_failed", "warning redis_refused"];
+    assert_eq!(found(&facts), expected);
+    assert_eq!(judge(&facts).level, Level::Critical);
+}
+
+#[test]
+fn an_agent_with_an_expired_certificate_does_not_blame_the_others() {
+    let mut facts = Facts { members: 2, ..Facts::default() };
+    facts.own.certificate_left = Some(Duration::from_secs(3 * 86_400));
+    assert!(judge(&facts).summary.ends_with("expires in 3 days."));
+    facts.own.certificate_left = Some(Duration::ZERO);
+    assert_eq!(found(&facts), ["warning certificate_expired"]);
+    (facts.own.requires_signatures, facts.own.outside) = (true, Some("it is refused".into()));
+    facts.failed.push("b".into());
+    assert_eq!(found(&facts), ["critical certificate_expired", "critical not_ready"]);
+}
+
+#[test]
+fn a_large_outage_has_a_short_text_and_names_stay_text() {
+    let failed = (0..1000).map(|n| format!("$(n{n})")).collect();
+    let verdict = judge(&Facts { members: 5000, failed, ..Facts::default() });
+    assert!(verdict.summary.ends_with("$(n4) and 995 more."), "{verdict:?}");
+    assert!(verdict.problems[0].next.ends_with("`tidings force-leave '$(n0)'`."), "{verdict:?}");
+}
+
+#[test]
+fn a_leader_does_not_make_a_log_healthy() {
+    let absent = vec![Absent { name: "b".into(), why: "hangs".into(), need: Need::Look }];
+    let (mut facts, remedy) = (Facts::default(), Some("check the disks".into()));
+    facts.quorums.log = Some(Log {
+        voters: ["a", "b", "c"].map(String::from).into(),
+        has_quorum: true,
+        absent,
+        remedy,
+        withholds_locks: true,
+    });
+    let expected = [
+        "critical consensus_stuck",
+        "warning consensus_voter_silent",
+        "warning consensus_locks_withheld",
+    ];
+    assert_eq!(found(&facts), expected);
+}

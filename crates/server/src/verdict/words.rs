@@ -1,0 +1,39 @@
+//! Builds the sentences of problems.
+
+use tidings_proto::io::one_line;
+
+use crate::api::verdict::{Level, Problem};
+
+/// Further items of a list are only counted.
+const LISTED_MAX: usize = 5;
+
+/// No text may begin with a name, because its first letter becomes a capital.
+pub(super) fn problem(name: &str, level: Level, what: &str, cost: &str, next: &str) -> Problem {
+    let [what, cost, next] = [what, cost, next].map(sentence);
+    Problem { name: name.to_owned(), level, what, cost, next }
+}
+
+pub(super) fn listed(items: &[String]) -> String {
+    match items {
+        [] => String::new(),
+        [one] => one.clone(),
+        [first @ .., last] if items.len() <= LISTED_MAX => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => format!("{} and {} more", items[..LISTED_MAX].join(", "), items.len() - LISTED_MAX),
+    }
+}
+
+/// Such as "1 of 3 members has".
+pub(super) fn some_have(count: usize, total: usize, noun: &str) -> String {
+    let plural = if total == 1 { "" } else { "s" };
+    format!("{count} of {total} {noun}{plural} {}", if count == 1 { "has" } else { "have" })
+}
+
+fn sentence(text: &str) -> String {
+    let mut text = one_line(text) + ".";
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}

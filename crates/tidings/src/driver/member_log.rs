@@ -1,0 +1,33 @@
+//! Writes the changes of members to the log.
+
+use tidings_proto::io::{Member, MemberChange};
+
+pub(super) fn log_event(change: MemberChange, member: &Member) {
+    let (name, addr, text) = (&member.name, member.addr, change.as_str());
+    match change {
+        MemberChange::Failed => tracing::warn!(name, %addr, "{text}"),
+        // Most updates concern reserved tags. The others get a line from `log_update`.
+        MemberChange::Update => tracing::debug!(name, %addr, "{text}"),
+        _ => tracing::info!(name, %addr, "{text}"),
+    }
+}
+
+pub(super) fn log_update(old: &Member, new: &Member) {
+    let mut changes = Vec::new();
+    if old.addr != new.addr {
+        changes.push(format!("moved from {}", old.addr));
+    }
+    let set = new.tags.iter().filter(|(key, value)| old.tags.get(*key) != Some(value));
+    changes.extend(set.map(|(key, value)| format!("tag {key:?} is {value:?}")));
+    let removed = old.tags.keys().filter(|key| !new.tags.contains_key(*key));
+    changes.extend(removed.map(|key| format!("tag {key:?} is removed")));
+    if old.protocol != new.protocol {
+        changes.push(format!("speaks protocol {}", new.protocol));
+    }
+    if old.suppressed != new.suppressed {
+        changes.push(if new.suppressed { "restarts often" } else { "is stable again" }.to_owned());
+    }
+    if !changes.is_empty() {
+        tracing::info!(name = new.name, addr = %new.addr, "update: {}", changes.join(", "));
+    }
+}
