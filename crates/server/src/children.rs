@@ -18,6 +18,8 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
+use crate::text::escaped;
+
 /// How long the output is read after the end. A child that survives can keep the pipes open.
 const PIPES_WAIT: Duration = Duration::from_millis(100);
 /// When the reaper tries again if a program is starting.
@@ -26,6 +28,8 @@ const REAP_AGAIN: Duration = Duration::from_millis(20);
 const GROUP_POLL: Duration = Duration::from_millis(100);
 /// Bytes at the end of each output that are kept.
 const TAIL_BYTES: usize = 4096;
+/// Bytes of the output that the reason for a failure quotes.
+const REASON_BYTES_MAX: usize = 300;
 
 /// Shared by all starts. It keeps the reaper away until it can know their children.
 static STARTING: RwLock<()> = RwLock::new(());
@@ -61,6 +65,17 @@ pub(crate) struct Written {
     pub(crate) head: Vec<u8>,
     pub(crate) tail: Vec<u8>,
     pub(crate) total: usize,
+}
+
+impl Written {
+    /// A program usually says last why it gives up. A long line loses its beginning.
+    pub(crate) fn last_line(&self) -> Option<String> {
+        let text = String::from_utf8_lossy(&self.tail);
+        let line = text.trim().rsplit(['\n', '\r']).next().filter(|line| !line.is_empty())?;
+        let from = line.len().saturating_sub(REASON_BYTES_MAX);
+        let end = (from..line.len()).find_map(|at| line.get(at..))?;
+        Some(format!("{}{}", if from > 0 { "..." } else { "" }, escaped(end)))
+    }
 }
 
 pub(crate) enum End {

@@ -1,10 +1,13 @@
 //! Calls to the operating system that std and tokio do not offer.
 
+use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::InterfaceFlags;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Makes the kernel kill this process when its parent exits. Returns false if the parent is gone
@@ -63,14 +66,40 @@ pub fn own_program() -> io::Result<PathBuf> {
     if running.exists() { Ok(running.to_owned()) } else { std::env::current_exe() }
 }
 
+/// The addresses of the interfaces that are up, each with the name of its interface.
+pub(crate) fn addresses() -> io::Result<Vec<(String, IpAddr)>> {
+    let up = getifaddrs()?.filter(|it| it.flags.contains(InterfaceFlags::IFF_UP));
+    let named = up.filter_map(|it| {
+        let address = it.address?;
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+        Some((it.interface_name, v4.or(address.as_sockaddr_in6().map(|it| it.ip().into()))?))
+    });
+    Ok(named.collect())
+}
+
+/// The address of this host on its default route, IPv4 first. Sends nothing.
+pub(crate) fn default_address() -> Option<IpAddr> {
+    // Only the default route leads to these addresses, which are reserved for documentation.
+    [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")].into_iter().find_map(
+        |(any, to)| {
+            let socket = UdpSocket::bind(any).ok()?;
+            Some(socket.connect(to).and_then(|()| socket.local_addr()).ok()?.ip())
+        },
+    )
+}
+
 /// Whether this host has an address of IPv6 that others can reach, and none of IPv4.
 pub(crate) fn has_only_ipv6() -> bool {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let addresses: Vec<_> = interfaces.filter_map(|interface| interface.address).collect();
-    let mut v4 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in()?.ip()));
-    let mut v6 = addresses.iter().filter_map(|it| Some(it.as_sockaddr_in6()?.ip()));
-    v4.all(|ip| ip.is_loopback() || ip.is_link_local())
-        && v6.any(|ip| !ip.is_loopback() && !ip.is_unicast_link_local())
+    let mut reachable = addresses().unwrap_or_default();
+    reachable.retain(|(_, ip)| !ip.is_loopback() && !is_link_local(*ip));
+    !reachable.is_empty() && reachable.iter().all(|(_, ip)| ip.is_ipv6())
+}
+
+pub(crate) fn is_link_local(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    }
 }
 
 /// Makes glibc return the memory of large values to the system when they are freed. By default it
@@ -118,17 +147,22 @@ pub fn cpu_time() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }
 
+/// Unlike [`usage`], this does not take longer with many open files.
+pub fn resident_bytes() -> Option<u64> {
+    own_status("VmRSS:").map(|kib| kib * 1024)
+}
+
+fn own_status(field: &str) -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let rest = status.lines().find_map(|line| line.strip_prefix(field))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
 /// Reads `/proc`. Values that cannot be read are zero.
 pub fn usage() -> Usage {
-    let mut usage = Usage::default();
-    if let Ok(status) = fs::read_to_string("/proc/self/status") {
-        let field = |name: &str| -> u64 {
-            let line = status.lines().find_map(|line| line.strip_prefix(name));
-            line.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
-        };
-        usage.resident_bytes = field("VmRSS:") * 1024;
-        usage.threads = field("Threads:");
-    }
+    let resident_bytes = resident_bytes().unwrap_or(0);
+    let threads = own_status("Threads:").unwrap_or(0);
+    let mut usage = Usage { resident_bytes, threads, ..Usage::default() };
     if let Ok(stat) = fs::read_to_string("/proc/self/stat") {
         // utime and stime are the 12th and 13th fields after the name, in ticks of 10 ms.
         let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);

@@ -67,6 +67,47 @@ pub fn pair(text: &str) -> Option<(&str, &str)> {
     Some((trim(key), if key.ends_with(char::is_whitespace) { trim(value) } else { value }))
 }
 
+/// Writes tabs, line ends and other control characters as escapes such as `\t` and `\u{0}`.
+pub(crate) fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}') {
+            true => escaped.extend(letter.escape_default()),
+            false => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
+/// An addition to a syntax error at this offset. It names a character of that line that only looks
+/// like ASCII, as in text from a web page or a word processor, and is empty if there is none.
+pub(crate) fn lookalike_near(text: &str, offset: usize) -> String {
+    let start = text[..text.floor_char_boundary(offset)].rfind('\n').map_or(0, |end| end + 1);
+    let line = text[start..].lines().next().unwrap_or_default();
+    if line.trim_start().starts_with("```") {
+        return "; this line is a fence of Markdown: delete it".to_owned();
+    }
+    let found = line.char_indices().zip(1_usize..).filter_map(|((at, letter), column)| {
+        let (name, remedy) = match letter {
+            '\u{2018}'..='\u{201f}' | '«' | '»' | '″' => {
+                ("a curly quote", "replace it with \"")
+            }
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "type a plain space"),
+            '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "replace it with -"),
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+                ("an invisible character", "delete it")
+            }
+            '\u{ff01}'..='\u{ff5e}' => ("a full-width character", "type it in ASCII"),
+            '\u{80}'.. if letter.is_whitespace() => ("a special space", "type a plain space"),
+            _ => return None,
+        };
+        Some(((start + at).abs_diff(offset), column, name, u32::from(letter), remedy))
+    });
+    found.min().map_or_else(String::new, |(_, column, name, code, remedy)| {
+        format!("; column {column} has {name} (U+{code:04X}): {remedy}")
+    })
+}
+
 /// Turns a stream of any length into UTF-8 without a byte order mark, with `\n` at the ends of
 /// lines. It leaves the check of UTF-8 to its reader.
 pub struct Decoder<R> {

@@ -50,6 +50,7 @@ pub struct Builder {
     bind: String,
     advertise: Option<String>,
     seeds: Vec<String>,
+    lacks_seeds: bool,
     data_dir: Option<PathBuf>,
     tags: Vec<(String, String)>,
     config: Config,
@@ -86,6 +87,7 @@ impl Builder {
             bind: "127.0.0.1:0".to_owned(),
             advertise: None,
             seeds: Vec::new(),
+            lacks_seeds: false,
             data_dir: None,
             tags: Vec::new(),
             config: Config::lan(),
@@ -132,6 +134,14 @@ impl Builder {
     /// [`Config::seed_majority`]. Names are resolved again every 15 seconds.
     pub fn join(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Builder {
         self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
+        self
+    }
+
+    /// Whether a source of seeds has failed, such as the agent's `join_command`. It then counts as a
+    /// name without an address, so that the node does not take itself for the first of a cluster.
+    #[doc(hidden)]
+    pub fn lacks_seeds(mut self, lacks_some: bool) -> Builder {
+        self.lacks_seeds = lacks_some;
         self
     }
 

@@ -23,6 +23,7 @@ use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::handlers::Handlers;
+use tidings_server::joining::Joining;
 use tidings_server::log::{self, Log};
 use tidings_server::os;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -61,6 +62,12 @@ pub(crate) fn check_http(loaded: &Loaded) -> Result<(), Failure> {
 
 /// Reloads asked for over HTTP that wait; further callers wait for room.
 const RELOADS_WAITING_MAX: usize = 4;
+
+/// What runs the programs of the settings file.
+struct Programs {
+    handlers: Handlers,
+    joining: Joining,
+}
 
 /// What a signal asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -118,8 +125,8 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     }
     #[cfg(feature = "store")]
     let redis = loaded.settings.redis.map(listen_for_redis).transpose()?;
-    let node = tokio::select! {
-        node = start(&loaded) => node?,
+    let (node, joining) = tokio::select! {
+        started = start(&loaded) => started?,
         () = signals.end() => return Ok(()),
     };
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
@@ -129,12 +136,13 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     #[cfg(not(feature = "dns"))]
     let about = AgentInfo::new(&loaded.settings, http, None);
     let app = App::start(node.clone(), setup, about, reload_orders).await?;
-    let mut handlers = Handlers::new(node.clone(), Arc::clone(&app.registrar), http);
+    let (routes, watches) = mpsc::channel(1);
+    let mut handlers = Handlers::new(node.clone(), Arc::clone(&app.registrar), http, routes);
     handlers.prepare(&loaded.settings.handlers)?;
     handlers.apply(&loaded.settings.handlers).await;
     let listener = listener.into_std();
     listener
-        .and_then(|listener| tidings_http::start(listener, Arc::clone(&app), shares.http))
+        .and_then(|listener| tidings_http::start(listener, Arc::clone(&app), shares.http, watches))
         .map_err(|error| Failure::Failed(format!("http {http}: {error}")))?;
     #[cfg(feature = "dns")]
     if let Some(dns) = dns {
@@ -144,18 +152,20 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     }
     #[cfg(feature = "store")]
     if let Some(listener) = redis {
+        let (tokens, mode) = (app.tokens.subscribe(), loaded.settings.redis_mode);
         let started =
-            tidings_redis::start(listener, node.clone(), app.tokens.subscribe(), shares.redis)
-                .await;
+            tidings_redis::start(listener, node.clone(), tokens, mode, shares.redis).await;
         started.map_err(|error| Failure::Failed(format!("redis: {error}")))?;
     }
     tokio::spawn(systemd::supervise(node.clone()));
     tracing::info!(id = %node.id(), gossip = %node.addr(), %http, "agent {} started", node.name());
     warn_about(&loaded, &node);
-    serve(flags, &mut loaded, &app, &mut handlers, log, &mut signals, reloads).await?;
+    let mut programs = Programs { handlers, joining };
+    serve(flags, &mut loaded, &app, &mut programs, log, &mut signals, reloads).await?;
+    drop(programs.joining);
     app.registrar.close().await;
     node.stop().await;
-    drop(handlers);
+    drop(programs.handlers);
     tracing::info!("agent ended");
     Ok(())
 }
@@ -165,7 +175,7 @@ async fn serve(
     flags: &Agent,
     loaded: &mut Loaded,
     app: &App,
-    handlers: &mut Handlers,
+    programs: &mut Programs,
     log: &Log,
     signals: &mut Signals,
     mut reloads: mpsc::Receiver<ReloadRequest>,
@@ -178,7 +188,7 @@ async fn serve(
             }
             action = signals.next() => match action {
                 SignalAction::Reload => {
-                    note_reload(&reload(flags, loaded, app, handlers, log, false).await);
+                    note_reload(&reload(flags, loaded, app, programs, log, false).await);
                 }
                 SignalAction::Terminate if !loaded.settings.leave_on_terminate => {
                     tracing::info!("stopping without leaving the cluster");
@@ -193,7 +203,7 @@ async fn serve(
                 }
             },
             Some(ReloadRequest { force, answer }) = reloads.recv() => {
-                let result = reload(flags, loaded, app, handlers, log, force).await;
+                let result = reload(flags, loaded, app, programs, log, force).await;
                 note_reload(&result);
                 let _ = answer.send(result); // who asked may have gone
             }
@@ -223,9 +233,10 @@ fn warn_about(loaded: &Loaded, node: &Node) {
     }
 }
 
-async fn start(loaded: &Loaded) -> Result<Node, Failure> {
+async fn start(loaded: &Loaded) -> Result<(Node, Joining), Failure> {
     let builder = loaded.configure(Node::builder(loaded.settings.name.clone()));
-    builder.start().await.map_err(|error: StartError| {
+    let (mut joining, builder) = Joining::prepare(&loaded.settings, builder).await;
+    let node = builder.start().await.map_err(|error: StartError| {
         let text = match &error {
             StartError::Bind { addr, source } => {
                 format!("gossip {addr}: {}", bind_reason(source, "Serf", "--bind"))
@@ -233,7 +244,9 @@ async fn start(loaded: &Loaded) -> Result<Node, Failure> {
             error => error.to_string(),
         };
         if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
-    })
+    })?;
+    joining.follow(&loaded.settings, &node);
+    Ok((node, joining))
 }
 
 /// Tells the cluster; a second signal ends the wait.
@@ -253,13 +266,13 @@ async fn reload(
     flags: &Agent,
     running: &mut Loaded,
     app: &App,
-    handlers: &mut Handlers,
+    programs: &mut Programs,
     log: &Log,
     force: bool,
 ) -> Result<Reloaded, Failure> {
     let mut early = Reloaded::default();
     let reloaded = match reload_security(flags, running, app, force, &mut early).await {
-        Ok(newer) => reload_settings(running, newer, app, handlers, log).await,
+        Ok(newer) => reload_settings(running, newer, app, programs, log).await,
         Err(failure) => Err(failure),
     };
     match reloaded {
@@ -316,23 +329,23 @@ async fn reload_settings(
     running: &mut Loaded,
     newer: Loaded,
     app: &App,
-    handlers: &mut Handlers,
+    programs: &mut Programs,
     log: &Log,
 ) -> Result<Reloaded, Failure> {
     let guard = Guard::new(&newer, &running.settings)?;
     let services =
         Defined::of(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
     check_services(&running.settings.signatures, services.services())?;
-    handlers.prepare(&newer.settings.handlers)?;
+    programs.handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
-    apply_settings(&running.settings, &newer.settings, &app.node).await.map_err(
-        |error| match error {
+    apply_settings(&running.settings, &newer.settings, &app.node, &mut programs.joining)
+        .await
+        .map_err(|error| match error {
             tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
                 Failure::Misuse(error.to_string())
             }
             _ => Failure::Failed(error.to_string()),
-        },
-    )?;
+        })?;
     log.set_level(newer.settings.log_level);
     app.about.set_profile(&newer.settings.profile);
     if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
@@ -341,17 +354,22 @@ async fn reload_settings(
     if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
-    handlers.apply(&newer.settings.handlers).await;
+    programs.handlers.apply(&newer.settings.handlers).await;
     let mut warnings = app.registrar.file_warnings();
     warnings.extend(app.registrar.hidden());
     warnings.extend(signatures::warnings(&running.settings.signatures, &app.node).await);
-    warnings.extend(newer.handler_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
+    warnings.extend(newer.file_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
     running.apply_reloadable(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })
 }
 
 /// Tags may be refused for their size, so they come first.
-async fn apply_settings(old: &Settings, new: &Settings, node: &Node) -> Result<(), tidings::Error> {
+async fn apply_settings(
+    old: &Settings,
+    new: &Settings,
+    node: &Node,
+    joining: &mut Joining,
+) -> Result<(), tidings::Error> {
     let differs = |(key, value): &(&String, &String)| old.tags.get(*key) != Some(*value);
     let set: Vec<(String, String)> =
         new.tags.iter().filter(differs).map(|(key, value)| (key.clone(), value.clone())).collect();
@@ -368,7 +386,7 @@ async fn apply_settings(old: &Settings, new: &Settings, node: &Node) -> Result<(
     }
     let cluster = old.gossip.cluster.clone();
     node.reconfigure(Config { cluster, ..new.gossip.clone() }).await?;
-    node.set_seed_names(new.join.clone()).await
+    joining.reload(new, node).await
 }
 
 /// Says in the log what a reload came to.

@@ -1,5 +1,8 @@
 //! Handlers: their settings, what their programs get, and their limits.
 
+mod joining;
+mod watches;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

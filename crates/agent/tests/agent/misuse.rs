@@ -57,12 +57,9 @@ fn a_bad_file_is_named_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.toml");
     let table = [
-        ("name = \"a\"\nbnid = \"x\"\n", 2, "unknown key \"bnid\": expected one of name, bind"),
-        (
-            "[gossip]\n\nfanuot = 3\n",
-            3,
-            "unknown key \"fanuot\" in [gossip]: expected one of probe",
-        ),
+        ("name = \"a\"\nbnid = \"x\"\n", 2, "unknown key \"bnid\": did you mean bind?"),
+        ("[gossip]\n\nfanuot = 3\n", 3, "unknown key \"fanuot\" in [gossip]: did you mean fanout?"),
+        ("colour = 1\n", 1, "unknown key \"colour\": expected one of name, bind"),
         ("[gossip]\nfanout = 0\n", 2, "gossip.fanout = \"0\": expected 1 to 64"),
         ("[gossip]\nfanout = -1\n", 2, "gossip.fanout = \"-1\": expected a whole number"),
         ("[gossip]\ntick = \"5 parsecs\"\n", 2, "gossip.tick = \"5 parsecs\": expected a duration"),

@@ -149,7 +149,7 @@ fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
         "acl": { "enabled": true, "default_policy": "deny", "tokens": { "agent": "SECRET" } },
         "retry_join": ["provider=aws secret_access_key=SECRET", "10.0.0.1"],
         "telemetry": { "circonus_api_token": "SECRET" }, "encrpyt": "SECRET",
-        "advertise_addr": "{{ GetPrivateIP }}", "ports": { "http": 70000 }, "log_level": "LOUD",
+        "advertise_addr": "{{ GetPrivateIPs }}", "ports": { "http": 70000 }, "log_level": "LOUD",
     });
     let dir = folder(&[
         ("a.json", &consul.to_string()),
@@ -164,7 +164,10 @@ fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
     {
         expect_all(&problems, &[&format!("warning: ./a.json: {setting} is not supported: ")]);
     }
-    expect_all(&problems, &["did you mean encrypt?", "advertise_addr is not supported: templates"]);
+    expect_all(
+        &problems,
+        &["did you mean encrypt?", "advertise_addr is not supported: this template"],
+    );
     expect_all(&problems, &["error: ./a.json: ports.http is invalid", "log_level is invalid"]);
     expect_all(&problems, &["./c.hcl: line 1", "./d.json"]);
     expect_all(&out, &["join = [\"10.0.0.1:7946\"]", "acl.enabled becomes http_tokens"]);
@@ -182,5 +185,78 @@ fn settings_of_dns_that_stop_an_agent_are_errors() {
         let (code, _, problems) = within(&dir, &format!("validate {file}"));
         assert_eq!(code, 1, "{problems}");
         expect_all(&problems, &[expected]);
+    }
+}
+
+#[test]
+fn templates_cloud_tags_and_watches_are_translated() {
+    let consul = r#"
+bind_addr = "{{ GetInterfaceIP \"lo\" }}"
+advertise_addr = "{{ GetAllInterfaces | include `network` `127.0.0.0/8` | attr `address` }}"
+retry_join = ["provider=aws tag_key=role tag_value=\"a b\""]
+node_meta { cluster = "blue" }
+watches = [
+  { type = "key", key = "a", handler = "cat > a", token = "SECRET" },
+  { type = "nodes", args = ["true"], datacenter = "dc2" },
+  { type = "nodes", handler_type = "http", http_handler_config { path = "http://a:SECRET@b/" } },
+]"#;
+    let dir = folder(&[("consul.hcl", consul)]);
+    let (_, out, problems) = within(&dir, "validate consul.hcl");
+    expect_all(&problems, &["another datacenter", "may hold secrets", "0 errors and 2 warnings"]);
+    assert!(!out.contains("SECRET"), "{out}");
+    let watch = json!({ "type": "key", "key": "a" });
+    let expected = json!({
+        "keyring": "/etc/tidings/keyring", "bind": "lo:7946", "advertise": "127.0.0.0/8:7946",
+        "join_command": ["discover", "addrs", "provider=aws", "tag_key=role", "tag_value=\"a b\""],
+        "handlers": [{ "watch": watch, "run": ["sh", "-c", "cat > a"], "timeout": "24h" }],
+        "tags": { "cluster": "blue" },
+    });
+    assert_eq!(toml::from_str::<Value>(&out).unwrap(), expected);
+    expect_all(&out, &["\n\"cluster\" = \"blue\"\n"]);
+    fs::write(dir.path().join("agent.toml"), out).unwrap();
+    let shown = within(&dir, "config show --config agent.toml").1;
+    assert_eq!(shown.matches("127.0.0.1:7946").count(), 2, "{shown}");
+    expect_all(&shown, &["/v1/kv/a", "provider=aws"]);
+}
+
+#[test]
+fn an_agent_listens_on_the_address_of_a_network() {
+    let agent = Agent::start("a", &["--bind", "127.0.0.0/8:0", "--advertise", "lo"]);
+    assert!(agent.gossip.starts_with("127.0.0.1:"), "{}", agent.gossip);
+    Agent::start("b", &["--join", &agent.gossip]).wait_until_ready();
+}
+
+#[test]
+fn no_slip_in_a_file_passes_silently() {
+    for (file, text, expected) in [
+        ("a.toml", "[tags]\nsignatures = 'require'", "warning: a.toml:2: signatures is in [tags]"),
+        ("a.toml", "[tags]\n  fanout = 3", "the setting belongs in [gossip]"),
+        ("a.toml", "[tags]\njoin = ['a']", "error: a.toml:2: join is in [tags], but the setting"),
+        ("a.toml", "[gossip]\nvoter = true", "belongs above the first [section]"),
+        ("a.toml", "[keyspace.a]\nvoter = true", "belongs above the first [section]"),
+        ("a.toml", "[[handlers]]\nvoter = true", "belongs above the first [section]"),
+        ("a.toml", "fanout = 3", "belongs in [gossip]"),
+        ("a.toml", "data-dir = 'a'", "\"data-dir\": did you mean data_dir?"),
+        ("a.toml", "data_dir = '~/tidings'", "error: a.toml:1: data_dir begins with ~"),
+        ("a.toml", "data_dir = '~/used'", "warning: a.toml:1: data_dir begins with ~"),
+        ("a.toml", "keyring = '$HOME/k'", "keyring begins with $"),
+        ("a.toml", "join_command = ['~/seeds']", "no shell expands it"),
+        ("a.toml", "join_command = 'cat seeds'", "each argument as a string of its own"),
+        ("a.toml", "bind = 'nope0'", "127.0.0.1 on lo"),
+        ("a.toml", "name =\u{a0}\"a\"", "column 7 has a no-break space (U+00A0)"),
+        ("a.toml", "\nname = \"a”\n", "column 10 has a curly quote (U+201D)"),
+        ("a.toml", "```toml\nname = 'a'\n```", "a fence of Markdown"),
+        ("a.hcl", "service {\n name = “a”\n}", "column 9 has a curly quote (U+201C)"),
+        ("a.json", "{\n\"name\": \"a”\n}", "column 11 has a curly quote (U+201D)"),
+        ("a.json", "{\u{200b}}", "an invisible character (U+200B): delete it"),
+    ] {
+        let (code, _, problems) =
+            within(&folder(&[(file, text), ("~/used/a", "")]), &format!("validate {file}"));
+        assert_eq!(code, 1, "{text}");
+        expect_all(&problems, &[expected]);
+    }
+    for meant in ["[tags]\n'name' = '“a”'\nzone = 'a'", "tags.name = 'a'", "tags = { name = 'a' }"]
+    {
+        assert_eq!(within(&folder(&[("a.toml", meant)]), "validate a.toml").2, "");
     }
 }

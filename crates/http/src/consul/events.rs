@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
@@ -23,6 +23,10 @@ use crate::server::{ApiError, App, body_within, json};
 const PAYLOAD_READ_MAX: usize = 64 * 1024;
 /// For this long after an event has arrived, every client with another index gets it at once.
 const NEW_FOR: Duration = Duration::from_millis(500);
+
+/// Limits a list to the events that were sent from this Unix time on, in milliseconds.
+#[derive(Clone, Copy)]
+pub(super) struct SentSince(pub(super) u64);
 
 #[derive(Serialize)]
 struct EventRecord<'a> {
@@ -82,13 +86,16 @@ pub(super) async fn fire(
 
 pub(super) async fn events(
     State(app): State<Arc<App>>,
+    since: Option<Extension<SentSince>>,
     query: Query,
 ) -> Result<Response, ApiError> {
     query.check_common(app.datacenter())?;
     let name = query.text("name").filter(|name| !name.is_empty());
     let filter = Filter::parse(&query, Element::Event)?;
+    let since_ms = since.map_or(0, |Extension(SentSince(ms))| ms);
     let read = || {
         let mut events = app.journal.events();
+        events.retain(|it| it.event.timestamp.wall_ms() >= since_ms);
         events.retain(|it| name.as_ref().is_none_or(|name| it.event.name == *name));
         events.retain(|it| filter.is_empty() || filter.admits(&listed(it)));
         let index = events.last().map_or(1, |it| event_index(it.event.origin, it.event.seq));

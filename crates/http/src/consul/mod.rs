@@ -23,6 +23,7 @@ mod status;
 #[cfg(feature = "consensus")]
 mod txn;
 mod unimplemented;
+pub(super) mod watches;
 
 use std::sync::Arc;
 

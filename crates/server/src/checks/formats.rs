@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::document::short;
 #[cfg(feature = "hcl")]
 use super::hcl::parse as parse_hcl;
+use crate::text::lookalike_near;
 
 /// The content of a file.
 #[derive(Clone, Debug)]
@@ -33,10 +34,14 @@ pub(super) fn read(path: &Path) -> Result<Content, String> {
     let format = if text.trim_start().starts_with('{') { String::new() } else { extension(path) };
     let (document, repeated): (Value, Vec<String>) = match format.as_str() {
         "toml" => {
-            (toml::from_str(&text).map_err(|error| one_line(&error.to_string()))?, Vec::new())
+            let refused = |error: toml::de::Error| {
+                let at = error.span().map_or(0, |span| span.start);
+                one_line(&error.to_string()) + &lookalike_near(&text, at)
+            };
+            (toml::from_str(&text).map_err(refused)?, Vec::new())
         }
         "hcl" => parse_hcl(&text)?,
-        _ => return parse_json(&text).map_err(|error| error.to_string()),
+        _ => return parse_json(&text).map_err(|error| json_error(&text, &error)),
     };
     let is_empty = document.as_object().is_some_and(serde_json::Map::is_empty);
     let only_comments = is_empty && !text.trim().is_empty();
@@ -57,6 +62,13 @@ fn parse_hcl(_: &str) -> Result<(Value, Vec<String>), String> {
 fn parse_json(text: &str) -> serde_json::Result<Content> {
     let Repeated(repeated) = serde_json::from_str(text)?;
     Ok(Content { document: serde_json::from_str(text)?, repeated, only_comments: false })
+}
+
+fn json_error(text: &str, error: &serde_json::Error) -> String {
+    let earlier = text.split_inclusive('\n').take(error.line().saturating_sub(1));
+    // A line end within a string is reported as column 0 of the next line.
+    let at = (earlier.map(str::len).sum::<usize>() + error.column()).saturating_sub(1);
+    format!("{error}{}", lookalike_near(text, at))
 }
 
 fn one_line(text: &str) -> String {

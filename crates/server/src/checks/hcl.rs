@@ -40,8 +40,10 @@ struct Open {
 }
 
 fn rewrite(text: &str) -> Result<String, String> {
-    let error =
-        |at: usize, what: &str| format!("line {}: {what}", 1 + text[..at].matches('\n').count());
+    let error = |at: usize, what: &str| {
+        let line = 1 + text[..at].matches('\n').count();
+        format!("line {line}: {what}{}", crate::text::lookalike_near(text, at))
+    };
     let mut out = "file = {".to_owned();
     let mut open = vec![Open { place: Place::BeforeName, labels: 0, at: 0 }];
     let (mut end, mut line_ends) = (0, 0);

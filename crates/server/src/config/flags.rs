@@ -11,11 +11,11 @@ pub struct Agent {
     /// Name of the node, unique in the cluster [default: the host name].
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Address for gossip, UDP and TCP [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
-    #[arg(long, value_name = "IP[:PORT]")]
+    /// Address, interface or network for gossip [default: 0.0.0.0:7946, without a keyring 127.0.0.1:7946].
+    #[arg(long, value_name = "ADDR[:PORT]")]
     pub bind: Option<String>,
-    /// Address at which other nodes reach this one [default: that of --bind, or towards --join].
-    #[arg(long, value_name = "IP[:PORT]")]
+    /// Address, interface or network at which others reach this node [default: that of --bind, or towards --join].
+    #[arg(long, value_name = "ADDR[:PORT]")]
     pub advertise: Option<String>,
     /// Address for HTTP [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP[:PORT]")]
@@ -29,6 +29,9 @@ pub struct Agent {
     /// Address at which the store speaks the protocol of Redis [default: off].
     #[arg(long, value_name = "IP[:PORT]")]
     pub redis: Option<String>,
+    /// The clients that the Redis port is for: standalone, cluster or both [default: both].
+    #[arg(long, value_name = "MODE")]
+    pub redis_mode: Option<String>,
     /// A node to join through, retried forever; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Vec<String>,

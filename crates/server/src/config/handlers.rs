@@ -4,20 +4,25 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use serde_json::Value;
 use tidings::MemberChange;
 use tidings::queries::{PING, check_name};
 use tidings_proto::limits::EVENT_NAME_BYTES_MAX;
 use tidings_settings::duration;
 use toml::de::{DeTable, DeValue};
 
-use super::{Loaded, Origin, program, refuse};
+use super::program::{self, RUN_EXPECTED};
+use super::watch::Watch;
+use super::{Loaded, Origin, refuse, slips};
 use crate::failure::Failure;
 use crate::text;
 
 /// A program, when it runs, and its limits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Handler {
+    /// Empty if there is a watch.
     pub(crate) on: Vec<Trigger>,
+    pub(crate) watch: Option<Watch>,
     /// The program and its arguments; never empty.
     pub(crate) run: Vec<String>,
     pub(crate) timeout: Duration,
@@ -102,8 +107,11 @@ impl Loaded {
                 handler.output_bytes.to_string(),
                 handler.concurrency.to_string(),
                 handler.queue.to_string(),
+                handler.watch.as_ref().map_or("", Watch::shown).to_owned(),
             ];
-            for (key, value) in KEYS.map(|key| full_key(at, key)).into_iter().zip(values) {
+            let unused = if handler.watch.is_some() { &NOT_WITH_WATCH[..] } else { &["watch"] };
+            for (key, value) in KEYS.into_iter().zip(values).filter(|it| !unused.contains(&it.0)) {
+                let key = full_key(at, key);
                 let origin = self.origin(&key).to_string();
                 rows.push((key, value, origin));
             }
@@ -112,23 +120,17 @@ impl Loaded {
     }
 
     /// Warns of handlers that cannot run as they are written.
-    pub fn handler_doubts(&self) -> impl Iterator<Item = String> {
+    pub(super) fn handler_doubts(&self) -> impl Iterator<Item = String> {
         let doubts = move |at| self.program_doubt(at).into_iter().chain(self.taken_queries(at));
         (0..self.settings.handlers.len()).flat_map(doubts)
     }
 
-    /// This is no error, because the program may still be installed or corrected.
     fn program_doubt(&self, at: usize) -> Option<String> {
-        let (name, origin) =
-            (&self.settings.handlers[at].run[0], self.origin(&full_key(at, "run")));
-        if program::find(name).is_some() {
-            return program::script_fault(name).map(|it| format!("{origin}: run = {name:?}: {it}"));
-        }
-        let expected = match name.contains(char::is_whitespace) {
-            true => RUN_EXPECTED,
-            false => "the path of an executable file, or the name of one in PATH",
-        };
-        Some(refuse(&origin, "run", name, expected).to_string())
+        program::doubt(
+            &self.settings.handlers[at].run[0],
+            "run",
+            &self.origin(&full_key(at, "run")),
+        )
     }
 
     /// The queries of a handler that an earlier one answers.
@@ -160,6 +162,7 @@ fn read_table(
 ) -> Option<SourcedHandler> {
     let mut handler = Handler {
         on: Vec::new(),
+        watch: None,
         run: Vec::new(),
         timeout: Duration::from_secs(30),
         output_bytes: 1 << 20,
@@ -179,11 +182,18 @@ fn read_table(
     }
     let has = |key: &str| origins.iter().any(|(given, _)| given == key);
     for (key, example) in [("on", "query:load"), ("run", "uptime")] {
-        if !has(key) {
+        if !(has(key) || key == "on" && has("watch")) {
             failures.push(Failure::Misuse(format!(
                 "{origin}: [[handlers]] without {key}: expected a line such as {key} = [{example:?}]"
             )));
         }
+    }
+    for (key, origin) in
+        origins.iter().filter(|it| has("watch") && NOT_WITH_WATCH.contains(&&*it.0))
+    {
+        failures.push(Failure::Misuse(format!(
+            "{origin}: {key} beside watch: expected only run, timeout and output_bytes"
+        )));
     }
     // Events keep their order by default. Queries have none.
     if !has("concurrency") && handler.on.iter().all(|it| matches!(it, Trigger::Query(_))) {
@@ -220,6 +230,13 @@ fn set(
                 return Err(wrong("", ON_EXPECTED));
             }
         }
+        "watch" => {
+            let Value::Object(fields) = as_json(value) else {
+                return Err(wrong(&shown(value), WATCH_EXPECTED));
+            };
+            let refused = |error| Failure::Misuse(format!("{origin}: watch: {error}"));
+            handler.watch = Some(Watch::parse(&fields).map_err(refused)?);
+        }
         "run" => handler.run = command(value).map_err(|found| wrong(&found, RUN_EXPECTED))?,
         "timeout" => {
             let read = text::as_typed(&shown(value), duration::parse);
@@ -231,9 +248,9 @@ fn set(
         "concurrency" => handler.concurrency = number(1..=64)?,
         "queue" => handler.queue = number(1..=10_000)?,
         _ => {
-            let keys = KEYS.join(", ");
+            let advice = slips::advice(key, &KEYS);
             return Err(Failure::Misuse(format!(
-                "{origin}: unknown key {key:?} in [[handlers]]: expected one of {keys}"
+                "{origin}: unknown key {key:?} in [[handlers]]: {advice}"
             )));
         }
     }
@@ -265,6 +282,9 @@ fn triggers(word: &str) -> Result<Vec<Trigger>, &'static str> {
             Ok(vec![Trigger::Event(name.map(str::to_owned))])
         }
         ("event" | "user", _) => Err("a name of 1 to 128 bytes after the colon"),
+        ("key" | "keyprefix" | "service" | "services" | "nodes" | "checks", _) => {
+            Err(WATCH_EXPECTED)
+        }
         ("*", None) => Ok(members.chain([Trigger::Event(None), Trigger::Query(None)]).collect()),
         ("member", None) => Ok(members.collect()),
         (kind, None) => {
@@ -276,7 +296,7 @@ fn triggers(word: &str) -> Result<Vec<Trigger>, &'static str> {
 }
 
 /// The program and its arguments, or the part that is wrong.
-fn command(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+pub(super) fn command(value: &DeValue<'_>) -> Result<Vec<String>, String> {
     let mut words = strings(value)?;
     let Some(program) = words.first_mut() else { return Err(String::new()) };
     *program = text::path(&*program).to_string_lossy().into_owned();
@@ -303,6 +323,20 @@ fn strings(value: &DeValue<'_>) -> Result<Vec<String>, String> {
     }
 }
 
+/// No field of a watch is a number or a date, so these become null.
+fn as_json(value: &DeValue<'_>) -> Value {
+    match value {
+        DeValue::String(text) => text.to_string().into(),
+        DeValue::Boolean(flag) => (*flag).into(),
+        DeValue::Array(items) => items.iter().map(|item| as_json(item.get_ref())).collect(),
+        DeValue::Table(table) => table
+            .iter()
+            .map(|(key, it)| (key.get_ref().to_string(), as_json(it.get_ref())))
+            .collect(),
+        _ => Value::Null,
+    }
+}
+
 fn shown(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => text.to_string(),
@@ -319,7 +353,9 @@ fn full_key(at: usize, key: &str) -> String {
 
 /// A file with more handlers is refused.
 const HANDLERS_MAX: usize = 256;
-const KEYS: [&str; 6] = ["on", "run", "timeout", "output_bytes", "concurrency", "queue"];
+const KEYS: [&str; 7] = ["on", "run", "timeout", "output_bytes", "concurrency", "queue", "watch"];
+const NOT_WITH_WATCH: [&str; 3] = ["on", "concurrency", "queue"];
+const WATCH_EXPECTED: &str = "a line such as watch = { type = \"key\", key = \"app/color\" }";
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(86_400);
 const MEMBER_CHANGES: [MemberChange; 5] = [
     MemberChange::Join,
@@ -330,8 +366,6 @@ const MEMBER_CHANGES: [MemberChange; 5] = [
 ];
 const ON_EXPECTED: &str = "query, query:NAME, event, event:NAME, member, member-join, \
     member-leave, member-failed, member-update, member-reap or *";
-const RUN_EXPECTED: &str =
-    "the program and each argument as a string of its own, such as [\"df\", \"-h\"]; no shell runs";
 
 #[cfg(test)]
 mod tests {

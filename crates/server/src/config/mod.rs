@@ -5,20 +5,26 @@ pub mod consul;
 pub mod dns;
 pub mod flags;
 pub(crate) mod handlers;
+mod interfaces;
+pub(crate) mod join;
 mod leaving;
 mod node;
 pub(crate) mod program;
+pub mod redis;
 pub mod signatures;
+mod slips;
 mod sources;
 mod store;
 pub mod strong;
 mod table;
 pub mod tokens;
+pub(crate) mod watch;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ipnet::IpNet;
 use tidings::kv::{Policy, PolicyError};
@@ -29,8 +35,9 @@ use tracing_subscriber::filter::LevelFilter;
 use self::dns::DnsAnswers;
 use self::flags::Agent;
 use self::handlers::Handler;
+use self::interfaces::Selector;
 use self::signatures::SignatureSettings;
-use self::sources::{from_environment, from_file, from_flags};
+use self::sources::{Content, from_environment, from_file, from_flags};
 use self::table::{KEYS_EXPECTED, Setting, is_live, settings};
 use crate::failure::Failure;
 use crate::{os, text};
@@ -46,6 +53,9 @@ pub struct Settings {
     pub bind: SocketAddr,
     /// Without a port, that of `bind` applies.
     pub(crate) advertise: Option<(IpAddr, Option<u16>)>,
+    /// An interface or a network in `bind`, until [`load`] has found its address.
+    bind_by: Option<Selector>,
+    advertise_by: Option<Selector>,
     pub http: SocketAddr,
     /// Tokens for HTTP and Redis. Without them, only programs on this host may use either.
     pub(crate) http_tokens: Option<PathBuf>,
@@ -60,7 +70,11 @@ pub struct Settings {
     pub dns_answers: DnsAnswers,
     /// The address at which the store speaks the protocol of Redis.
     pub redis: Option<SocketAddr>,
+    pub redis_mode: redis::RedisMode,
     pub join: Vec<String>,
+    /// A program that prints further seeds, and its arguments; empty if there is none.
+    pub(crate) join_command: Vec<String>,
+    pub(crate) join_command_timeout: Duration,
     pub profile: String,
     pub data_dir: Option<PathBuf>,
     /// Whether SIGTERM makes the agent leave the cluster, or only stops it.
@@ -90,7 +104,7 @@ pub struct Settings {
     pub scripts: bool,
     /// Declarations of keyspaces, which apply unless the cluster has declared them already.
     pub keyspaces: BTreeMap<String, Policy>,
-    /// Programs that run for queries, events and member changes. Only the file names them.
+    /// Programs that run for queries, events and changes. Only the file names them.
     pub handlers: Vec<Handler>,
 }
 
@@ -121,6 +135,8 @@ impl fmt::Display for Origin {
 pub struct Loaded {
     pub settings: Settings,
     origins: BTreeMap<String, Origin>,
+    /// Warnings of what is valid, but probably not meant.
+    slips: Vec<String>,
 }
 
 /// A value from one source.
@@ -147,13 +163,20 @@ pub fn examine(path: &Path) -> (Loaded, Vec<Failure>) {
 
 fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     let file = flags.config.as_ref().map(|path| from_file(&text::path(path), failures));
-    let (mut given, handlers) = file.unwrap_or_default();
+    let Content { mut given, handlers, join_command, slips } = file.unwrap_or_default();
     given.extend(from_environment().map_err(|failure| failures.push(failure)).unwrap_or_default());
     given.extend(from_flags(flags));
     let mut loaded = assemble(&given, failures);
     for (handler, origins) in handlers {
         loaded.add_handler(handler, origins);
     }
+    if let Some((command, origin)) = join_command {
+        loaded.settings.join_command = command;
+        loaded.origins.insert(join::KEY.to_owned(), origin);
+    }
+    loaded.slips = slips;
+    slips::check_paths(&mut loaded, failures);
+    interfaces::resolve(&mut loaded, failures);
     failures.extend(signatures::check(&loaded).err());
     failures.extend(restrict_to_loopback(&mut loaded).err());
     bind_ipv6_if_needed(&mut loaded);
@@ -171,7 +194,8 @@ fn or_first(read: impl FnOnce(&mut Vec<Failure>) -> Loaded) -> Result<Loaded, Fa
 
 /// The protocol settings of an agent that has only this file.
 pub fn gossip_of_file(path: &Path) -> Result<Config, Failure> {
-    let settings = or_first(|failures| assemble(&from_file(path, failures).0, failures))?.settings;
+    let settings =
+        or_first(|failures| assemble(&from_file(path, failures).given, failures))?.settings;
     Ok(Config { durable: settings.data_dir.is_some(), ..settings.gossip })
 }
 
@@ -194,11 +218,15 @@ impl Loaded {
             let origin = self.origin(&key).to_string();
             rows.push((key, value.clone(), origin));
         }
+        if !self.settings.join_command.is_empty() {
+            let command = format!("{:?}", self.settings.join_command);
+            rows.push((join::KEY.to_owned(), command, self.origin(join::KEY).to_string()));
+        }
         rows.extend(self.handler_rows());
         rows
     }
 
-    /// Warns of handlers that cannot run, and of stray spaces in names. The spaces stay, because a
+    /// Warns of the slips in the file, and of stray spaces in names. The spaces stay, because a
     /// cluster may have run under such a name.
     pub fn doubts(&self) -> Vec<String> {
         let names = [("name", &self.settings.name), ("cluster", &self.settings.gossip.cluster)];
@@ -206,7 +234,14 @@ impl Loaded {
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        stray.map(doubt).chain(self.handler_doubts()).chain(signatures::warning(self)).collect()
+        stray.map(doubt).chain(self.file_doubts()).chain(signatures::warning(self)).collect()
+    }
+
+    /// Warns of programs that cannot run, and of lines that are probably not meant as they are read.
+    pub fn file_doubts(&self) -> impl Iterator<Item = String> {
+        let program = self.settings.join_command.first();
+        let join = program.and_then(|it| program::doubt(it, join::KEY, &self.origin(join::KEY)));
+        self.slips.iter().cloned().chain(join).chain(self.handler_doubts())
     }
 
     fn origin(&self, key: &str) -> Origin {
@@ -239,6 +274,9 @@ impl Loaded {
         if old.tags != new.tags {
             live.push("tags".to_owned());
         }
+        if old.join_command != new.join_command {
+            live.push(join::KEY.to_owned());
+        }
         if old.handlers != new.handlers {
             live.push("handlers".to_owned());
         }
@@ -266,6 +304,7 @@ impl Loaded {
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
         self.settings.redis = old.settings.redis;
+        self.settings.redis_mode = old.settings.redis_mode;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
         self.settings.signatures = old.settings.signatures; // a reload applies them first
@@ -279,6 +318,8 @@ impl Settings {
             name: os::host_name().unwrap_or_default(),
             bind: SocketAddr::from(([0, 0, 0, 0], GOSSIP_PORT_DEFAULT)),
             advertise: None,
+            bind_by: None,
+            advertise_by: None,
             http: SocketAddr::from(([127, 0, 0, 1], 8500)),
             http_tokens: None,
             http_hosts: Vec::new(),
@@ -287,7 +328,10 @@ impl Settings {
             dns_clients: Vec::new(),
             dns_answers: DnsAnswers::default(),
             redis: None,
+            redis_mode: redis::RedisMode::default(),
             join: Vec::new(),
+            join_command: Vec::new(),
+            join_command_timeout: join::TIMEOUT_DEFAULT,
             profile: "lan".to_owned(),
             data_dir: None,
             leave_on_terminate: true,
@@ -322,7 +366,8 @@ impl Settings {
 /// Applies the values to the defaults. The profile comes first because it changes the defaults.
 fn assemble(given: &[SourcedValue], failures: &mut Vec<Failure>) -> Loaded {
     let table = settings();
-    let mut loaded = Loaded { settings: Settings::defaults(), origins: BTreeMap::new() };
+    let mut loaded =
+        Loaded { settings: Settings::defaults(), origins: BTreeMap::new(), slips: Vec::new() };
     let profile = given.iter().filter(|g| g.key == "profile");
     let rest = given.iter().filter(|g| g.key != "profile");
     failures.extend(profile.chain(rest).filter_map(|it| apply(&mut loaded, &table, it).err()));
@@ -362,12 +407,7 @@ fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
     if !loaded.origins.contains_key("bind") {
         settings.bind.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    let local = |seed: &&String| {
-        let host = seed.rsplit_once(':').map_or(seed.as_str(), |(host, _)| host);
-        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        ip.map_or(host.eq_ignore_ascii_case("localhost"), |ip| ip.to_canonical().is_loopback())
-    };
-    let (key, value) = match settings.join.iter().find(|seed| !local(seed)) {
+    let (key, value) = match settings.join.iter().find(|seed| !join::is_local(seed)) {
         _ if !settings.bind.ip().to_canonical().is_loopback() => {
             ("bind", settings.bind.to_string())
         }
@@ -495,8 +535,6 @@ pub fn contact(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn assemble(given: &[SourcedValue]) -> Result<Loaded, Failure> {
@@ -572,7 +610,7 @@ mod tests {
         for text in ["fd00::1", "[fd00::1]"] {
             assert_eq!(advertised(text).as_deref(), Some("[fd00::1]:9"));
         }
-        for bad in ["0.0.0.0", "::", "224.0.0.1", "10.9.0.1:0", "10.9.0.1:", "host"] {
+        for bad in ["0.0.0.0", "::", "224.0.0.1", "10.9.0.1:0", "10.9.0.1:", "eth0:0", "a host"] {
             assert_eq!(advertised(bad), None, "{bad}");
         }
     }

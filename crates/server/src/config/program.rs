@@ -1,4 +1,4 @@
-//! Finds the file of a handler's program, and the mistakes that keep a script from starting.
+//! Finds the file of a program in the settings, and the mistakes that keep a script from starting.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -7,11 +7,28 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use super::{Origin, refuse};
+
+pub(super) const RUN_EXPECTED: &str =
+    "the program and each argument as a string of its own, such as [\"df\", \"-h\"]; no shell runs";
 /// Linux reads this much of a script to find its interpreter.
 const HEAD_BYTES: u64 = 256;
 
+/// Warns of a program that cannot run. This is no error, because it may still be installed.
+pub(super) fn doubt(name: &str, key: &str, origin: &Origin) -> Option<String> {
+    if find(name).is_some() {
+        return script_fault(name).map(|it| format!("{origin}: {key} = {name:?}: {it}"));
+    }
+    let expected = match name.contains(char::is_whitespace) {
+        true => RUN_EXPECTED,
+        false if name.starts_with(['~', '$']) => "the full path, because no shell expands it",
+        false => "the path of an executable file, or the name of one in PATH",
+    };
+    Some(refuse(origin, key, name, expected).to_string())
+}
+
 /// The executable file that this path or name stands for.
-pub(super) fn find(program: &str) -> Option<PathBuf> {
+fn find(program: &str) -> Option<PathBuf> {
     if program.contains('/') {
         return Some(PathBuf::from(program)).filter(|path| is_executable(path));
     }

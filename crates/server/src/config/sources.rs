@@ -9,8 +9,9 @@ use toml::de::{DeString, DeTable, DeValue};
 
 use super::flags::Agent;
 use super::handlers::{self, SourcedHandler};
+use super::program::RUN_EXPECTED;
 use super::table::{BOOLEAN_EXPECTED, settings};
-use super::{Origin, SourcedValue, refuse};
+use super::{Origin, SourcedValue, join, refuse, slips};
 use crate::failure::Failure;
 use crate::text;
 
@@ -23,6 +24,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("http_tokens", &flags.http_tokens),
         ("dns", &flags.dns),
         ("redis", &flags.redis),
+        ("redis_mode", &flags.redis_mode),
         ("profile", &flags.profile),
         ("data_dir", &flags.data_dir),
         ("cluster", &flags.cluster),
@@ -78,6 +80,10 @@ pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     if let Some(refused) = found.filter_map(|name| misspelt(&name, &names)).min() {
         return Err(Failure::Misuse(refused));
     }
+    if std::env::var_os("TIDINGS_JOIN_COMMAND").is_some() {
+        let text = "TIDINGS_JOIN_COMMAND: expected join_command in the settings file";
+        return Err(Failure::Misuse(text.to_owned()));
+    }
     for (variable, key) in variables {
         if let Some(text) = variable_text(&variable)? {
             given.push(SourcedValue { key, text, origin: Origin::Environment(variable) });
@@ -128,11 +134,17 @@ fn variable_text(variable: &str) -> Result<Option<String>, Failure> {
     })
 }
 
+/// What a settings file says.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) given: Vec<SourcedValue>,
+    pub(super) handlers: Vec<SourcedHandler>,
+    pub(super) join_command: Option<(Vec<String>, Origin)>,
+    pub(super) slips: Vec<String>,
+}
+
 /// Continues after a key that is refused.
-pub(super) fn from_file(
-    path: &Path,
-    failures: &mut Vec<Failure>,
-) -> (Vec<SourcedValue>, Vec<SourcedHandler>) {
+pub(super) fn from_file(path: &Path, failures: &mut Vec<Failure>) -> Content {
     let text = text::read(path).unwrap_or_else(|error| {
         let path = path.display().to_string();
         let unreadable = format!("--config {path:?}: {error}: expected a readable TOML file");
@@ -143,27 +155,28 @@ pub(super) fn from_file(
     let mut file = File {
         path,
         line_ends,
-        given: Vec::new(),
-        handlers: Vec::new(),
+        text: &text,
+        content: Content::default(),
         spellings: BTreeMap::new(),
         failures,
     };
     match DeTable::parse(&text) {
         Ok(document) => file.section("", document.get_ref()),
         Err(error) => {
-            let origin = file.origin(error.span().map_or(0, |span| span.start));
-            let invalid = format!("{origin}: {}: expected TOML", error.message());
+            let at = error.span().map_or(0, |span| span.start);
+            let (origin, cause) = (file.origin(at), text::lookalike_near(&text, at));
+            let invalid = format!("{origin}: {}: expected TOML{cause}", error.message());
             file.failures.push(Failure::Misuse(invalid));
         }
     }
-    (file.given, file.handlers)
+    file.content
 }
 
 struct File<'a> {
     path: &'a Path,
     line_ends: Vec<usize>,
-    given: Vec<SourcedValue>,
-    handlers: Vec<SourcedHandler>,
+    text: &'a str,
+    content: Content,
     /// How the file spells each setting that it has.
     spellings: BTreeMap<String, String>,
     failures: &'a mut Vec<Failure>,
@@ -185,6 +198,31 @@ impl File<'_> {
         }
     }
 
+    /// A line that is added at the end of a file lands in its last section.
+    fn check_place(
+        &mut self,
+        prefix: &str,
+        key: &Spanned<DeString<'_>>,
+        value: &DeValue<'_>,
+    ) -> Result<(), Failure> {
+        let (name, (before, written)): (&str, _) =
+            (key.get_ref(), self.text.split_at(key.span().start));
+        let is_bare = before.trim_end_matches([' ', '\t']).ends_with('\n')
+            && !written.starts_with(['"', '\'']);
+        if !is_bare || ["", "gossip.", "keyspace."].contains(&prefix) {
+            return Ok(());
+        }
+        let is_own = prefix != "tags." && KEYSPACE_KEYS.contains(&&*text::word(name));
+        let Some(place) = slips::place_of(name).filter(|_| !is_own) else { return Ok(()) };
+        let (origin, section) = (self.origin(before.len()), prefix.trim_end_matches('.'));
+        let text = format!("{origin}: {name} is in [{section}], but the setting belongs {place}");
+        if prefix != "tags." || matches!(value, DeValue::Array(_) | DeValue::Table(_)) {
+            return Err(Failure::Misuse(text));
+        }
+        self.content.slips.push(format!("{text}; if you mean a tag, write {name:?} in quotes"));
+        Ok(())
+    }
+
     fn entry(
         &mut self,
         prefix: &str,
@@ -192,6 +230,7 @@ impl File<'_> {
         value: &DeValue<'_>,
     ) -> Result<(), Failure> {
         let (spelt, origin): (&str, _) = (key.get_ref(), self.origin(key.span().start));
+        self.check_place(prefix, key, value)?;
         // Users choose the names of tags and keyspaces, so their case counts.
         let key = match prefix {
             "tags." | "keyspace." => format!("{prefix}{spelt}"),
@@ -201,7 +240,7 @@ impl File<'_> {
         if key == "handlers" {
             let mut failures = Vec::new();
             let read = handlers::read(value, &origin, &|at| self.origin(at), &mut failures);
-            self.handlers.extend(read);
+            self.content.handlers.extend(read);
             self.failures.append(&mut failures);
             return Ok(());
         }
@@ -229,16 +268,22 @@ impl File<'_> {
             };
             return Err(Failure::Misuse(format!("{origin}: {both}: expected only one")));
         }
+        if key == join::KEY {
+            let command =
+                handlers::command(value).map_err(|it| refuse(&origin, &key, &it, RUN_EXPECTED))?;
+            self.content.join_command = Some((command, origin));
+            return Ok(());
+        }
         let text = plain(value, &key, &origin)?;
-        self.given.push(SourcedValue { key, text, origin });
+        self.content.given.push(SourcedValue { key, text, origin });
         Ok(())
     }
 }
 
-/// Refuses an unknown key and lists the known ones.
+/// Refuses an unknown key and says what may be meant.
 fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
     let table = settings();
-    if table.iter().any(|s| s.key == key) {
+    if key == join::KEY || table.iter().any(|s| s.key == key) {
         return Ok(());
     }
     let (section, place) = match key.starts_with("gossip.") {
@@ -250,12 +295,14 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
         .filter_map(|s| s.key.strip_prefix(section).filter(|rest| !rest.contains('.')))
         .collect();
     if section.is_empty() {
-        names.extend(["tags", "gossip", "keyspace", "handlers"]);
+        names.extend([join::KEY, "tags", "gossip", "keyspace", "handlers"]);
     }
     let name = key.strip_prefix(section).unwrap_or(key);
-    let names = names.join(", ");
-    Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: expected one of {names}")))
+    let advice = slips::advice(name, &names);
+    Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: {advice}")))
 }
+
+const KEYSPACE_KEYS: [&str; 5] = ["kind", "consistency", "lifetime", "mode", "hot"];
 
 /// Settings that a file can give as an array.
 const LISTS: [&str; 8] = [

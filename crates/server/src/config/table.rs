@@ -9,6 +9,8 @@ use tidings_proto::config::{SETTINGS as SETTINGS_OF_CORE, TakesEffect};
 use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, profile};
 
+use super::interfaces::Selector;
+use super::redis::{MODE_EXPECTED, read_mode, show_mode};
 use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, existing_path, is_key};
@@ -58,13 +60,15 @@ pub(super) fn is_live(key: &str) -> bool {
         |name| SETTINGS_OF_CORE.iter().any(|&(n, takes)| n == name && takes == TakesEffect::Live);
     ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
         .contains(&key)
-        || ["gossip_allow", "leave_on_terminate"].contains(&key)
+        || ["gossip_allow", "join_command_timeout", "leave_on_terminate"].contains(&key)
         || of_core(name)
 }
 
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
-    let mut table = own_settings();
+    let mut table = names_and_addresses();
+    table.extend(own_settings());
+    table.push(super::join::timeout_row());
     table.extend(super::leaving::rows());
     table.extend(super::signatures::rows());
     table.extend(
@@ -91,13 +95,19 @@ pub(super) fn setting(
     Setting { key, flag, expected, read: Read::Own(read), show: Show::Own(show) }
 }
 
-fn own_settings() -> Vec<Setting> {
+fn names_and_addresses() -> Vec<Setting> {
     vec![
         setting("name", Some("--name"), NAME_EXPECTED, read_name, |s| s.name.clone()),
-        setting("bind", Some("--bind"), ADDRESS_EXPECTED, read_bind, |s| s.bind.to_string()),
-        setting("advertise", Some("--advertise"), ADVERTISE_EXPECTED, read_advertise, |s| {
-            s.advertised().map_or_else(|| "auto".to_owned(), |addr| addr.to_string())
+        setting("bind", Some("--bind"), BIND_EXPECTED, read_bind, |s| {
+            s.bind_by.as_ref().map_or_else(|| s.bind.to_string(), Selector::to_string)
         }),
+        setting(
+            "advertise",
+            Some("--advertise"),
+            ADVERTISE_EXPECTED,
+            read_advertise,
+            show_advertise,
+        ),
         setting("http", Some("--http"), ADDRESS_EXPECTED, read_http, |s| s.http.to_string()),
         setting(
             "http_tokens",
@@ -116,7 +126,13 @@ fn own_settings() -> Vec<Setting> {
         setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| {
             s.redis.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
         }),
+        setting("redis_mode", Some("--redis-mode"), MODE_EXPECTED, read_mode, show_mode),
         setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
+    ]
+}
+
+fn own_settings() -> Vec<Setting> {
+    vec![
         setting("join", Some("--join"), JOIN_EXPECTED, read_join, |s| s.join.join(",")),
         setting(
             "seed_majority",
@@ -163,8 +179,10 @@ fn own_settings() -> Vec<Setting> {
 
 const NAME_EXPECTED: &str = "1 to 128 bytes without control characters";
 const ADDRESS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:7946";
+const BIND_EXPECTED: &str =
+    "IP:PORT such as 127.0.0.1:7946, an interface such as eth0, or a network such as 10.0.0.0/8";
 const ADVERTISE_EXPECTED: &str =
-    "IP:PORT that others can reach, such as 10.0.0.7:7946, or only the IP";
+    "IP:PORT that others can reach, such as 10.0.0.7:7946, or an IP, an interface or a network";
 const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.example";
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
@@ -188,7 +206,14 @@ fn read_name(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_bind(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.bind = listens(text, super::GOSSIP_PORT_DEFAULT)?;
+    (settings.bind, settings.bind_by) = match listens(text, super::GOSSIP_PORT_DEFAULT) {
+        Some(addr) => (addr, None),
+        None => {
+            let selector = Selector::parse(text)?;
+            let port = selector.port.unwrap_or(super::GOSSIP_PORT_DEFAULT);
+            (SocketAddr::from(([127, 0, 0, 1], port)), Some(selector))
+        }
+    };
     Some(())
 }
 
@@ -254,7 +279,9 @@ fn listens(text: &str, port: u16) -> Option<SocketAddr> {
 }
 
 fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {
-    if text == "auto" {
+    let is_auto = text.eq_ignore_ascii_case("auto");
+    settings.advertise_by = Selector::parse(text).filter(|it| !is_auto && it.port != Some(0));
+    if is_auto || settings.advertise_by.is_some() {
         settings.advertise = None;
         return Some(());
     }
@@ -265,6 +292,14 @@ fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {
     let reachable = !ip.is_unspecified() && !ip.is_multicast() && port != Some(0);
     settings.advertise = Some(reachable.then_some((ip, port))?);
     Some(())
+}
+
+fn show_advertise(settings: &Settings) -> String {
+    match (&settings.advertise_by, settings.advertised()) {
+        (Some(selector), _) => selector.to_string(),
+        (None, Some(addr)) => addr.to_string(),
+        (None, None) => "auto".to_owned(),
+    }
 }
 
 fn read_seed_majority(settings: &mut Settings, text: &str) -> Option<()> {

@@ -16,6 +16,7 @@ use super::job::Job;
 use super::losses::Losses;
 use super::members::{Changes, Roster, is_live};
 use super::queue::Queue;
+use super::watch::{Read, Watches};
 use super::{input, run};
 use crate::checks::Registrar;
 use crate::config::handlers::{Handler, Trigger};
@@ -38,6 +39,7 @@ pub(super) struct Dispatcher {
     /// Each run returns the number of its queue, and whether it was for member changes.
     runs: JoinSet<(u64, bool)>,
     losses: Losses,
+    watches: Watches,
     /// The next three exist only while a handler needs them.
     inbox: Option<Inbox>,
     watch: Option<Watch>,
@@ -48,9 +50,15 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(node: Node, registrar: Arc<Registrar>, http: SocketAddr) -> Dispatcher {
+    pub(super) fn new(
+        node: Node,
+        registrar: Arc<Registrar>,
+        http: SocketAddr,
+        routes: mpsc::Sender<Read>,
+    ) -> Dispatcher {
         Dispatcher {
             id: node.id(),
+            watches: Watches::new(node.clone(), routes, http),
             node,
             registrar,
             http,
@@ -99,6 +107,7 @@ impl Dispatcher {
             tracing::warn!("runs of handlers killed because the agent stops: {}", self.runs.len());
         }
         self.runs.shutdown().await;
+        self.watches.stop().await;
         for (_, queue) in self.queues {
             queue.close("the agent stops", &mut self.losses);
         }
@@ -110,7 +119,7 @@ impl Dispatcher {
         for (number, queue) in &mut self.queues {
             while let Some(job) = queue.begin(now, &mut self.losses) {
                 let (number, handler) = (*number, Arc::clone(&queue.handler));
-                let variables = agent_variables(&self.node, self.http);
+                let variables = input::variables_of(&self.node, self.http);
                 self.runs.spawn(async move {
                     let is_batch = matches!(job, Job::Members(_));
                     run::run(&handler, job, variables).await;
@@ -126,7 +135,8 @@ impl Dispatcher {
     /// A handler keeps its queue if only its limits change. Runs that have begun continue.
     fn replace(&mut self, handlers: Vec<Handler>) {
         let mut former = BTreeMap::from_iter(std::mem::take(&mut self.queues));
-        for handler in handlers {
+        self.watches.replace(&handlers);
+        for handler in handlers.into_iter().filter(|it| it.watch.is_none()) {
             let is_same = |old: &Handler| old.on == handler.on && old.run == handler.run;
             let same = former.iter().find(|(_, queue)| is_same(&queue.handler)).map(|it| *it.0);
             let entry = match same.and_then(|number| former.remove_entry(&number)) {
@@ -274,12 +284,6 @@ impl Dispatcher {
             }
         }
     }
-}
-
-fn agent_variables(node: &Node, http: SocketAddr) -> Vec<(String, String)> {
-    let (members, id) = (node.members(), node.id());
-    let own = members.iter().find(|member| member.id == id).or_else(|| members.get(node.name()));
-    own.map(|own| input::agent_variables(own, http)).unwrap_or_default()
 }
 
 async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {

@@ -3,9 +3,10 @@
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use tidings::Member;
+use tidings::{Member, Node};
 
 use super::job::Job;
+use crate::text::escaped;
 
 /// Whether a variable of the agent reaches handlers. Any other one may hold a secret.
 pub(super) fn is_inherited(variable: &OsStr) -> bool {
@@ -15,13 +16,24 @@ pub(super) fn is_inherited(variable: &OsStr) -> bool {
 
 /// The variables that describe the agent. No name is so close to that of a setting that a command
 /// within a handler would take it for a misspelling.
-pub(super) fn agent_variables(own: &Member, mut http: SocketAddr) -> Vec<(String, String)> {
+pub(super) fn variables_of(node: &Node, http: SocketAddr) -> Vec<(String, String)> {
+    let (members, id) = (node.members(), node.id());
+    let own = members.iter().find(|member| member.id == id).or_else(|| members.get(node.name()));
+    own.map(|own| agent_variables(own, http)).unwrap_or_default()
+}
+
+/// Where a program on this host reaches a listener.
+pub(super) fn reachable(mut http: SocketAddr) -> SocketAddr {
     if http.ip().is_unspecified() {
         let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         http.set_ip(loopback[usize::from(http.is_ipv6())]);
     }
+    http
+}
+
+fn agent_variables(own: &Member, http: SocketAddr) -> Vec<(String, String)> {
     let mut variables = vec![
-        variable("TIDINGS_HTTP_ADDR", &format!("http://{http}")),
+        variable("TIDINGS_HTTP_ADDR", &format!("http://{}", reachable(http))),
         variable("TIDINGS_SELF_NAME", &own.name),
         variable("SERF_SELF_NAME", &own.name),
         variable("SERF_SELF_ROLE", own.tag("role").unwrap_or_default()),
@@ -54,6 +66,9 @@ pub(super) fn job_variables(job: &Job) -> Vec<(String, String)> {
             variable("SERF_USER_EVENT", &event.name),
             variable("SERF_USER_LTIME", &event.timestamp.0.to_string()),
         ],
+        Job::Watch { index, .. } => {
+            vec![variable("TIDINGS_EVENT", "watch"), variable("CONSUL_INDEX", &index.to_string())]
+        }
         Job::Members(batch) => {
             let kind = format!("member-{}", batch.change);
             vec![variable("TIDINGS_EVENT", &kind), variable("SERF_EVENT", &kind)]
@@ -65,6 +80,7 @@ pub(super) fn standard_input(job: &Job) -> Vec<u8> {
     let mut input = match job {
         Job::Query(request) => request.payload().to_vec(),
         Job::Event(event) => event.payload.clone(),
+        Job::Watch { input, .. } => input.clone().into(),
         Job::Members(batch) => String::from_iter(batch.members.iter().map(|it| line(it))).into(),
     };
     // The `read` of a shell fails on a line without an end.
@@ -72,18 +88,6 @@ pub(super) fn standard_input(job: &Job) -> Vec<u8> {
         input.push(b'\n');
     }
     input
-}
-
-/// Writes tabs, line ends and other control characters as escapes such as `\t` and `\u{0}`.
-pub(super) fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}') {
-            true => escaped.extend(letter.escape_default()),
-            false => escaped.push(letter),
-        }
-    }
-    escaped
 }
 
 fn variable(name: &str, value: &str) -> (String, String) {

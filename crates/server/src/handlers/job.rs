@@ -11,6 +11,7 @@ pub(super) enum Job {
     Query(Request),
     Event(Arc<UserEvent>),
     Members(Batch),
+    Watch { watch: String, index: u64, input: String },
 }
 
 /// Changes of one kind that followed each other.
@@ -26,7 +27,7 @@ impl Job {
     pub(super) fn count(&self) -> usize {
         match self {
             Job::Members(batch) => batch.members.len(),
-            Job::Query(_) | Job::Event(_) => 1,
+            Job::Query(_) | Job::Event(_) | Job::Watch { .. } => 1,
         }
     }
 
@@ -36,6 +37,7 @@ impl Job {
             Job::Query(request) => format!("query {:?} from {:?}", request.name(), request.from()),
             Job::Event(event) => format!("event {:?} from {:?}", event.name, event.from),
             Job::Members(batch) => format!("member-{}", batch.change),
+            Job::Watch { watch, .. } => format!("the watch of {watch}"),
         }
     }
 }

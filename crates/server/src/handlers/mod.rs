@@ -1,4 +1,4 @@
-//! Runs the programs that the settings file names for queries, user events and member changes.
+//! Runs the programs that the settings file names for queries, events, member changes and watches.
 //!
 //! They have a thread of their own, so neither gossip nor HTTP ever waits for them.
 
@@ -10,6 +10,7 @@ mod losses;
 mod members;
 mod queue;
 mod run;
+mod watch;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +21,7 @@ use tidings::Node;
 use tokio::sync::{mpsc, oneshot};
 
 use self::dispatcher::{Dispatcher, Update};
+pub use self::watch::{Answer, Read};
 use crate::checks::Registrar;
 use crate::children;
 use crate::config::handlers::Handler;
@@ -30,6 +32,7 @@ pub struct Handlers {
     node: Node,
     registrar: Arc<Registrar>,
     http: SocketAddr,
+    routes: mpsc::Sender<Read>,
     /// Starts with the first handler.
     thread: Option<Thread>,
 }
@@ -42,8 +45,14 @@ struct Thread {
 }
 
 impl Handlers {
-    pub fn new(node: Node, registrar: Arc<Registrar>, http: SocketAddr) -> Handlers {
-        Handlers { node, registrar, http, thread: None }
+    /// The reads of watches go to `routes`.
+    pub fn new(
+        node: Node,
+        registrar: Arc<Registrar>,
+        http: SocketAddr,
+        routes: mpsc::Sender<Read>,
+    ) -> Handlers {
+        Handlers { node, registrar, http, routes, thread: None }
     }
 
     /// Starts the thread if these handlers need one, so that [`Handlers::apply`] cannot fail.
@@ -52,7 +61,12 @@ impl Handlers {
             return Ok(());
         }
         let failed = |error| Failure::Failed(format!("cannot start the handlers: {error}"));
-        let dispatcher = Dispatcher::new(self.node.clone(), Arc::clone(&self.registrar), self.http);
+        let dispatcher = Dispatcher::new(
+            self.node.clone(),
+            Arc::clone(&self.registrar),
+            self.http,
+            self.routes.clone(),
+        );
         let ((updates, received), (running, ended)) = (mpsc::channel(1), blocking::channel());
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_all().build().map_err(failed)?;

@@ -138,7 +138,7 @@ mod tests {
 
     fn queue(concurrency: usize, queue: usize) -> Queue {
         let (on, run, timeout) = (Vec::new(), vec!["true".to_owned()], Duration::from_secs(1));
-        Queue::new(Handler { on, run, timeout, output_bytes: 1, concurrency, queue })
+        Queue::new(Handler { on, watch: None, run, timeout, output_bytes: 1, concurrency, queue })
     }
 
     #[test]

@@ -8,9 +8,10 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::job::Job;
 use super::{FAILURES, RUNS, input};
-use crate::children::{self, Background, End, Finished, Group, OutputLimit, Written};
+use crate::children::{self, Background, End, Finished, Group, OutputLimit};
 use crate::config::handlers::Handler;
 use crate::config::program;
+use crate::text::escaped;
 
 /// `variables` describe the agent.
 pub(super) async fn run(handler: &Handler, job: Job, variables: Vec<(String, String)>) {
@@ -23,7 +24,7 @@ pub(super) async fn run(handler: &Handler, job: Job, variables: Vec<(String, Str
     match (job, result) {
         (Job::Query(request), Ok(answer)) => request.answer(answer),
         (Job::Query(request), Err(reason)) => request.fail(reason),
-        (Job::Event(_) | Job::Members(_), _) => {}
+        (Job::Event(_) | Job::Members(_) | Job::Watch { .. }, _) => {}
     }
 }
 
@@ -47,7 +48,7 @@ async fn execute(
     let Finished { end, stdout, stderr, background } = match running.await {
         Ok(finished) => finished,
         Err(error) => {
-            return Err(explained(handler, input::escaped(&format!("cannot run {error}"))).await);
+            return Err(explained(handler, escaped(&format!("cannot run {error}"))).await);
         }
     };
     if let Some(group) = background {
@@ -60,7 +61,7 @@ async fn execute(
         handler.run[0],
         job.describe()
     );
-    let said = last_line(&stderr).or_else(|| last_line(&stdout));
+    let said = stderr.last_line().or_else(|| stdout.last_line());
     let said = said.map_or(String::new(), |line| format!(": {line}"));
     Err(match end {
         End::Exited(status) if !status.success() => {
@@ -95,20 +96,9 @@ async fn explained(handler: &Handler, reason: String) -> String {
     }
 }
 
-/// A program usually says last why it gives up. A long line loses its beginning.
-fn last_line(output: &Written) -> Option<String> {
-    let text = String::from_utf8_lossy(&output.tail);
-    let line = text.trim().rsplit(['\n', '\r']).next().filter(|line| !line.is_empty())?;
-    let from = line.len().saturating_sub(REASON_BYTES_MAX);
-    let end = (from..line.len()).find_map(|at| line.get(at..))?;
-    Some(format!("{}{}", if from > 0 { "..." } else { "" }, input::escaped(end)))
-}
-
 fn excerpt(output: &[u8], bytes_max: usize) -> String {
-    input::escaped(&String::from_utf8_lossy(&output[..output.len().min(bytes_max)]))
+    escaped(&String::from_utf8_lossy(&output[..output.len().min(bytes_max)]))
 }
 
 /// Bytes of each output that are kept for the log.
 const LOGGED_BYTES_MAX: usize = 8192;
-/// Bytes of the output that the reason for a failure quotes.
-const REASON_BYTES_MAX: usize = 300;

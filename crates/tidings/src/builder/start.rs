@@ -130,7 +130,7 @@ impl Builder {
         if let (true, Host::Virtual(machine)) = (self.seeds.is_empty(), host) {
             return Seeds::fixed(machine.neighbours());
         }
-        Seeds::resolve(host, self.seeds.clone()).await
+        Seeds::resolve(host, self.seeds.clone(), self.lacks_seeds).await
     }
 
     /// Without a keyring, other hosts may reach this node only if `plaintext` is set.

@@ -52,7 +52,7 @@ impl Driver {
     pub(super) fn join(&mut self) {
         let addrs = self.seeds.found.addrs.clone();
         self.give_seeds();
-        if !self.seeds.found.unresolved.is_empty() {
+        if self.seeds.found.missing() > 0 {
             self.submit(Command::AwaitSeeds, None);
         }
         self.submit(Command::Join { addrs, retry: true }, None);
@@ -65,8 +65,8 @@ impl Driver {
     }
 
     pub(super) fn on_seeds_resolved(&mut self, before: &Found) {
-        let Found { addrs, unresolved } = &self.seeds.found;
-        if *addrs == before.addrs && unresolved.len() == before.unresolved.len() {
+        let addrs = &self.seeds.found.addrs;
+        if *addrs == before.addrs && self.seeds.found.missing() == before.missing() {
             return;
         }
         let members = self.readers.mirror.shared.members();
@@ -83,14 +83,13 @@ impl Driver {
     }
 
     fn give_seeds(&mut self) {
-        let Found { addrs, unresolved } = &self.seeds.found;
-        let mut addrs = addrs.clone();
+        let mut addrs = self.seeds.found.addrs.clone();
         // A name may have more addresses than the core takes. It must still see if it is a seed.
         if let Some(own) = addrs.iter().skip(SEEDS_MAX).position(|&it| it == self.address.get()) {
             addrs.swap(SEEDS_MAX - 1, SEEDS_MAX + own);
         }
         addrs.truncate(SEEDS_MAX);
-        self.core.set_unresolved_seeds(unresolved.len());
+        self.core.set_unresolved_seeds(self.seeds.found.missing());
         let id = CommandId(self.number());
         self.feed(Input::Command { id, command: Command::SetSeeds { addrs } });
     }

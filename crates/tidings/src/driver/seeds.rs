@@ -31,6 +31,15 @@ pub(crate) struct Found {
     /// The names without an address, with the reason. Their old addresses are not kept, because
     /// another cluster may get them.
     pub(crate) unresolved: BTreeMap<String, String>,
+    /// Whether the list itself is incomplete.
+    lacks_some: bool,
+}
+
+impl Found {
+    /// How many seeds have no address.
+    pub(crate) fn missing(&self) -> usize {
+        self.unresolved.len() + usize::from(self.lacks_some)
+    }
 }
 
 impl Seeds {
@@ -38,10 +47,10 @@ impl Seeds {
         Seeds { found: Found { addrs, ..Found::default() }, ..Seeds::default() }
     }
 
-    pub(crate) async fn resolve(host: &Host, list: Vec<String>) -> Seeds {
+    pub(crate) async fn resolve(host: &Host, list: Vec<String>, lacks_some: bool) -> Seeds {
         let found = look_up(host, &list, FIRST_LOOKUP_LIMIT).await;
         let mut seeds = Seeds { list, ..Seeds::default() };
-        seeds.update(host, found);
+        seeds.update(host, Found { lacks_some, ..found });
         seeds
     }
 
@@ -49,7 +58,7 @@ impl Seeds {
     pub(crate) fn poll_lookup(&mut self, cx: &mut Context<'_>, host: &Host) -> Poll<Found> {
         let Some(lookup) = &mut self.lookup else { return Poll::Pending };
         let found = ready!(lookup.as_mut().poll(cx));
-        Poll::Ready(self.update(host, found))
+        Poll::Ready(self.update(host, Found { lacks_some: self.found.lacks_some, ..found }))
     }
 
     /// Takes a result, plans the next lookup, and returns the previous result.

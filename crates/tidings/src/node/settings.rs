@@ -61,10 +61,16 @@ impl Node {
     /// [`Builder::join`](crate::Builder::join), names are resolved for as long as the node runs. A
     /// seed that does not resolve is logged and tried again.
     pub async fn set_seed_names(&self, seeds: Vec<String>) -> Result<(), Error> {
+        self.replace_seeds(seeds, false).await
+    }
+
+    /// The same, with the meaning of [`Builder::lacks_seeds`](crate::Builder::lacks_seeds).
+    #[doc(hidden)]
+    pub async fn replace_seeds(&self, seeds: Vec<String>, lacks_some: bool) -> Result<(), Error> {
         if seeds.len() > SEEDS_MAX {
             return Err(Error::Refused(CommandError::Full { what: "seeds", max: SEEDS_MAX }));
         }
-        let seeds = Seeds::resolve(&self.shared().host, seeds).await;
+        let seeds = Seeds::resolve(&self.shared().host, seeds, lacks_some).await;
         Ok(self.handle.send_request(DriverRequest::Seeds(Box::new(seeds))).await?)
     }
 

@@ -2,8 +2,11 @@
 //!
 //! Only values that become settings are ever shown, so secrets stay out of the result.
 
+mod cloud;
 mod rules;
 mod switches;
+mod templates;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,8 +16,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::rules::{BLOCKS, Kind, Rule};
+use super::interfaces::Selector;
 use super::table::{BOOLEAN_EXPECTED, settings};
-use super::{GOSSIP_PORT_DEFAULT, Settings, bare_ip, contact};
+use super::{GOSSIP_PORT_DEFAULT, Settings, bare_ip, contact, join, slips};
 use crate::text;
 
 /// What one setting of one file becomes.
@@ -52,27 +56,46 @@ pub fn translate(documents: &[(PathBuf, Value)]) -> (Vec<Verdict>, String) {
         .collect();
     let valued = given.iter().filter(|(.., value)| has_value(value));
     let last = valued.map(|(_, key, value)| (key.clone(), *value)).collect();
-    let mut result = Translation { last, settings: toml::Table::new() };
+    let mut result = Translation { last, settings: toml::Table::new(), handlers: String::new() };
     // Without a keyring, an agent reaches no other host.
     result.settings.insert("keyring".to_owned(), KEYRING.into());
     let verdicts = given.iter().map(|(file, key, value)| {
         let (outcome, text) = result.judge(key, value).unwrap_or_else(|refused| refused);
         Verdict { file: file.display().to_string(), setting: key.clone(), outcome, text }
     });
-    (verdicts.collect(), result.settings.to_string())
+    (verdicts.collect(), result.file())
 }
 
 struct Translation<'a> {
     /// The value that counts for each setting of Consul.
     last: BTreeMap<String, &'a Value>,
     settings: toml::Table,
+    /// The `[[handlers]]` tables.
+    handlers: String,
 }
 
 type Judged = (Outcome, String);
 
 impl Translation<'_> {
+    fn file(mut self) -> String {
+        let tags = self.settings.remove("tags");
+        let mut file = self.settings.to_string();
+        if let Some(toml::Value::Table(tags)) = tags {
+            file += "\n[tags]\n";
+            for (name, value) in tags {
+                let line = toml::Table::from_iter([(name.clone(), value)]).to_string();
+                // The quotes say that this is no misplaced setting.
+                file += &match line.strip_prefix(&name).zip(slips::place_of(&name)) {
+                    Some((rest, _)) => format!("\"{name}\"{rest}"),
+                    None => line,
+                };
+            }
+        }
+        file + &self.handlers
+    }
+
     fn judge(&mut self, key: &str, value: &Value) -> Result<Judged, Judged> {
-        let adds = value.is_array() || value.is_object();
+        let adds = key == "watches" || value.is_array() || value.is_object();
         let rule = rules::find(key).ok_or_else(|| unknown(key))?;
         let becomes = match rule {
             _ if !has_value(value) => return Err(needless("it has no value")),
@@ -92,13 +115,13 @@ impl Translation<'_> {
 
     fn special(&mut self, kind: Kind, value: &Value) -> Result<String, Judged> {
         Ok(match kind {
-            Kind::Acl | Kind::Scripts | Kind::Encrypt if is_off(value) => {
+            Kind::Acl | Kind::Scripts | Kind::Encrypt | Kind::Watch if is_off(value) => {
                 return Err(needless("it is off"));
             }
             Kind::Acl => self.set("http_tokens", TOKENS)? + ", a file of your own tokens",
+            Kind::Advertise => self.gossip_address("advertise", value)?,
             Kind::Bind => {
-                let ip = self.address(&["serf_lan", "bind_addr"])?;
-                self.set("bind", &SocketAddr::new(ip, GOSSIP_PORT_DEFAULT).to_string())?
+                self.gossip_address("bind", self.last.get("serf_lan").copied().unwrap_or(value))?
             }
             Kind::Client => {
                 let (http, dns) = (self.http(), self.dns());
@@ -135,7 +158,25 @@ impl Translation<'_> {
                 format!("{stays} with {wait}, so that a restart is not taken for a crash")
             }
             Kind::Terminate => self.set("leave_on_terminate", &single(value)?)?,
+            Kind::Watch => {
+                let datacenter = self.last.get("datacenter").and_then(|it| it.as_str());
+                let (table, read) =
+                    watches::handler(value, &text::word(datacenter.unwrap_or("dc1")))?;
+                self.handlers += &table;
+                format!("a handler that follows {read}")
+            }
         })
+    }
+
+    fn gossip_address(&mut self, key: &str, value: &Value) -> Result<String, Judged> {
+        let Some(template) = value.as_str().filter(|text| text.contains("{{")) else {
+            return self
+                .set(key, &SocketAddr::new(one_ip(value)?, GOSSIP_PORT_DEFAULT).to_string());
+        };
+        let instead = "this template has no counterpart; name an interface such as eth0, or a \
+                       network such as 10.0.0.0/8";
+        let among = templates::selected(template).ok_or_else(|| unsupported(instead))?;
+        self.set(key, &Selector { among, port: Some(GOSSIP_PORT_DEFAULT) }.to_string())
     }
 
     fn http(&mut self) -> Result<String, Judged> {
@@ -161,22 +202,42 @@ impl Translation<'_> {
     }
 
     fn join(&mut self, value: &Value) -> Result<String, Judged> {
-        let (mut hosts, mut automatic) = (Vec::new(), false);
+        let (mut hosts, mut queries) = (Vec::new(), Vec::new());
         for item in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
             let item = item.as_str().map(text::trim).ok_or_else(|| invalid("addresses"))?;
-            // The query of a cloud provider can hold its credentials.
             if item.contains(['=', '{']) {
-                automatic = true;
+                queries.push(item);
                 continue;
             }
             let addr = contact(item).ok_or_else(|| invalid("addresses as HOST or HOST:PORT"))?;
             let (host, _consul_port) = addr.rsplit_once(':').unwrap_or_default();
             hosts.push(format!("{host}:{GOSSIP_PORT_DEFAULT}"));
         }
-        let shown = self.extend("join", hosts)?;
-        let instead = "cloud auto-join and templates are left out of `join`; add a DNS name of \
-                       some agents";
-        if automatic { Err(unsupported(instead)) } else { Ok(shown) }
+        let mut lines = Vec::new();
+        if !hosts.is_empty() || queries.is_empty() {
+            lines.push(self.extend("join", hosts)?);
+        }
+        for query in queries {
+            lines.push(self.cloud(query)?);
+        }
+        Ok(lines.join(" and "))
+    }
+
+    fn cloud(&mut self, query: &str) -> Result<String, Judged> {
+        let instead = "templates and all but one query of a cloud are left out; name a script \
+                       that prints their addresses in `join_command`";
+        let (command, is_whole) = cloud::command(query).ok_or_else(|| unsupported(instead))?;
+        let command = toml::Value::from(command);
+        if *self.settings.entry(join::KEY).or_insert(command.clone()) != command {
+            return Err(unsupported(instead));
+        }
+        if !is_whole {
+            return Err(unsupported(
+                "`join_command` lacks the keys that may hold secrets; give the host a role, or \
+                 pass them to `discover` in a script",
+            ));
+        }
+        Ok(format!("join_command = {command}, which needs the program of hashicorp/go-discover"))
     }
 
     fn is_on(&self, key: &str) -> bool {
@@ -185,14 +246,8 @@ impl Translation<'_> {
 
     /// The address in the first of these settings that is given.
     fn address(&self, keys: &[&str]) -> Result<IpAddr, Judged> {
-        let Some(value) = keys.iter().find_map(|key| self.last.get(*key)) else {
-            return Ok(Ipv4Addr::LOCALHOST.into());
-        };
-        let text = single(value)?;
-        if text.contains("unix://") || text.split_whitespace().count() > 1 {
-            return Err(unsupported("the agent listens on one IP address; choose one, or 0.0.0.0"));
-        }
-        bare_ip(text::trim(&text)).ok_or_else(|| invalid("an IP address"))
+        let value = keys.iter().find_map(|key| self.last.get(*key).copied());
+        value.map_or(Ok(Ipv4Addr::LOCALHOST.into()), one_ip)
     }
 
     /// Returns `None` if the port is turned off.
@@ -257,6 +312,10 @@ fn flattened<'a>(prefix: &str, document: &'a Value) -> Vec<(String, &'a Value)> 
         let path = format!("{prefix}{}", text::word(key));
         match BLOCKS.contains(&path.as_str()) && objects(value).next().is_some() {
             true => found.extend(flattened(&format!("{path}."), value)),
+            // Each watch gets its own verdict.
+            false if path == "watches" && value.as_array().is_some_and(|it| !it.is_empty()) => {
+                found.extend(value.as_array().into_iter().flatten().map(|it| (path.clone(), it)));
+            }
             false => found.push((path, value)),
         }
     }
@@ -291,6 +350,14 @@ fn single(value: &Value) -> Result<String, Judged> {
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
         _ => Err(invalid("a single value")),
     }
+}
+
+fn one_ip(value: &Value) -> Result<IpAddr, Judged> {
+    let text = single(value)?;
+    if text.contains("unix://") || text.split_whitespace().count() > 1 {
+        return Err(unsupported("the agent listens on one IP address; choose one, or 0.0.0.0"));
+    }
+    bare_ip(text::trim(&text)).ok_or_else(|| invalid("an IP address"))
 }
 
 fn has_value(value: &Value) -> bool {

@@ -17,6 +17,7 @@ pub(super) enum Rule {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Kind {
     Acl,
+    Advertise,
     Bind,
     Client,
     DataDir,
@@ -32,6 +33,7 @@ pub(super) enum Kind {
     ServiceTtl,
     Services,
     Terminate,
+    Watch,
 }
 
 /// The blocks whose keys have rules of their own.
@@ -57,7 +59,7 @@ pub(super) fn meant(key: &str) -> Option<&'static str> {
 /// The first match counts. A name that ends with `*` is a prefix.
 const RULES: &[(&str, Rule)] = &[
     ("node_name", Becomes("name")),
-    ("advertise_addr advertise_addr_ipv4", Becomes("advertise")),
+    ("advertise_addr advertise_addr_ipv4", Special(Kind::Advertise)),
     ("domain", Becomes("dns_domain")),
     ("alt_domain", Becomes("dns_alt_domain")),
     ("recursors", Becomes("dns_recursors")),
@@ -188,7 +190,7 @@ const RULES: &[(&str, Rule)] = &[
         Needless("an agent always serves its own page at its HTTP address"),
     ),
     ("telemetry", Unsupported("let Prometheus scrape /metrics")),
-    ("watches", Unsupported("run `consul watch` against this agent, or `tidings monitor --json`")),
+    ("watches", Special(Kind::Watch)),
     (
         "log_file log_rotate_* log_json enable_syslog syslog_facility",
         Unsupported("the agent logs text to standard error, which systemd or Docker collects"),

@@ -1,0 +1,91 @@
+//! Runs the handlers that have a `watch`.
+//!
+//! They read from the routes of Consul's API. They need no queue, because the read after a run has all
+//! that changed during it.
+
+mod follower;
+mod shape;
+
+use std::net::SocketAddr;
+
+use hyper::body::Bytes;
+use tidings::Node;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+
+use self::follower::Follower;
+use super::{input, run};
+use crate::config::handlers::Handler;
+
+/// A GET of a watch, which the HTTP interface answers without a connection or a token.
+pub struct Read {
+    pub target: String,
+    /// Older events are left out, because a node that starts gets those of the last minutes again.
+    pub events_since_ms: u64,
+    pub answer: oneshot::Sender<Result<Answer, String>>,
+}
+
+pub struct Answer {
+    pub index: u64,
+    /// `null` if no key was found.
+    pub json: Bytes,
+}
+
+pub(super) struct Watches {
+    node: Node,
+    routes: mpsc::Sender<Read>,
+    http: SocketAddr,
+    /// The present settings of each task, which ends when they are dropped.
+    handlers: Vec<watch::Sender<Handler>>,
+    tasks: JoinSet<()>,
+}
+
+impl Watches {
+    pub(super) fn new(node: Node, routes: mpsc::Sender<Read>, http: SocketAddr) -> Watches {
+        Watches { node, routes, http, handlers: Vec::new(), tasks: JoinSet::new() }
+    }
+
+    /// A handler does not run again if only its limits change. Runs that have begun continue.
+    pub(super) fn replace(&mut self, handlers: &[Handler]) {
+        while self.tasks.try_join_next().is_some() {}
+        let mut former = std::mem::take(&mut self.handlers);
+        for handler in handlers {
+            let Some(watched) = &handler.watch else { continue };
+            let is_same = |old: &Handler| old.watch == handler.watch && old.run == handler.run;
+            if let Some(at) = former.iter().position(|old| is_same(&old.borrow())) {
+                former[at].send_replace(handler.clone());
+                self.handlers.push(former.remove(at));
+                continue;
+            }
+            let (settings, current) = watch::channel(handler.clone());
+            let follower = Follower::new(self.node.clone(), self.routes.clone(), watched.clone());
+            self.tasks.spawn(serve(follower, current, self.node.clone(), self.http));
+            self.handlers.push(settings);
+        }
+    }
+
+    /// Kills the programs that still run.
+    pub(super) async fn stop(&mut self) {
+        self.tasks.shutdown().await;
+    }
+}
+
+async fn serve(
+    mut follower: Follower,
+    mut current: watch::Receiver<Handler>,
+    node: Node,
+    http: SocketAddr,
+) {
+    loop {
+        let job = tokio::select! {
+            biased;
+            () = async { while current.changed().await.is_ok() {} } => None,
+            job = follower.next() => job,
+        };
+        let Some(job) = job else { return };
+        let handler = current.borrow().clone();
+        let mut variables = input::variables_of(&node, http);
+        variables.push(("CONSUL_HTTP_ADDR".to_owned(), input::reachable(http).to_string()));
+        run::run(&handler, job, variables).await;
+    }
+}
