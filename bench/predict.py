@@ -5,7 +5,7 @@ the predictions of `tidings plan --agent` and the packet simulator.
   TIDINGS_BIN=target/release/tidings bench/predict.py [--nodes 50] [--keys 400] [--repeat 3]
 
 PAGE, which is printed first, describes the method.
-Exits 1 if the target that it names is missed, or if an agent misbehaves.
+Exits 1 if the plan is wrong, or if an agent misbehaves.
 """
 import argparse
 import http.client
@@ -37,7 +37,7 @@ in the probe period and after the previous key has reached all agents.
 network and the timers, but not waiting for a core. The page therefore also shows the CPU time per key, and a run with 20 agents.
 "Needed a tick" is the share of keys that took longer than half a tick, as they do if gossip misses an agent at first.
 
-**The target.** For gossip, ticks decide the p99, so the plan has to be within 20 % of the real agents. Along the tree, a
+**When the plan counts as right.** For gossip, ticks decide the p99, so the plan has to be within 20 % of the real agents. Along the tree, a
 key spends less time in the network than the agents need to handle it. There the plan has to be within 20 % of the packet
 simulator, and the real median must not exceed the plan's p99 plus the CPU time of a key."""
 
@@ -317,14 +317,14 @@ def compare(options, count, folder):
     if answer["broadcast"] == "tree":
         model_off, limit = predicted["p99"] / simulated["p99"] - 1, predicted["p99"] + work
         met = abs(model_off) <= BAR and real["p50"] <= limit
-        print("\np99: plan %+.1f %% relative to the packet simulator. Real median %.1f ms, limit %.1f ms. Target %s." % (
-            100 * model_off, real["p50"] * 1e3, limit * 1e3, "met" if met else "MISSED"), flush=True)
+        print("\np99: plan %+.1f %% relative to the packet simulator. Real median %.1f ms, limit %.1f ms. The plan is %s." % (
+            100 * model_off, real["p50"] * 1e3, limit * 1e3, "right" if met else "WRONG"), flush=True)
         return met
     if simulated["late"] < 0.02:
-        print("So few keys need a tick that chance decides whether p99 includes one. No target applies; compare the shares instead.", flush=True)
+        print("So few keys need a tick that chance decides whether p99 includes one. Compare the shares instead.", flush=True)
         return True
-    print("\np99: plan %+.1f %% relative to real agents, target within 20 %%: %s. Packet simulator %+.1f %%." % (
-        100 * off, "met" if met else "MISSED", 100 * packet_off), flush=True)
+    print("\np99: plan %+.1f %% relative to real agents, so it is %s. Packet simulator %+.1f %%." % (
+        100 * off, "right" if met else "WRONG", 100 * packet_off), flush=True)
     return met
 
 

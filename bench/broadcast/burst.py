@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from time import monotonic
 
-from rig import NEW, OLD, STORAGE, VALUE, Group, Rig
+from rig import STORAGE, VALUE, Group, Rig
 from table import Table
 
 CLIENTS = 32
@@ -14,7 +14,7 @@ SCRIPT = Path(__file__).with_name("writes.lua")
 METHOD = """\
 `wrk` writes at one of three agents over {clients} connections for {seconds} s, as fast as the
 agent answers. It shares the cores with the agents, so the rates are lower bounds. Dropped
-packets are `drop_limited` of all agents. An agent raises at most one `flood` alarm per second. A
+packets are `drop_limited` of all agents. A
 write is refused if its answer is an error, such as 429, or does not arrive. The last time is
 that until all agents have the same fingerprint, which is read every 10 ms."""
 RATE, REFUSED = "accepted writes per second", "refused writes"
@@ -26,13 +26,9 @@ async def measure(rig: Rig) -> Table:
     seconds = 1 if rig.quick else 3
     table = Table("A burst of writes", METHOD.format(clients=CLIENTS, seconds=seconds))
     for disk in [True, False]:
-        runs = {}
-        for version in [OLD, NEW]:
-            async with rig.cluster("burst", version, 3, disk) as group:
-                runs[version] = await burst(group, seconds)
-        for what, most in [(RATE, None), (REFUSED, None), (DROPPED, 0), (ALARMS, 0), (LAG, None)]:
-            values = {version: run[what] for version, run in runs.items()}
-            table.add(f"{STORAGE[disk]}: {what}", values, most=most)
+        async with rig.cluster("burst", 3, disk) as group:
+            for what, value in (await burst(group, seconds)).items():
+                table.add(f"{STORAGE[disk]}: {what}", value)
     return table
 
 

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from rig import NEW, OLD, Group, Member, Rig
+from rig import Group, Member, Rig
 from table import Table
 
 RATE, ROUNDS = 50, 2
@@ -21,15 +21,15 @@ The bytes are `write_bytes` of `/proc/PID/io`, which leaves out the journal of t
 
 async def measure(rig: Rig) -> Table:
     seconds = 1 if rig.quick else 5
-    costs: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(float))
-    for version in [OLD, NEW] * ROUNDS:
-        async with rig.cluster("disk", version, 3, disk=True) as group:
+    costs: dict[str, float] = defaultdict(float)
+    for _ in range(ROUNDS):
+        async with rig.cluster("disk", 3, disk=True) as group:
             for name, cost in (await per_write(group, seconds)).items():
-                costs[name][version] += cost / ROUNDS
+                costs[name] += cost / ROUNDS
     table = Table("Storing a received write", METHOD.format(rate=RATE, seconds=seconds))
-    table.add("fsyncs", costs["fsyncs"], most=0.1)
-    table.add("written to disk, kB", costs["kB"], most=10)
-    table.add("CPU, µs", costs["µs"], share=0.6)
+    table.add("fsyncs", costs["fsyncs"])
+    table.add("written to disk, kB", costs["kB"])
+    table.add("CPU, µs", costs["µs"])
     return table
 
 

@@ -1,4 +1,4 @@
-"""Clusters of encrypted agents of either version, and the writes that they get."""
+"""Clusters of encrypted agents, and the writes that they get."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,6 @@ from typing import Any
 import network
 from agents import Tidings
 
-NEW, OLD = "this version", "release 0.2"
 VALUE = "x" * 200
 PATIENCE = 60  # seconds until all agents must agree
 SIDE = network.SIDES[0]
@@ -54,7 +53,7 @@ class Group:
     async def write(self, writers: list[Member], rate: int, seconds: float) -> dict[str, Member]:
         """Writes at a fixed rate, also if answers are late. Returns each key with its writer."""
         keys, began = {}, monotonic()
-        dice = random.Random(self.written)  # both versions get the same writers
+        dice = random.Random(self.written)  # every run gets the same writers
         async with asyncio.TaskGroup() as tasks:
             for number in range(round(rate * seconds)):
                 key, writer = f"k{self.written:07}", dice.choice(writers)
@@ -83,7 +82,7 @@ class Group:
 
 @dataclass
 class Rig:
-    """The folder with both binaries, the keyring and the data directories."""
+    """The folder with the binary, the keyring and the data directories."""
 
     folder: Path
     quick: bool
@@ -92,20 +91,20 @@ class Rig:
     def keyring(self) -> Path:
         return self.folder / "keyring"
 
-    def binary(self, version: str) -> Path:
-        return self.folder / {NEW: "new", OLD: "old"}[version]
+    @property
+    def binary(self) -> Path:
+        return self.folder / "tidings"
 
-    def install(self, binaries: dict[str, Path]) -> None:
-        for version, binary in binaries.items():
-            shutil.copy(binary, self.binary(version))
-            self.binary(version).chmod(0o755)
-        keygen = [str(self.binary(OLD)), "keygen", str(self.keyring)]
+    def install(self, binary: Path) -> None:
+        shutil.copy(binary, self.binary)
+        self.binary.chmod(0o755)
+        keygen = [str(self.binary), "keygen", str(self.keyring)]
         subprocess.run(keygen, stdout=subprocess.DEVNULL, check=True)
         shutil.chown(self.keyring, SIDE.user)
 
     @contextlib.asynccontextmanager
-    async def cluster(self, part: str, version: str, size: int, disk: bool) -> AsyncIterator[Group]:
-        progress = f"{part}: {size} agents of {version}, {STORAGE[disk]}"
+    async def cluster(self, part: str, size: int, disk: bool) -> AsyncIterator[Group]:
+        progress = f"{part}: {size} agents, {STORAGE[disk]}"
         print(f"{monotonic() - BEGAN:3.0f} s  {progress}", file=sys.stderr)
         group = Group()
 
@@ -122,7 +121,7 @@ class Rig:
                 flags = ["--keyring", str(self.keyring)]
                 flags += ["--data-dir", f"{data}/{number}"] if disk else []
                 flags += ["--join", group.members[0].gossip] if number else []
-                member = Member(self.binary(version), number, flags, log)
+                member = Member(self.binary, number, flags, log)
                 try:
                     await member.start()
                 except RuntimeError as error:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import network
 import predict
-from rig import NEW, OLD, PATIENCE, STORAGE, Group, Member, Rig
+from rig import PATIENCE, STORAGE, Group, Member, Rig
 from table import Table
 
 RATE = 10
@@ -25,11 +25,11 @@ so each run has two windows. It begins {settle} s after the agents have joined.
   only afterwards. All agents share the machine's cores, so the times are mostly spent waiting
   for one.
 
-Each version has two runs with data directories and one without. The p99 of so few updates is
+There are two runs with data directories and one without. The p99 of so few updates is
 their second or third longest time, and so varies between runs.
 
 Without data directories, the CPU time is mostly that of waking up for a packet, its
-acknowledgement and the writer's request. Fewer copies do not shorten those."""
+acknowledgement and the writer's request."""
 
 
 @dataclass
@@ -45,21 +45,18 @@ async def measure(rig: Rig) -> Table:
     method = METHOD.format(size=size, rate=RATE, settle=settle, window=window, watched=2 * window)
     table = Table("Spreading an update", method)
     for disk, rounds in [(True, 2), (False, 1)]:
-        totals = {OLD: Totals(), NEW: Totals()}
-        for version in [OLD, NEW] * rounds:
-            async with rig.cluster("spread", version, size, disk) as group:
+        totals = Totals()
+        for _ in range(rounds):
+            async with rig.cluster("spread", size, disk) as group:
                 await asyncio.sleep(settle)
-                await add_costs(group, window, totals[version])
-                totals[version].times_ms += await times_ms(group, 2 * window)
-        label, both = STORAGE[disk], totals.items()
-        sent = {version: it.bytes / it.deliveries for version, it in both}
-        table.add(f"{label}: bytes per update and member", sent, share=0.2)
-        cpu = {version: 1e6 * it.cpu_seconds / it.deliveries for version, it in both}
-        table.add(f"{label}: CPU per update and member, µs", cpu, share=0.5)
-        for percent, share in [(50, None), (99, 1)]:
-            times = {version: predict.quantile(it.times_ms, percent / 100) for version, it in both}
-            what = f"p{percent} of {len(totals[NEW].times_ms)} updates until all have one, ms"
-            table.add(f"{label}: {what}", times, share=share)
+                await add_costs(group, window, totals)
+                totals.times_ms += await times_ms(group, 2 * window)
+        label, count = STORAGE[disk], totals.deliveries
+        table.add(f"{label}: bytes per update and member", totals.bytes / count)
+        table.add(f"{label}: CPU per update and member, µs", 1e6 * totals.cpu_seconds / count)
+        for percent in [50, 99]:
+            what = f"p{percent} of {len(totals.times_ms)} updates until all have one, ms"
+            table.add(f"{label}: {what}", predict.quantile(totals.times_ms, percent / 100))
     return table
 
 

@@ -17,7 +17,7 @@ class Cluster:
         self.found: dict[Agent, set[str]] = {}  # the nodes that its lookups return
         self.failures: Counter[str] = Counter()  # how often each member was reported as failed
         self.awaited: set[tuple[Agent, str, str]] = set()  # who has yet to report what about whom
-        self.last_awaited = self.last_join = 0.0
+        self.last_awaited = self.last_join = self.last_drop = 0.0
         self.notes: list[str] = []
 
     async def start(self, agents: Iterable[Agent]) -> None:
@@ -112,6 +112,17 @@ class Cluster:
         self.notes.append(f"{len(self.awaited)} reports ({kind}) were missing after {limit} s")
         return limit
 
+    async def time_until_dropped(self, victim: Agent, began: float, limit: float) -> float:
+        """Seconds from `began` until no agent lists the victim, which may be so already."""
+
+        def is_dropped() -> bool:
+            return not any(victim.name in self.views[agent] for agent in self.running)
+
+        if await until(is_dropped, began + limit - monotonic()):
+            return self.last_drop - began
+        self.notes.append(f"{victim.name} was still listed after {limit} s")
+        return limit
+
     def note_report(self, agent: Agent, kind: str, name: str) -> None:
         if (agent, kind, name) in self.awaited:
             self.awaited.remove((agent, kind, name))
@@ -126,6 +137,7 @@ class Cluster:
                     self.last_join = monotonic()
                 elif kind in ("failed", "leave", "reap"):
                     view.discard(name)
+                    self.last_drop = monotonic()
                     self.failures[name] += kind == "failed"
                     self.note_report(agent, kind, name)
         self.expect_ended(agent)

@@ -91,10 +91,9 @@ async def silences(cluster: Cluster, options: Namespace) -> Values:
         await asyncio.sleep(random.uniform(2, 3.5))  # any phase of the probes
         cluster.failures.clear()
         kind = "left out" if isinstance(victim, Tidings) else "failed"
-        yield (
-            "unused_s",
-            await cluster.time_until_reported(cut_power(victim), kind, [victim.name], 60),
-        )
+        began, names = monotonic(), [victim.name]
+        yield "unused_s", await cluster.time_until_reported(cut_power(victim), kind, names, 60)
+        yield "all_report_s", await cluster.time_until_dropped(victim, began, 60)
         yield FALSE_FAILURES, cluster.false_failures([victim])
         network.heal()
         await cluster.start([victim])

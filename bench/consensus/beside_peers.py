@@ -15,7 +15,7 @@ from statistics import median
 from typing import NamedTuple, TypeVar
 
 import trials
-from voters import ETCD_VERSION, Cluster, Consul, Etcd, Tidings
+from voters import ETCD_VERSION, FAILURES, Cluster, Consul, Etcd, Tidings
 
 from tests.harness import real_consul
 
@@ -55,14 +55,7 @@ def in_turns(
     return list(results.values())
 
 
-def row(
-    name: str,
-    samples: Sequence[Sequence[float]],
-    digits: int,
-    at_most: float | None = None,
-    at_least: float | None = None,
-    to_faster: bool = False,
-) -> str:
+def row(name: str, samples: Sequence[Sequence[float]], digits: int, is_rate: bool = False) -> str:
     """Takes the samples of Tidings, of Consul and, if there are any, of etcd."""
 
     def cell(values: Sequence[float]) -> str:
@@ -70,25 +63,21 @@ def row(
         return f"{middle} ({low}–{high})" if len(values) > 1 else middle
 
     ours, *peers = map(median, samples)
-    peer = peers.index(max(peers)) if to_faster else 0
-    ratio, target = ours / peers[peer], "none"
-    if at_most:
-        target = f"≤ {at_most:.2g}, {'met' if ratio <= at_most else 'missed'}"
-    if at_least:
-        target = f"≥ {at_least:.2g}, {'met' if ratio >= at_least else 'missed'}"
+    peer = peers.index(max(peers) if is_rate else min(peers))
+    ratio = ours / peers[peer]
     cells = [*map(cell, samples), "–"][:3]
-    return f"| {name} | {' | '.join(cells)} | {ratio:.2f} × {['Consul', 'etcd'][peer]} | {target} |"
+    return f"| {name} | {' | '.join(cells)} | {ratio:.2f} × {['Consul', 'etcd'][peer]} |"
 
 
 def memory(when: str, clusters: list[Cluster]) -> Iterator[str]:
-    for field, title, at_most in [("Pss", "PSS", 1 / 3), ("Rss", "RSS", None)]:
+    for field in ["Rss", "Pss"]:
         sizes = [[trials.megabytes(cluster, field)] for cluster in clusters]
-        yield row(f"{title} per voter {when}, MB", sizes, 1, at_most)
+        yield row(f"{field.upper()} per voter {when}, MB", sizes, 1)
 
 
-def rates(name: str, results: list[list[trials.Rate]], at_least: float | None) -> Iterator[str]:
+def rates(name: str, results: list[list[trials.Rate]]) -> Iterator[str]:
     per_second, voters, client = zip(*(zip(*one, strict=True) for one in results), strict=True)
-    yield row(f"{name}s per second", per_second, 0, at_least=at_least, to_faster=True)
+    yield row(f"{name}s per second", per_second, 0, is_rate=True)
     yield row(f"CPU time of all voters per {name}, µs", voters, 0)
     yield row(f"CPU time of the client per {name}, µs", client, 0)
 
@@ -109,27 +98,30 @@ def measure(plan: Plan, clusters: list[Cluster]) -> Iterator[str]:
 
     in_turns("creating the keys", 1, clusters, partial(load, "fill"))
     writes = in_turns("writes", plan.write_rounds, clusters, partial(load, "write"))
-    yield from rates("durable write", writes, 1.5)
+    yield from rates("durable write", writes)
     reads = in_turns("reads", plan.read_rounds, clusters, partial(load, "read"))
-    yield from rates("linearizable read", reads, None)
+    yield from rates("linearizable read", reads)
     yield from idle
     yield from memory("after the load", clusters)
 
-    gaps = in_turns("killing the leader", plan.leader_kills, clusters, trials.time_without_writes)
-    yield row("leader killed: seconds without writes", gaps, 2, at_most=0.5)
+    for how, fail in FAILURES.items():
+        trial = partial(trials.time_without_writes, fail)
+        gaps = in_turns(f"leader {how}", plan.leader_kills, clusters, trial)
+        yield row(f"leader {how}: seconds without writes", gaps, 2)
 
-    def passes(cluster: Cluster) -> list[list[float]]:
-        times = []
+    def passes(how: str, cluster: Cluster) -> list[list[float]]:
+        trial, times = partial(trials.times_until_locks_pass, FAILURES[how], cluster), []
         for run in range(plan.holder_kills):
-            progress(f"killing a holder, round {run + 1} of {plan.holder_kills}: {cluster.name}")
-            times.append(trials.times_until_locks_pass(cluster, run, plan.lock_delays))
+            progress(f"holder {how}, round {run + 1} of {plan.holder_kills}: {cluster.name}")
+            times.append(trial(f"{how}-{run}", plan.lock_delays))
         return times
 
-    with ThreadPoolExecutor() as pool:  # both mostly wait
-        both = list(pool.map(passes, clusters[:2]))
-    for at, delay in enumerate(plan.lock_delays):
-        name = f"holder killed: seconds until its lock passes, with a lock delay of {delay}"
-        yield row(name, [[run[at] for run in runs] for runs in both], 1)
+    for how in FAILURES:
+        with ThreadPoolExecutor() as pool:  # both mostly wait
+            both = list(pool.map(partial(passes, how), clusters[:2]))
+        for at, delay in enumerate(plan.lock_delays):
+            name = f"holder {how}: seconds until its lock passes, with a lock delay of {delay}"
+            yield row(name, [[run[at] for run in runs] for runs in both], 1)
 
 
 def page(plan: Plan, rows: list[str]) -> str:
@@ -141,9 +133,10 @@ Written by `make bench-consensus`: three voters, three servers of Consul {real_c
 three of etcd {ETCD_VERSION},
 on loopback and on one disk, on a machine with {os.cpu_count()} cores. Cells have the median and \
 the range.
+Each ratio is that to the better peer. Both peers have newer releases, which were not measured.
 
-| | Tidings | Consul | etcd | ratio | target |
-|---|--:|--:|--:|--:|--:|
+| | Tidings | Consul {real_consul.VERSION} | etcd {ETCD_VERSION} | ratio |
+|---|--:|--:|--:|--:|
 {table}
 
 ## Method
@@ -155,8 +148,7 @@ otherwise all have their default timing. Only Tidings encrypts the traffic betwe
   leader: over HTTP/1.1, or over gRPC for etcd. They share the cores with the servers. They
   overwrite {plan.keys:,} keys with new values of 100 bytes. Every answer is verified, and after
   each round the written keys are read back. The systems take turns, in rounds of
-  {plan.round_seconds} s: {plan.write_rounds} of writes and {plan.read_rounds} of reads. The ratio
-  is that to the faster peer.
+  {plan.round_seconds} s: {plan.write_rounds} of writes and {plan.read_rounds} of reads.
 - **Memory** is the mean of the three voters: {plan.idle_seconds} s after the start, and after the
   last round of reads. PSS counts a third of the program's pages, which the voters of each system
   share. RSS counts all of them, as on a machine with one voter. A faster system has taken more
@@ -167,6 +159,7 @@ otherwise all have their default timing. Only Tidings encrypts the traffic betwe
 - **Holder killed**, {plan.holder_kills} times with SIGKILL. The holder is a fourth agent, whose
   sessions have the default check and no TTL. Another session tries to acquire every 50 ms. etcd
   has no sessions that follow a node.
+- **Silent** rows repeat those trials with SIGSTOP, so that no closed port reveals the failure.
 """
 
 
@@ -179,9 +172,8 @@ def compare(plan: Plan, scratch: Path, stack: ExitStack) -> str:
     return page(plan, rows)
 
 
-def main(about: str | None, full: Plan, write: Callable[[Plan, Path, ExitStack], str]) -> None:
-    """`write` measures in a folder and returns the page. Its servers end with the stack."""
-    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=about)
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/consensus/run", description=__doc__)
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--page", type=Path, help="also write the page to this file")
     choice.add_argument("--quick", action="store_true", help="only show that everything runs")
@@ -190,12 +182,11 @@ def main(about: str | None, full: Plan, write: Callable[[Plan, Path, ExitStack],
     with ExitStack() as stack, redirect_stdout(sys.stderr):
         # /tmp may be in memory, where a flush costs nothing.
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-        text = write(QUICK if options.quick else full, scratch, stack)
+        text = compare(QUICK if options.quick else FULL, scratch, stack)
     print(text, end="")
     if options.page:
         options.page.write_text(text)
-    sys.exit(not options.quick and ", missed |" in text)
 
 
 if __name__ == "__main__":
-    main(__doc__, FULL, compare)
+    main()

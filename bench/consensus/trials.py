@@ -6,7 +6,7 @@ import subprocess
 import time
 from typing import NamedTuple
 
-from voters import Cluster, Server
+from voters import Cluster, Failure, Server
 
 from tests.harness import CHECKOUT, usage, wait
 
@@ -42,26 +42,29 @@ def megabytes(cluster: Cluster, field: str) -> float:
     return statistics.mean(usage.memory_bytes(voter.pid, field) for voter in cluster.voters) / 1e6
 
 
-def time_without_writes(cluster: Cluster) -> float:
-    """Kills the leader, and starts it again after the first write."""
+def time_without_writes(fail: Failure, cluster: Cluster) -> float:
+    """Makes the leader fail, and starts it again after the first write."""
     cluster.settled_leader()
-    time.sleep(1 + random.random())  # so the kill falls anywhere between heartbeats and probes
+    time.sleep(1 + random.random())  # so the failure falls anywhere between heartbeats and probes
     leader = cluster.settled_leader()
     others = [voter.address for voter in cluster.voters if voter is not leader]
     command = [LOAD, cluster.protocol, "first", *others]
-    killed = time.monotonic()
-    leader.kill()
+    failed = time.monotonic()
+    fail(leader)
     if subprocess.call(command):
         raise SystemExit(f"FAILED: {cluster.name} has not replaced its leader")
-    took = time.monotonic() - killed
+    took = time.monotonic() - failed
+    leader.kill()
     cluster.start(leader)
     cluster.settled_leader()
     return took
 
 
-def times_until_locks_pass(cluster: Cluster, run: int, delays: list[str]) -> list[float]:
-    """Kills an agent that is no voter, and that holds one lock for each lock delay."""
-    leader, holder = cluster.settled_leader(), cluster.server(f"holder{run}")
+def times_until_locks_pass(
+    fail: Failure, cluster: Cluster, run: str, delays: list[str]
+) -> list[float]:
+    """The agent that fails is no voter, and holds one lock for each lock delay."""
+    leader, holder = cluster.settled_leader(), cluster.server(f"holder-{run}")
     cluster.start(holder)
     keys = [f"/v1/kv/bench/lock-{run}-{delay}" for delay in delays]
     for key, delay in zip(keys, delays, strict=True):
@@ -71,12 +74,13 @@ def times_until_locks_pass(cluster: Cluster, run: int, delays: list[str]) -> lis
     time.sleep(2 + random.random())
     if any(leader.ask("PUT", f"{key}?acquire={waiter}") is not False for key in keys):
         raise SystemExit(f"FAILED: {cluster.name} does not refuse a lock that is held")
-    killed, times = time.monotonic(), []
-    holder.kill()
+    failed, times = time.monotonic(), []
+    fail(holder)
     for key in keys:
         path = f"{key}?acquire={waiter}"
         wait(f"{key} passes in {cluster.name}", lambda path=path: leader.ask("PUT", path) is True)
-        times.append(time.monotonic() - killed)
+        times.append(time.monotonic() - failed)
+    holder.kill()
     return times
 
 

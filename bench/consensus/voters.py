@@ -3,10 +3,12 @@
 import base64
 import http.client
 import json
+import os
 import shutil
 import signal
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -33,6 +35,10 @@ class Server:
             self.process.process.send_signal(signal.SIGKILL)
             self.process.process.wait()  # without a timeout, this does not poll
 
+    def freeze(self) -> None:
+        """The server falls silent: it answers nothing, and closes no port or connection."""
+        os.kill(self.pid, signal.SIGSTOP)
+
     @property
     def pid(self) -> int:
         assert self.process
@@ -45,6 +51,10 @@ class Server:
         except (OSError, http.client.HTTPException):
             return None
         return json.loads(text) if status == 200 else None
+
+
+Failure = Callable[[Server], None]
+FAILURES: dict[str, Failure] = {"killed": Server.kill, "silent": Server.freeze}
 
 
 class Cluster(ABC):

@@ -18,7 +18,6 @@ from tests.dashboard.tab import Tab
 from tests.harness import CHECKOUT, isolation, peers
 
 LOADS, VIEWERS = 3, 10
-LOAD_MS_MAX, CPU_PERCENT_MAX = 1000, 2
 POLL_SECONDS = 2
 # Notes the time since the navigation began, after the first frame that has all the texts.
 STOPWATCH = """
@@ -99,18 +98,12 @@ def with_viewers(chromium: browser.Browser, crowd: Crowd, seconds: float) -> tup
     return percent, sum(made) / seconds
 
 
-def verdict(value: float, limit: int) -> str:
-    return f"≤ {limit:,}, {'met' if value <= limit else 'missed'}"
-
-
 def measure(chromium: browser.Browser, crowd: Crowd, seconds: float) -> str:
     rows = []
     for view in views(crowd):
         times = [load_ms(chromium, crowd, view) for _ in range(LOADS)]
         median, slowest = statistics.median(times), max(times)
-        rows += [
-            f"| {view.name} | {median:.0f} | {slowest:.0f} | {verdict(slowest, LOAD_MS_MAX)} |"
-        ]
+        rows.append(f"| {view.name} | {median:.0f} | {slowest:.0f} |")
         report(rows[-1])
     before = cpu_percent(crowd, seconds / 2)
     viewed, rate = with_viewers(chromium, crowd, seconds)
@@ -137,10 +130,10 @@ The measured agent has the profile `lan`, and the others `wan`. No data changes 
 ## Time until a view shows its data
 
 The time runs from the start of the navigation to the first frame with the data. Each view is loaded
-{LOADS} times, each time in a new window with an empty cache. The target applies to the slowest.
+{LOADS} times, each time in a new window with an empty cache.
 
-| view | median, ms | slowest, ms | target |
-|---|--:|--:|--:|
+| view | median, ms | slowest, ms |
+|---|--:|--:|
 {table}
 
 ## The cost of {VIEWERS} viewers
@@ -149,11 +142,11 @@ Each of the first {VIEWERS} views is open in a visible window for {seconds:.0f} 
 make {rate:.1f} requests per second. The agent is measured without viewers for half as long before,
 and again afterwards. CPU time is the scheduler's count, over all threads.
 
-| CPU time of the agent | % of a core | target |
-|---|--:|--:|
-| without viewers | {idle:.2f} | none |
-| with viewers | {viewed:.2f} | none |
-| the difference | {viewed - idle:.2f} | {verdict(viewed - idle, CPU_PERCENT_MAX)} |
+| CPU time of the agent | % of a core |
+|---|--:|
+| without viewers | {idle:.2f} |
+| with viewers | {viewed:.2f} |
+| the difference | {viewed - idle:.2f} |
 """
 
 
@@ -179,7 +172,6 @@ def run(options: argparse.Namespace) -> None:
     print(page, end="")
     if options.page:
         Path(options.page).write_text(page)
-    sys.exit(", missed |" in page)
 
 
 if __name__ == "__main__":

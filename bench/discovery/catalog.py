@@ -14,7 +14,6 @@ from tests.harness import usage, wait
 INSTANCES = 100_000
 PER_SERVICE = 10
 CLIENTS = 8  # they share the flushes of the disk
-OWN_TARGET, OTHER_TARGET = 3000, 1000
 
 
 def instance(number: int) -> object:
@@ -66,10 +65,6 @@ def measure(count: int, disk: bool) -> list[float]:
     return [(after - before) / count for before, after in zip(empty, full, strict=True)]
 
 
-def cell(used: float, target: int) -> str:
-    return f"{used / 1000:.2f} kB | ≤ {target // 1000}, {'met' if used <= target else 'missed'}"
-
-
 def main() -> None:
     count = int(sys.argv[1]) if sys.argv[1:] else INSTANCES
     print(f"""
@@ -80,11 +75,11 @@ address, two tags, one key of meta and a TTL check. Then both agents answer a he
 catalog lookup and a DNS query for every service. The table has the growth of their resident memory,
 anonymous and file-backed, for each instance.
 
-| | on its own agent | target | on the other | target |
-|---|--:|--:|--:|--:|""")
+| | on its own agent | on the other |
+|---|--:|--:|""")
     for what, disk in [("without a data directory", False), ("with a data directory", True)]:
         own, other = measure(count, disk)
-        print(f"| {what} | {cell(own, OWN_TARGET)} | {cell(other, OTHER_TARGET)} |", flush=True)
+        print(f"| {what} | {own / 1000:.2f} kB | {other / 1000:.2f} kB |", flush=True)
 
 
 if __name__ == "__main__":

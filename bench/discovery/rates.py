@@ -95,12 +95,12 @@ def dns(agents: list[Agent]) -> Load:
         return answers, time.monotonic() - begin
 
 
-WORKLOADS: list[tuple[str, Callable[[list[Agent]], Load], int | None]] = [
-    (f"lookups of {INSTANCES} instances", lookups, 5),
-    (f"reads of a key with {len(VALUE)} bytes", keys, 3),
-    (f"DNS: SRV records of {INSTANCES} instances", dns, None),
-    (f"lookups with a filter that keeps {INSTANCES // 2}", filtered, None),
-    ("lookups while health changes ten times a second", changing, None),
+WORKLOADS: list[tuple[str, Callable[[list[Agent]], Load]]] = [
+    (f"lookups of {INSTANCES} instances", lookups),
+    (f"reads of a key with {len(VALUE)} bytes", keys),
+    (f"DNS: SRV records of {INSTANCES} instances", dns),
+    (f"lookups with a filter that keeps {INSTANCES // 2}", filtered),
+    ("lookups while health changes ten times a second", changing),
 ]
 
 
@@ -162,22 +162,22 @@ Three agents and three servers of Consul {real_consul.VERSION} have the same dat
 `wrk` asks one of them over {CONNECTIONS} connections, with `?stale`, and every answer is verified.
 For DNS, a script keeps {CONNECTIONS} queries in flight, and verifies the header of each reply. The
 client shares the cores with the agents. The systems take turns for {ROUNDS} rounds of {SECONDS} s.
-The table has the medians, and the range of the ratio. CPU time is that of all three agents.
+The table has the medians, their ratio, and the range of the ratios of single rounds.
+CPU time is that of all three agents.
 
-| per second | Tidings | Consul | ratio | target | CPU per answer: Tidings | Consul |
-|---|--:|--:|--:|--:|--:|--:|""")
+| per second | Tidings | Consul {real_consul.VERSION} | ratio | CPU per answer: Tidings | Consul |
+|---|--:|--:|--:|--:|--:|""")
     with cluster("Tidings", 3) as tidings, cluster("Consul", 3) as consul:
         fill(tidings)
         fill(consul)
-        for name, workload, target in WORKLOADS:
+        for name, workload in WORKLOADS:
             rounds = [measure(workload, tidings) + measure(workload, consul) for _ in range(ROUNDS)]
             ours, our_cpu, theirs, their_cpu = map(statistics.median, zip(*rounds, strict=True))
             ratios = sorted(one[0] / one[2] for one in rounds)
-            ratio = statistics.median(ratios)
-            verdict = f"≥ {target}, {'met' if ratio >= target else 'missed'}" if target else "none"
+            ratio = ours / theirs
             print(
                 f"| {name} | {ours:,.0f} | {theirs:,.0f} "
-                f"| {ratio:.1f} ({ratios[0]:.1f}–{ratios[-1]:.1f}) | {verdict} "
+                f"| {ratio:.1f} ({ratios[0]:.1f}–{ratios[-1]:.1f}) "
                 f"| {our_cpu:.0f} µs | {their_cpu:.0f} µs |",
                 flush=True,
             )

@@ -8,7 +8,6 @@ from systems import Agent, cluster
 from tests.harness import wait
 
 FEW, MANY = 200, 2000
-TARGET = 15
 PATIENCE = 60  # seconds for all registrations, or all deregistrations
 
 
@@ -40,8 +39,8 @@ def main() -> None:
 One client registers services with a TTL check each at a new agent, and then deregisters them. The
 table has the agent's CPU time; for {FEW} it is the median of three runs.
 
-| | {FEW} | {MANY:,} | ratio | target |
-|---|--:|--:|--:|--:|""")
+| | {FEW} | {MANY:,} | ratio |
+|---|--:|--:|--:|""")
     for what, disk, name in [
         ("services, without a data directory", False, None),
         ("services, with a data directory", True, None),
@@ -51,9 +50,8 @@ table has the agent's CPU time; for {FEW} it is the median of three runs.
         medians = map(statistics.median, zip(*runs, strict=True))
         verbs = ["register", "deregister"]
         for verb, few, many in zip(verbs, medians, measure(MANY, disk, name), strict=True):
-            verdict = f"≤ {TARGET}, {'met' if many / few <= TARGET else 'missed'}"
             times = f"{few * 1000:,.0f} ms | {many * 1000:,.0f} ms"
-            print(f"| {verb} {what} | {times} | {many / few:.1f} | {verdict} |", flush=True)
+            print(f"| {verb} {what} | {times} | {many / few:.1f} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -43,9 +43,7 @@ class Agent:
 
 
 @contextmanager
-def cluster(
-    system: str, size: int, disk: bool = True, binary: Path | str = harness.TIDINGS
-) -> Iterator[list[Agent]]:
+def cluster(system: str, size: int, disk: bool = True) -> Iterator[list[Agent]]:
     """Runs agents of "Tidings", or servers of "Consul", with their default settings."""
     agents = [Agent(f"n{number}") for number in range(1, size + 1)]
     with ExitStack() as stack:
@@ -54,7 +52,7 @@ def cluster(
             if system == "Consul":
                 command = consul(agent, agents, directory)
             else:
-                command = tidings(agent, agents[0], directory if disk else None, binary)
+                command = tidings(agent, agents[0], directory if disk else None)
             process = Process(f"bench-{system}-{agent.name}", command)
             stack.callback(process.stop, signal.SIGKILL)
             agent.pid = process.process.pid
@@ -81,10 +79,10 @@ def consul(agent: Agent, agents: list[Agent], directory: Path) -> list[str]:
     return real_consul.command(directory, settings)
 
 
-def tidings(agent: Agent, first: Agent, directory: Path | None, binary: Path | str) -> list[str]:
+def tidings(agent: Agent, first: Agent, directory: Path | None) -> list[str]:
     ports = {"http": agent.http, "dns": agent.dns, "bind": agent.gossip}
     flags = [f"--{flag}=127.0.0.1:{port}" for flag, port in ports.items()]
     flags += [f"--name={agent.name}"]
     flags += [] if agent is first else [f"--join=127.0.0.1:{first.gossip}"]
-    program = harness.Agent(agent.name, flags=flags, binary=binary, bare=True, data_dir=directory)
+    program = harness.Agent(agent.name, flags=flags, bare=True, data_dir=directory)
     return program.command()

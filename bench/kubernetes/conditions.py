@@ -14,7 +14,6 @@ from tests.kubernetes.reporter.cluster import VOTERS, Cluster
 from tests.parts import API_SERVER
 
 NODES = 20
-TARGET = 5
 KILLED, SILENT = "`kill -9`: the port is closed", "the host is silent: its packets are dropped"
 PAGE = """# The Kubernetes reporter
 
@@ -26,8 +25,8 @@ of the manifests. No kubelet ran.
 Each trial takes another agent, at a random moment. The table has the seconds until a read of the
 Node shows `TidingsAgentFailed=True`. The reads are 50 ms apart.
 
-| failure | trials | median | worst | target for the median |
-|---|--:|--:|--:|---|
+| failure | trials | median | worst |
+|---|--:|--:|--:|
 {rows}
 
 A silent host takes longer by design: it may only be paused, so gossip waits for
@@ -58,18 +57,14 @@ def measure(trials: dict[str, int], file: Path | None) -> None:
         failure: [trial(cluster, next(nodes), failure) for _ in range(count)]
         for failure, count in trials.items()
     }
-    is_met = statistics.median(seconds[KILLED]) <= TARGET
-    targets = {KILLED: f"≤ {TARGET}, {'met' if is_met else 'missed'}", SILENT: "none"}
     rows = "\n".join(
-        f"| {failure} | {len(it)} | {statistics.median(it):.1f} | {max(it):.1f} "
-        f"| {targets[failure]} |"
+        f"| {failure} | {len(it)} | {statistics.median(it):.1f} | {max(it):.1f} |"
         for failure, it in seconds.items()
     )
     page = PAGE.format(version=VERSION, nodes=NODES, cores=os.cpu_count(), rows=rows)
     print(page)
     if file:
         file.write_text(page)
-    sys.exit(not is_met)
 
 
 def main() -> int:

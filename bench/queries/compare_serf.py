@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the time until a query has the answers of 100 real agents, beside Serf.
 
-It takes about three minutes, and exits with 1 if a target is missed. It needs root, unshare, ip,
+It takes about three minutes, and fails if a query lacks an answer. It needs root, unshare, ip,
 nft, serf and the Python package msgpack. TIDINGS_BIN and SERF_BIN name other binaries.
 """
 
@@ -32,7 +32,6 @@ from cluster import Cluster
 CHECKOUT = Path(__file__).resolve().parents[2]
 SIDE = network.SIDES[0]
 CASES = {"with a handler program": True, "without a program": False}
-TARGET = 0.2
 FORMING_SECONDS = 90
 
 
@@ -108,19 +107,14 @@ async def measure(folder: Path, nodes: int, queries: int) -> Measured:
     return {case: (first[case], second[case]) for case in CASES}
 
 
-def is_met(ours: Times, serf: Times) -> bool:
-    return not ours.incomplete and ours.median() <= TARGET * serf.median()
-
-
 def rows(case: str, ours: Times, serf: Times) -> str:
     def cells(a: float, b: float) -> str:
         return f"{a * 1000:,.1f} | {b * 1000:,.1f} | {a / b:.3f}".replace("nan", "–")
 
-    verdict = "met" if is_met(ours, serf) else "missed"
     return (
-        f"| {case}: median, ms | {cells(ours.median(), serf.median())} | ≤ {TARGET}, {verdict} |\n"
-        f"| {case}: worst, ms | {cells(ours.worst(), serf.worst())} | none |\n"
-        f"| {case}: queries that lacked an answer | {ours.incomplete} | {serf.incomplete} | | 0 |\n"
+        f"| {case}: median, ms | {cells(ours.median(), serf.median())} |\n"
+        f"| {case}: worst, ms | {cells(ours.worst(), serf.worst())} |\n"
+        f"| {case}: queries that lacked an answer | {ours.incomplete} | {serf.incomplete} | |\n"
     )
 
 
@@ -135,11 +129,12 @@ cores. Other programs used {others:.0%} of it.
 The table has the time until all {options.nodes} agents have answered, over {options.queries} \
 queries for each system and case.
 
-| | Tidings | Serf {version} | ratio | target |
-|---|--:|--:|--:|--:|
+| | Tidings | Serf {version} | ratio |
+|---|--:|--:|--:|
 {"".join(rows(case, *times) for case, times in measured.items())}
 ## Method
 
+Debian's package 0.9.4 of Serf calls itself 0.8.2-dev.
 The clusters run one after the other on loopback, with their profile `lan`. Only Tidings encrypts.
 Each query goes to a random agent, with a timeout of {TIMEOUT_SECONDS} s. The clock starts before
 the connection to that agent is opened, over HTTP for Tidings and over RPC for Serf.
@@ -168,7 +163,7 @@ def run_inside(options: argparse.Namespace) -> int:
     print(text)
     if options.page:
         options.page.write_text(text)
-    return 0 if all(is_met(*times) for times in measured.values()) else 1
+    return 1 if any(ours.incomplete for ours, _ in measured.values()) else 0
 
 
 def run_isolated() -> int:

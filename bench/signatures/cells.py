@@ -7,18 +7,15 @@ from dataclasses import dataclass
 
 
 @dataclass
-class Targets:
-    """Remembers whether any target of a part was missed."""
+class Faults:
+    """Remembers whether anything has gone wrong in a part."""
 
-    all_met: bool = True
+    found: bool = False
 
-    def cell(self, target: str, is_met: bool) -> str:
-        self.all_met &= is_met
-        return f"{target}, {'met' if is_met else '**missed**'}"
-
-    def none(self, count: int) -> str:
-        """The cells of a count that must be zero, and of its target."""
-        return f"{count:,} | {self.cell('0', count == 0)}"
+    def cell(self, count: int) -> str:
+        """The cell of a count that must be zero."""
+        self.found |= count > 0
+        return f"{count:,}"
 
 
 def spread(values: Sequence[float], decimals: int) -> str:

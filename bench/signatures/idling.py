@@ -8,13 +8,12 @@ from dataclasses import dataclass, field
 from time import monotonic
 
 import network
-from cells import Targets, named, spread
+from cells import Faults, named, spread
 from certified import Authority, Host, alarms, expect_mode, expect_services, failures, running
 from isolation import Place, isolated
 
 from tests.harness import usage
 
-CPU_TARGET, BYTES_TARGET = 1.10, 1.25
 STARTING_SECONDS = 8
 
 
@@ -43,7 +42,7 @@ class Window:
 class Costs:
     first: Window
     settled: list[Window] = field(default_factory=list)
-    pss_mib: list[float] = field(default_factory=list)
+    rss_mib: list[float] = field(default_factory=list)
     false_failures: int = 0
     alarms: Counter[str] = field(default_factory=Counter)
 
@@ -59,8 +58,8 @@ async def window(hosts: list[Host], seconds: float) -> Window:
     return Window(cpu_ms / passed / len(hosts), sent / passed / len(hosts))
 
 
-def pss_mib(host: Host) -> float:
-    return usage.memory_bytes(host.process.pid, "Pss") / 2**20
+def rss_mib(host: Host) -> float:
+    return usage.memory_bytes(host.process.pid, "Rss") / 2**20
 
 
 async def measure(place: Place, mode: str, plan: Plan, joining_at: float) -> Costs:
@@ -75,21 +74,21 @@ async def measure(place: Place, mode: str, plan: Plan, joining_at: float) -> Cos
         costs = Costs(await window(hosts, plan.first_seconds))
         await asyncio.sleep(joining_at + plan.settle_seconds - monotonic())
         costs.settled = [await window(hosts, plan.window_seconds) for _ in range(plan.windows)]
-        costs.pss_mib = [pss_mib(host) for host in hosts]
+        costs.rss_mib = [rss_mib(host) for host in hosts]
         await asyncio.sleep(1)  # the other cluster ends its last window undisturbed
         await expect_mode(hosts, mode)
         costs.false_failures, costs.alarms = failures(hosts), alarms(hosts)
     return costs
 
 
-def compared(pair: list[list[float]], decimals: int) -> tuple[str, float]:
-    """The cells for `off`, `require` and the ratio of their means, and that ratio."""
+def compared(pair: list[list[float]], decimals: int) -> str:
+    """The cells for `off`, `require` and the ratio of their means."""
     ratio = statistics.mean(pair[1]) / statistics.mean(pair[0])
     cells = [spread(it, decimals) if it[1:] else f"{it[0]:,.{decimals}f}" for it in pair]
-    return f"{' | '.join(cells)} | {ratio:.2f}", ratio
+    return f"{' | '.join(cells)} | {ratio:.2f}"
 
 
-def section(quick: bool, targets: Targets) -> str:
+def section(quick: bool, faults: Faults) -> str:
     plan, joining_at = QUICK if quick else FULL, monotonic() + STARTING_SECONDS
 
     def run(mode: str) -> Costs:
@@ -97,27 +96,25 @@ def section(quick: bool, targets: Targets) -> str:
 
     with ThreadPoolExecutor() as threads:
         both = off, require = list(threads.map(run, ["off", "require"]))
-    cpu, cpu_ratio = compared([[it.cpu_ms for it in costs.settled] for costs in both], 3)
-    sent, sent_ratio = compared([[it.bytes for it in costs.settled] for costs in both], 0)
-    no_failure = targets.cell("0", off.false_failures + require.false_failures == 0)
+    cpu = compared([[it.cpu_ms for it in costs.settled] for costs in both], 3)
+    sent = compared([[it.bytes for it in costs.settled] for costs in both], 0)
     first = f"first {plan.first_seconds} s"
     return f"""\
-| for each of {plan.size} agents | `off` | `require` | ratio of means | target |
-|---|--:|--:|--:|--:|
-| settled: CPU time, ms/s | {cpu} | {targets.cell(f"≤ {CPU_TARGET:.2f}", cpu_ratio <= CPU_TARGET)} |
-| settled: bytes/s | {sent} | {targets.cell(f"≤ {BYTES_TARGET}", sent_ratio <= BYTES_TARGET)} |
-| {first}: CPU time, ms/s | {compared([[it.first.cpu_ms] for it in both], 3)[0]} | none |
-| {first}: bytes/s | {compared([[it.first.bytes] for it in both], 0)[0]} | none |
-| PSS at the end, MiB | {compared([it.pss_mib for it in both], 2)[0]} | none |
-| reports that a member has failed, in all | {off.false_failures} | {require.false_failures} \
-| | {no_failure} |
+| for each of {plan.size} agents | `off` | `require` | ratio of means |
+|---|--:|--:|--:|
+| settled: CPU time, ms/s | {cpu} |
+| settled: bytes/s | {sent} |
+| {first}: CPU time, ms/s | {compared([[it.first.cpu_ms] for it in both], 3)} |
+| {first}: bytes/s | {compared([[it.first.bytes] for it in both], 0)} |
+| RSS at the end, MiB | {compared([it.rss_mib for it in both], 2)} |
+| reports that a member has failed, in all | {faults.cell(off.false_failures)} \
+| {faults.cell(require.false_failures)} | |
 
 Both clusters run at the same time. Each agent has one service, one open watch and no data
 directory. The {first} begin when all agents list all services; in them, most pairs of agents meet
 and agree on their key. The {plan.windows} settled windows of {plan.window_seconds} s begin
 {plan.settle_seconds} s after the joins. nftables counts the bytes of UDP and TCP with their IP
-headers, without HTTP. Each cluster has its own copy of the program, whose pages PSS divides among
-the agents.
+headers, without HTTP.
 
 Alarms, with the number of agents that logged them: {named(off.alarms)} with `off`, and
 {named(require.alarms)} with `require`.

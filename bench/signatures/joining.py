@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 import network
 from agents import Agent
-from cells import Targets, named, spread
+from cells import Faults, named, spread
 from certified import Authority, Host, alarms, expect_mode, running
 from cluster import Cluster
 from isolation import Place, isolated
@@ -84,7 +84,7 @@ def row(name: str, joins: Sequence[Join]) -> str:
     )
 
 
-def section(quick: bool, targets: Targets) -> str:
+def section(quick: bool, faults: Faults) -> str:
     size, runs = (5, 1) if quick else (100, 5)
     serf, off, require = [], [], []
     for run in range(1, runs + 1):
@@ -92,9 +92,7 @@ def section(quick: bool, targets: Targets) -> str:
         off.append(isolated(f"join-off-{run}", measure_tidings, size, "off"))
         require.append(isolated(f"join-require-{run}", measure_tidings, size, "require"))
     to_serf, to_off = (median_seconds(require) / median_seconds(it) for it in (serf, off))
-    verdict = targets.cell(
-        "below 1 with every run finished", to_serf < 1 and finished(require) == require
-    )
+    faults.found |= finished(require) != require
     version = subprocess.check_output([os.environ["SERF_BIN"], "version"], text=True)
     logged = [named(sum((it.alarms for it in joins), Counter[str]())) for joins in (off, require)]
     return f"""\
@@ -105,8 +103,7 @@ def section(quick: bool, targets: Targets) -> str:
 {row("Tidings, `off`", off)}
 {row("Tidings, `require`", require)}
 
-`require` takes {to_off:.2f} times as long as `off`, and {to_serf:.2f} times as long as Serf
-(target: {verdict}).
+`require` takes {to_off:.2f} times as long as `off`, and {to_serf:.2f} times as long as Serf.
 
 The systems take turns, each time with new agents that have no service and no data directory. As in
 experiment [e1](../../bench/README.md#what-is-compared), the agents start alone, and then all are

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from time import monotonic
 
-from cells import Targets, named, spread
+from cells import Faults, named, spread
 from certified import (
     INSTANCES,
     PATIENCE,
@@ -178,23 +178,23 @@ async def measure(place: Place, size: int) -> Migration:
     return found
 
 
-def section(quick: bool, targets: Targets) -> str:
+def section(quick: bool, faults: Faults) -> str:
     size = 4 if quick else 20
     found = isolated("migrate", measure, size)
     writes = len(found.acknowledged) + found.failed
     latencies = [1000 * it for it in found.acknowledged.values()]
     longest = f"; the longest lasted {1000 * max(found.gaps):,.0f} ms" if found.gaps else ""
     return f"""\
-| {size} agents, from `off` to `require` in {found.seconds:.0f} s | measured | target |
-|---|--:|--:|
-| failed writes, of {writes:,} | {targets.none(found.failed)} |
-| acknowledged writes that some agent lacks at the end | {targets.none(found.lost)} |
-| reports that a member has failed | {targets.none(found.false_failures)} |
+| {size} agents, from `off` to `require` in {found.seconds:.0f} s | measured |
+|---|--:|
+| failed writes, of {writes:,} | {faults.cell(found.failed)} |
+| acknowledged writes that some agent lacks at the end | {faults.cell(found.lost)} |
+| reports that a member has failed | {faults.cell(found.false_failures)} |
 | gaps in which an agent did not list the service of a running one{longest} \
-| {targets.none(len(found.gaps))} |
-| time for a write, ms | {spread(latencies, 1)} | none |
+| {faults.cell(len(found.gaps))} |
+| time for a write, ms | {spread(latencies, 1)} |
 | from SIGTERM until all list the service of the restarted agent again, s \
-| {spread(found.absences, 2)} | none |
+| {spread(found.absences, 2)} |
 
 Each agent has a data directory and one service. One by one, they get SIGTERM and start again in
 `warn`. Then each is reloaded with `require`, without `--force`. The steps are {PAUSE_SECONDS} s

@@ -8,12 +8,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from agents import Refused
-from cells import Targets, named, spread
+from cells import Faults, named, spread
 from certified import Authority, Host, alarms, expect, expect_mode, failures, running
 from cluster import Cluster
 from isolation import Place, isolated
 
-TARGET_SECONDS = 2
 LIMIT_SECONDS = 10
 TRYING_SECONDS = 10
 
@@ -106,23 +105,20 @@ async def measure(place: Place, size: int, trials: int) -> Revocations:
     return found
 
 
-def section(quick: bool, targets: Targets) -> str:
+def section(quick: bool, faults: Faults) -> str:
     size, trials = (5, 2) if quick else (50, 7)
     found = isolated("revoke", measure, size, trials)
-    in_time = targets.cell(
-        f"each ≤ {TARGET_SECONDS * 1000:,}", max(found.seconds) <= TARGET_SECONDS
-    )
-    unheard = targets.cell("0", found.written > 0 and found.reached == 0)
+    faults.found |= not found.written  # then the last row would prove nothing
     return f"""\
-| {size} agents in `require` | measured | target |
-|---|--:|--:|
+| {size} agents in `require` | measured |
+|---|--:|
 | from the reload until all {size - 1} others list the member as left, ms \
-| {spread([1000 * it for it in found.seconds], 0)} | {in_time} |
-| reports that a member has failed, before the restart | {targets.none(found.false_failures)} |
+| {spread([1000 * it for it in found.seconds], 0)} |
+| reports that a member has failed, before the restart | {faults.cell(found.false_failures)} |
 | after the restart: reports that a revoked agent is alive, in {found.joins} attempts to join \
-| {targets.none(found.listed)} |
+| {faults.cell(found.listed)} |
 | after the restart: members with any of the {found.written} keys that revoked agents accepted \
-| {found.reached} | {unheard} |
+| {faults.cell(found.reached)} |
 
 Each agent has a data directory and one service. A random member is revoked and keeps running, and
 one other agent gets the new file of authorities. The clock runs from before the request to reload

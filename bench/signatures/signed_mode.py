@@ -13,10 +13,10 @@ import joining
 import migrating
 import predict
 import revoking
-from cells import Targets
+from cells import Faults
 from isolation import Failed
 
-PARTS: dict[str, tuple[str, Callable[[bool, Targets], str]]] = {
+PARTS: dict[str, tuple[str, Callable[[bool, Faults], str]]] = {
     "revoke": ("Revoking a member", revoking.section),
     "migrate": ("Turning signatures on", migrating.section),
     "idle": ("An idle cluster", idling.section),
@@ -52,10 +52,10 @@ def jiffies() -> tuple[float, float]:
     return total, total - idle - own
 
 
-def measure(part: str, quick: bool, targets: Targets) -> str:
+def measure(part: str, quick: bool, faults: Faults) -> str:
     title, section = PARTS[part]
     before = jiffies()
-    table, *method = section(quick, targets).split("\n\n")
+    table, *method = section(quick, faults).split("\n\n")
     total, others = (now - then for now, then in zip(jiffies(), before, strict=True))
     method.append(
         f"Measured on {datetime.date.today()}, on a machine with {os.cpu_count()} cores. "
@@ -73,18 +73,18 @@ def replace_section(page: Path, section: str) -> None:
 
 
 def main() -> int:
-    options, targets = parse(), Targets()
+    options, faults = parse(), Faults()
     for part in options.parts or PARTS:
         try:
-            section = measure(part, options.quick, targets)
+            section = measure(part, options.quick, faults)
         except Failed as error:
             print(error, file=sys.stderr)
-            targets.all_met = False
+            faults.found = True
             continue
         print(f"## {section}", flush=True)
         if options.page:
             replace_section(options.page, section)
-    return 0 if targets.all_met else 1
+    return 1 if faults.found else 0
 
 
 if __name__ == "__main__":

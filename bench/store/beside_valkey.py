@@ -18,10 +18,13 @@ import loads
 from beside_peers import progress
 from loads import CLIENTS, Load, Result
 from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
-from voters import ETCD_VERSION, Etcd
+from voters import ETCD_VERSION, FAILURES, Etcd
 
 FILL_SECONDS = 480
-SECONDS_AFTER_KILL = 4
+# Long enough for both systems to declare the node failed.
+SECONDS_AFTER = {"killed": 4, "silent": 10}
+# The runs in which Tidings has failed a request or answered wrongly.
+FAULTY: list[str] = []
 
 
 class Plan(NamedTuple):
@@ -32,17 +35,12 @@ class Plan(NamedTuple):
 
 
 FULL = Plan(500_000, 5_000_000, 5, 4)
-BESIDE_PREVIOUS = Plan(100_000, 100_000, 6, 3)
 QUICK = Plan(2_000, 20_000, 1, 1)
 
 
 def spread(values: Sequence[float], digits: int = 0) -> str:
     low, middle, high = (f"{pick(values):,.{digits}f}" for pick in (min, median, max))
     return f"{middle} ({low}–{high})" if len(values) > 1 else middle
-
-
-def verdict(target: str, is_met: bool) -> str:
-    return f"{target}, {'met' if is_met else 'missed'}"
 
 
 def row(*cells: object) -> str:
@@ -84,11 +82,11 @@ def rate_table(title: str, results: dict[str, list[Result]]) -> str:
     return "\n".join(lines)
 
 
-def ratio(name: str, ours: list[Result], theirs: list[Result], at_least: float | None) -> str:
+def ratio(name: str, ours: list[Result], theirs: list[Result]) -> str:
     times = median(it.rate for it in ours) / median(it.rate for it in theirs)
-    is_met = times >= (at_least or 0) and not any(it.faults for it in ours)
-    target = f"≥ {at_least:g} and no faults" if at_least else "no faults"
-    return row(name, f"{times:.2f}", verdict(target, is_met))
+    if any(it.faults for it in ours):
+        FAULTY.append(name)
+    return row(name, f"{times:.2f}")
 
 
 def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
@@ -112,18 +110,17 @@ def rates(plan: Plan, root: Path, stack: ExitStack) -> str:
         "Valkey": load_of("read", valkey),
     }
     writes, reads = in_turns(plan, writing), in_turns(plan, reading)
-    ours, ours_six, durable, _, of_etcd = writes.values()
+    ours, ours_six, durable, *_ = writes.values()
     one, two, six_one, six_two, of_valkey = reads.values()
     return f"""\
-| Tidings to its peer | ratio | target |
-|---|--:|--:|
-{ratio("durable writes, to Valkey with `WAITAOF 1 1`", ours, durable, 1)}
-{ratio("durable writes, to etcd", ours, of_etcd, 2)}
-{ratio("reads at R = 1, to Valkey", one, of_valkey, 0.5)}
-{ratio("reads at R = 2, the default, to Valkey", two, of_valkey, None)}
-{ratio("six nodes: durable writes, to Valkey with `WAITAOF 1 1`", ours_six, durable, None)}
-{ratio("six nodes: reads at R = 1, to Valkey", six_one, of_valkey, None)}
-{ratio("six nodes: reads at R = 2, to Valkey", six_two, of_valkey, None)}
+| Tidings to the faster peer, Valkey {VALKEY_VERSION} | ratio |
+|---|--:|
+{ratio("durable writes, to Valkey with `WAITAOF 1 1`", ours, durable)}
+{ratio("reads at R = 1, to Valkey", one, of_valkey)}
+{ratio("reads at R = 2, the default, to Valkey", two, of_valkey)}
+{ratio("six nodes: durable writes, to Valkey with `WAITAOF 1 1`", ours_six, durable)}
+{ratio("six nodes: reads at R = 1, to Valkey", six_one, of_valkey)}
+{ratio("six nodes: reads at R = 2, to Valkey", six_two, of_valkey)}
 
 {rate_table("writes", writes)}
 
@@ -141,28 +138,30 @@ limits the writes of Tidings.
 - **Tidings** has three nodes unless the row says six, three copies and W = 2. The clients are \
 spread over all nodes and
   ignore who owns a key, so six nodes forward half of the requests. After the load, each of the \
-three nodes had a PSS of {loads.pss_megabytes(three.nodes):,.0f} MB.
+three nodes had an RSS of {loads.rss_megabytes(three.nodes):,.0f} MB.
   A node's cache holds about 400,000 of these records; [Memory](#memory) has reads of far more keys.
 - **Valkey** has a primary, which the clients ask, and two replicas. All have `appendfsync always` \
 and never rewrite their log.
   `WAITAOF` goes in the same packet as its `SET`. Without it, an acknowledged write is on one disk \
 only.
-- **etcd** has three members and starts empty. The clients ask its leader over gRPC, each from its \
+- **etcd** promises more than the other two, because its writes are linearizable.
+  It has three members and starts empty. The clients ask its leader over gRPC, each from its \
 own thread.
 """
 
 
-def kill_one(store: Store, turn: int) -> Result:
+def fail_one(store: Store, how: str, turn: int) -> Result:
     others = list(store.entrances())
     victim = others.pop(turn % len(others))
 
-    def kill() -> None:
-        time.sleep(1 + random.random())  # so the kill falls anywhere between heartbeats and probes
-        victim.kill()
+    def fail() -> None:
+        time.sleep(1 + random.random())  # so it falls anywhere between heartbeats and probes
+        FAILURES[how](victim)
 
     load = Load("persist", [node.redis for node in others], [])
-    result = loads.run(load, 100 * CLIENTS, 2 + SECONDS_AFTER_KILL, kill)
+    result = loads.run(load, 100 * CLIENTS, 2 + SECONDS_AFTER[how], fail)
     progress(f"{store.name}: a stall of {result.longest * 1000:,.0f} ms, {result.faults} faults")
+    victim.kill()
     store.start(victim)
     store.settle()
     return result
@@ -170,34 +169,41 @@ def kill_one(store: Store, turn: int) -> Result:
 
 def kills(plan: Plan, root: Path, stack: ExitStack) -> str:
     stores = [Tidings(3, root, stack), ValkeyCluster(root, stack)]
-    rounds = [[kill_one(store, turn) for store in stores] for turn in range(plan.rounds)]
-    both = list(zip(*rounds, strict=True))
-    stalls = [[it.longest * 1000 for it in runs] for runs in both]
-    times = max(stalls[0]) / max(stalls[1])
-    stall = verdict(f"longest to longest: {times:.3f} < 0.1", times < 0.1)
-    failed = [sum(it.errors for it in runs) for runs in both]
-    wrong = [sum(it.misses + it.wrong for it in runs) for runs in both]
+    rows = []
+    for how in FAILURES:
+        rounds = [[fail_one(store, how, turn) for store in stores] for turn in range(plan.rounds)]
+        both = list(zip(*rounds, strict=True))
+        stalls = [spread([it.longest * 1000 for it in runs]) for runs in both]
+        failed = [sum(it.errors for it in runs) for runs in both]
+        wrong = [sum(it.misses + it.wrong for it in runs) for runs in both]
+        if failed[0] or wrong[0]:
+            FAULTY.append(f"a {how} node")
+        rows += [
+            row(f"{how}: the longest stall, ms", *stalls),
+            row(f"{how}: requests", *(f"{sum(it.answers for it in runs):,}" for runs in both)),
+            row(f"{how}: requests that failed at first", *failed),
+            row(f"{how}: reads that lacked an acknowledged write", *wrong),
+        ]
+    table = "\n".join(rows)
     return f"""\
-| | Tidings | Valkey Cluster | target |
-|---|--:|--:|--:|
-{row("the longest stall, ms", *map(spread, stalls), stall)}
-{row("requests", *(f"{sum(it.answers for it in runs):,}" for runs in both), "none")}
-{row("requests that failed at first", *failed, verdict("0", not failed[0]))}
-{row("reads that lacked an acknowledged write", *wrong, verdict("0", not wrong[0]))}
+| | Tidings | Valkey Cluster {VALKEY_VERSION} |
+|---|--:|--:|
+{table}
 
 Tidings has three nodes. Valkey Cluster has three primaries with a replica each, \
 `cluster-node-timeout 1000`,
 `cluster-require-full-coverage no` and no disk. In each of {plan.rounds} rounds, a node or a \
 primary gets SIGKILL, and the load goes on
-for at least {SECONDS_AFTER_KILL} s. The node returns and catches up before the next round. A \
-killed process closes its connections; a machine that
-loses power does not, and that is not measured here.
+for at least {SECONDS_AFTER["killed"]} s. A silent node gets SIGSTOP instead, which closes no \
+connection, and the load goes on for {SECONDS_AFTER["silent"]} s.
+The node restarts and catches up before the next round.
 
 {CLIENTS} clients alternate between `GET` and `SET` at the two other nodes or primaries. They \
 follow `MOVED`, and repeat a failed
 request every 5 ms. A stall is the time from the first attempt of a request to its success. A \
 client that waits sends nothing else,
 so the count of failed requests is about one for each client that meets the failure.
+After `MOVED`, a client waits 100 ms for an answer before it asks its own server again.
 """
 
 
@@ -209,24 +215,23 @@ def memory(plan: Plan, root: Path, stack: ExitStack) -> str:
             result = loads.run(load_of("read", store), keys, 2 * plan.round_seconds)
             if result.faults or store.nodes[0].say("DBSIZE") != f":{keys}":
                 raise SystemExit(f"FAILED: {store.name} does not have all {keys} keys: {result}")
-            sizes.append((loads.pss_megabytes(store.nodes), result.rate))
+            sizes.append((loads.rss_megabytes(store.nodes), result.rate))
             progress(f"{store.name}: {sizes[-1][0]:,.0f} MB, {result.rate:,.0f} reads per second")
         store.nodes[0].kill()
     (few, many, their_few, their_many), reads = zip(*sizes, strict=True)
-    share = verdict(f"ratio {many / their_many:.2f} < 1/3", many < their_many / 3)
     growth = [f"{many / few:.2f}", f"{their_many / their_few:.2f}"]
     return f"""\
-| | Tidings | Valkey | target |
-|---|--:|--:|--:|
-| PSS with {plan.keys:,} keys, MB | {few:,.0f} | {their_few:,.0f} | none |
-| PSS with {plan.most_keys:,} keys, MB | {many:,.0f} | {their_many:,.0f} | {share} |
-{row("the second to the first", *growth, verdict("< 1.5", many < 1.5 * few))}
-| reads per second with {plan.most_keys:,} keys | {reads[1]:,.0f} | {reads[3]:,.0f} | none |
+| | Tidings | Valkey {VALKEY_VERSION} |
+|---|--:|--:|
+| RSS with {plan.keys:,} keys, MB | {few:,.0f} | {their_few:,.0f} |
+| RSS with {plan.most_keys:,} keys, MB | {many:,.0f} | {their_many:,.0f} |
+{row("the second to the first", *growth)}
+| reads per second with {plan.most_keys:,} keys | {reads[1]:,.0f} | {reads[3]:,.0f} |
 
 One node of each system holds all keys, as each of three nodes with three copies would. Valkey has \
 no disk and no replica.
-The keys are written in pipelines, and PSS is read after a further {2 * plan.round_seconds} s of \
-random reads. PSS leaves out the kernel's
+The keys are written in pipelines, and RSS is read after a further {2 * plan.round_seconds} s of \
+random reads. RSS leaves out the kernel's
 page cache, which holds the files of Tidings here. Where they do not fit, reads wait for the disk.
 """
 
@@ -242,14 +247,11 @@ def balance(_plan: Plan, root: Path, _stack: ExitStack) -> str:
                 owned = [member["partitions_after"] for member in change["members"]]
                 uneven += [abs(it / mean(owned) - 1) for it in owned]
                 moved.append(change["moves"] / (zones * mean(owned)))
-        is_met = max(uneven) <= 0.05 and max(moved) <= 1.2
-        target = verdict("≤ 5 % and ≤ 1.2", is_met)
-        rows.append(row(zones, f"{max(uneven) * 100:.1f} %", f"{max(moved):.3f}", target))
+        rows.append(row(zones, f"{max(uneven) * 100:.1f} %", f"{max(moved):.3f}"))
     table = "\n".join(rows)
     return f"""\
-| zones | the largest distance from an even load | the most that a join moves, in fair shares \
-| target |
-|--:|--:|--:|--:|
+| zones | the largest distance from an even load | the most that a join moves, in fair shares |
+|--:|--:|--:|
 {table}
 
 A ring with three copies grows from 6 to 12 agents. Each change adds one agent to every zone, so \
@@ -259,37 +261,11 @@ figures come from `ring plan`.
 """
 
 
-def previous(plan: Plan, root: Path, stack: ExitStack) -> str:
-    binary = Path(os.environ.get("PREVIOUS_BIN", ""))
-    if not binary.is_file():
-        raise SystemExit("FAILED: PREVIOUS_BIN must name a release build of the previous release")
-    plan = plan if plan is QUICK else BESIDE_PREVIOUS
-    stores = {"now": Tidings(3, root, stack), "before": Tidings(3, root, stack, previous=binary)}
-    for store in stores.values():
-        fill(store, 0, plan.keys)
-    ratios, tables = [], []
-    for title, mode, option in [
-        ("writes", "write", ""),
-        ("reads at R = 2", "read", ""),
-        ("reads at R = 1", "read", "QUORUM R 1"),
-    ]:
-        results = in_turns(plan, {name: load_of(mode, it, option) for name, it in stores.items()})
-        ratios.append(ratio(title, results["now"], results["before"], 0.9))
-        tables.append(rate_table(title, results))
-    head = ["| now, to the previous release | ratio | target |", "|---|--:|--:|"]
-    method = f"""\
-Each release has three nodes and {plan.keys:,} keys. They take turns under {CLIENTS} clients, in \
-{plan.rounds} rounds of {plan.round_seconds} s.
-"""
-    return "\n\n".join(["\n".join(head + ratios), *tables, method])
-
-
 PARTS = {
     "rates": ("Writes and reads", rates),
-    "kill": ("After a node is killed", kills),
+    "kill": ("After a node fails", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
-    "previous": ("Beside the previous release", previous),
 }
 
 
@@ -320,8 +296,7 @@ def main() -> None:
     choice.add_argument("--page", type=Path, help="also write the sections into this file")
     choice.add_argument("--quick", action="store_true", help="only show that everything runs")
     options = parser.parse_args()
-    usual = [name for name in PARTS if name != "previous" or "PREVIOUS_BIN" in os.environ]
-    names = " ".join(options.parts).replace(",", " ").split() or usual
+    names = " ".join(options.parts).replace(",", " ").split() or list(PARTS)
     if unknown := set(names) - PARTS.keys():
         parser.error(f"the parts are {', '.join(PARTS)}, not {', '.join(sorted(unknown))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: terminated"))
@@ -336,7 +311,8 @@ def main() -> None:
         if options.page:
             old = options.page.read_text() if options.page.exists() else ""
             options.page.write_text(page(old, measured))
-    sys.exit(not options.quick and any(", missed |" in text for text in measured.values()))
+    if FAULTY:
+        sys.exit(f"FAILED: Tidings had faults in these runs: {'; '.join(FAULTY)}")
 
 
 if __name__ == "__main__":

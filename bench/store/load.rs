@@ -27,6 +27,8 @@ use ledger::{Ledger, Request};
 use resp::{Connection, Reply};
 
 const PATIENCE: Duration = Duration::from_secs(20);
+/// A client that is sent to a silent server must give up soon, or we would measure its timeout.
+const REDIRECTED_PATIENCE: Duration = Duration::from_millis(100);
 const PIPELINE: usize = 64;
 const RETRY: Duration = Duration::from_millis(5);
 
@@ -74,7 +76,7 @@ impl Load<'_> {
     }
 
     fn connect(&self) -> io::Result<Vec<Connection>> {
-        (0..self.clients).map(|client| Connection::open(self.address(client))).collect()
+        (0..self.clients).map(|client| Connection::open(self.address(client), PATIENCE)).collect()
     }
 
     /// A key that was refused is written again in the next pass.
@@ -165,7 +167,9 @@ impl Load<'_> {
     fn etcd(&self, ledger: Ledger) -> io::Result<Ledger> {
         let ledger = Mutex::new(ledger);
         let locked = || ledger.lock().expect("no panic");
-        let open = |client| grpc::Connection::open(BufReader::new(socket(self.address(client))?));
+        let open = |client| {
+            grpc::Connection::open(BufReader::new(socket(self.address(client), PATIENCE)?))
+        };
         self.in_threads(|client| {
             let mut etcd = open(client)?;
             while locked().elapsed() < self.time {
@@ -198,11 +202,11 @@ impl Load<'_> {
     }
 }
 
-fn socket(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address)?;
+fn socket(address: &str, patience: Duration) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&address.parse().map_err(io::Error::other)?, patience)?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(patience))?;
+    stream.set_write_timeout(Some(patience))?;
     Ok(stream)
 }
 

@@ -71,6 +71,6 @@ def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | Non
     return result
 
 
-def pss_megabytes(servers: Sequence[Server]) -> float:
+def rss_megabytes(servers: Sequence[Server]) -> float:
     """The mean of the servers."""
-    return mean(usage.memory_bytes(server.pid, "Pss") for server in servers) / 1e6
+    return mean(usage.memory_bytes(server.pid, "Rss") for server in servers) / 1e6

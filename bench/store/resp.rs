@@ -3,8 +3,10 @@
 use std::collections::hash_map::{Entry, HashMap};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use crate::ledger::Request;
+use crate::{PATIENCE, REDIRECTED_PATIENCE};
 
 pub enum Reply {
     Done,
@@ -24,8 +26,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn open(address: &str) -> io::Result<Connection> {
-        let socket = BufReader::new(crate::socket(address)?);
+    pub fn open(address: &str, patience: Duration) -> io::Result<Connection> {
+        let socket = BufReader::new(crate::socket(address, patience)?);
         Ok(Connection { socket, waits_for_disks: false, unsent: Vec::new(), line: String::new() })
     }
 
@@ -113,7 +115,10 @@ impl Router<'_> {
     fn attempt(&mut self, address: &str, request: Request) -> io::Result<Reply> {
         let connection = match self.connections.entry(address.to_owned()) {
             Entry::Occupied(open) => open.into_mut(),
-            Entry::Vacant(place) => place.insert(Connection::open(address)?),
+            Entry::Vacant(place) => {
+                let patience = if address == self.home { PATIENCE } else { REDIRECTED_PATIENCE };
+                place.insert(Connection::open(address, patience)?)
+            }
         };
         connection.queue(request)?;
         connection.flush()?;

@@ -70,10 +70,8 @@ class Tidings(Store):
         stack: ExitStack,
         zones: int = 1,
         spare: int = 0,
-        previous: Path | None = None,
     ) -> None:
-        name = "previous" if previous else "Tidings"
-        super().__init__(name, previous or Path(TIDINGS), count + spare, root, stack)
+        super().__init__("Tidings", Path(TIDINGS), count + spare, root, stack)
         self.zones, self.nodes, self.spare = zones, self.nodes[:count], self.nodes[count:]
         # With a copy of their own, the nodes share its pages with no other process.
         self.program = str(shutil.copy(self.program, self.scratch / "tidings"))

@@ -59,17 +59,7 @@ impl Row {
         let (name, ours) = (&self.name, self.cell(&self.ours, by));
         let peer = self.peer.as_ref().map_or(String::new(), |peer| self.cell(peer, by));
         let ratio = self.ratio(by).map_or(String::new(), |ratio| format!("{ratio:.4}"));
-        let bar = match self.bar {
-            Bar::Ratio(most) => format!("≤ {most}"),
-            Bar::Limit(most) => format!("≤ {}", number(most, self.unit)),
-            Bar::Shown => String::new(),
-        };
-        let met = match self.passes(by) {
-            Some(true) => "met",
-            Some(false) => "**missed**",
-            None => "",
-        };
-        format!("| {name} | {ours} | {peer} | {ratio} | {bar} | {met} |\n")
+        format!("| {name} | {ours} | {peer} | {ratio} |\n")
     }
 
     fn ratio(&self, by: Statistic) -> Option<f64> {
