@@ -1,82 +1,132 @@
-//! The comparison in the README is made from the measurements in `docs/results/serf.md`.
-//! `REWRITE=1 cargo test -p tidings-proto --test proto readme` writes it anew.
+//! The tables of the README are made from the pages in `docs/results`.
+//! `REWRITE=1 cargo test -p tidings-proto --test proto readme` writes them anew.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-const HEAD: &str = "| 100 agents, medians |";
 /// The benchmark records this many seconds for a join that did not complete.
 const JOIN_TIMEOUT: f64 = 20.0;
 
-/// What a row says, the measurement that it shows, its unit and its digits after the point.
-const ROWS: [(&str, &str, &str, usize); 10] = [
-    ("CPU per idle agent", "idle CPU, ms/s per agent", " ms/s", 2),
-    ("memory per agent (RSS)", "idle RSS, MiB", " MiB", 1),
-    ("the same, with shared pages divided among the agents (PSS)", "idle PSS, MiB", " MiB", 1),
-    ("network traffic per idle agent", "idle UDP, B/s per agent", " B/s", 0),
-    ("all agents join at once", "join at once, all know all, s", " s", 2),
-    ("an event reaches all agents", "event at all, ms", " ms", 0),
-    ("all agents detect a killed agent", "kill -9 known to all, s", " s", 1),
-    ("recovery after a partition of 60 s", "60 s split, heal, all know all, s", " s", 1),
+/// What a row says, the measurement that it shows, and its digits after the point.
+const BESIDE_SERF: [(&str, &str, usize); 9] = [
+    ("CPU per idle agent, ms/s", "idle CPU, ms/s per agent", 2),
+    ("RSS per idle agent, MiB", "idle RSS, MiB", 1),
+    ("traffic per idle agent, B/s", "idle UDP and TCP, B/s per agent", 0),
+    ("all join at once, s", "join at once, all know all, s", 2),
+    ("an event reaches all, ms", "event at all, ms", 0),
+    ("all declare a killed agent failed, s", "kill -9 known to all, s", 1),
+    ("all declare a silent host failed, s", "silent host declared failed by all, s", 1),
+    ("recovery after a partition, s", "60 s split, heal, all know all, s", 1),
     (
-        "30 agents freeze for 10 s at a time, over 120 s: false reports of failure, counting only \
-         agents that never froze",
+        "false reports about others while 30 agents freeze",
         "30 agents freeze, false deaths of agents that never froze",
-        "",
-        0,
-    ),
-    (
-        "network traffic per agent in that test",
-        "30 agents freeze, UDP and TCP, B/s per agent",
-        " B/s",
         0,
     ),
 ];
 
-/// The medians of Serf and of Tidings with 100 agents and their date, if they have been measured.
-fn measured<'a>(results: &'a str, what: &str) -> Option<([f64; 2], &'a str)> {
-    let line = results.lines().find(|line| line.starts_with(&format!("| 100 | {what} |")))?;
-    let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-    let medians = [cells[3], cells[4]].map(|cell| {
-        let median = cell.split(' ').next().expect("a cell");
-        median.parse().unwrap_or_else(|_| panic!("{what}: {cell:?} is no measurement"))
-    });
-    Some((medians, cells[6]))
+/// What a row says, its page, and its measurement there.
+const BESIDE_SERVERS: [(&str, &str, &str); 7] = [
+    ("service lookups per second", "discovery", "lookups of 21 instances"),
+    ("strong writes per second", "consensus", "durable writes per second"),
+    ("RSS per idle voter, MB", "consensus", "RSS per voter when idle, MB"),
+    ("pause after a killed leader, s", "consensus", "leader killed: seconds without writes"),
+    ("pause after a silent leader, s", "consensus", "leader silent: seconds without writes"),
+    ("store: stall after a killed node, ms", "store", "killed: the longest stall, ms"),
+    ("store: stall after a silent node, ms", "store", "silent: the longest stall, ms"),
+];
+
+/// What a row says, and the rows of Tidings and of Valkey on the page of the store.
+const STORE_RATES: [(&str, &str, &str); 4] = [
+    ("store: durable writes per second", "Tidings", "Valkey, `WAITAOF 1 1`"),
+    ("the same with six agents", "Tidings, six nodes", "Valkey, `WAITAOF 1 1`"),
+    ("store: reads per second", "Tidings, R = 2", "Valkey"),
+    ("the same with six agents", "Tidings, six nodes, R = 2", "Valkey"),
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The rows of the table, and the line below it.
-fn comparison(results: &str) -> String {
-    let (mut rows, mut dates) = (String::new(), Vec::new());
-    for (says, what, unit, digits) in ROWS {
-        let Some((medians, date)) = measured(results, what) else { continue };
-        let cell = |median: f64| match what.starts_with("join") && median == JOIN_TIMEOUT {
-            true => format!("over {median}{unit}"),
-            false => format!("{median:.digits$}{unit}"),
+fn results(name: &str) -> String {
+    let path = root().join("docs/results").join(name).with_extension("md");
+    fs::read_to_string(path).expect("a page of results")
+}
+
+/// The cells that follow `start` in the first row that begins with it.
+fn cells<'a>(page: &'a str, start: &str) -> Option<Vec<&'a str>> {
+    let start = format!("| {start} |");
+    let rest = page.lines().find_map(|line| line.strip_prefix(&start))?;
+    Some(rest.split('|').map(str::trim).collect())
+}
+
+fn median(cell: &str) -> &str {
+    cell.split_once(' ').map_or(cell, |(median, _range)| median)
+}
+
+fn beside_serf() -> String {
+    let page = results("serf");
+    let rows = BESIDE_SERF.map(|(says, what, digits)| {
+        let with = |agents| Some((agents, cells(&page, &format!("{agents} | {what}"))?));
+        let (agents, row) = with(100).or_else(|| with(50)).expect(what);
+        let [serf, ours] = [row[0], row[1]].map(|cell| {
+            let value: f64 = median(cell).parse().expect(what);
+            let over = if what.starts_with("join") && value == JOIN_TIMEOUT { "over " } else { "" };
+            format!("{over}{value:.digits$}")
+        });
+        let samples = row[1].rsplit_once('n').map_or("–", |(_, it)| it.trim_end_matches(')'));
+        format!("| {says} | {agents} | {samples} | {ours} | {serf} |\n")
+    });
+    rows.concat()
+}
+
+/// A row that names the peer with the version that the page `name` states.
+fn beside(says: &str, name: &str, peer: &str, cells: [&str; 2]) -> String {
+    let page = results(name);
+    let mut words = page.split(peer).filter_map(|rest| rest.split_whitespace().next());
+    let version = words.find(|word| word.starts_with(char::is_numeric)).expect("a version");
+    let (version, [ours, theirs]) = (version.trim_end_matches([',', '.']), cells.map(median));
+    format!("| {says} | {ours} | {theirs} | [{peer} {version}](docs/results/{name}.md) |\n")
+}
+
+fn beside_servers() -> String {
+    let rows = BESIDE_SERVERS.map(|(says, name, what)| {
+        let page = results(name);
+        let Some(row) = cells(&page, what) else {
+            assert!(what.contains("silent"), "the page {name} lacks {what:?}");
+            return format!("| {says} | not measured | | |\n");
         };
-        let [serf, ours] = medians.map(cell);
-        rows += &format!("| {says} | {serf} | {ours} |\n");
-        dates.push(date);
-    }
-    dates.sort_unstable();
-    dates.dedup();
-    assert!(!dates.is_empty(), "docs/results/serf.md has no row of the README");
-    format!("{rows}\nMeasured on {}.", dates.join(" and "))
+        let (peer, column) = match name {
+            "store" => ("Valkey Cluster", 1),
+            "consensus" if row[3].ends_with("etcd") => ("etcd", 2),
+            _ => ("Consul", 1),
+        };
+        beside(says, name, peer, [row[0], row[column]])
+    });
+    let page = results("store");
+    let rates = STORE_RATES.map(|(says, ours, theirs)| {
+        beside(says, "store", "Valkey", [ours, theirs].map(|it| cells(&page, it).expect(it)[0]))
+    });
+    rows.concat() + &rates.concat()
+}
+
+/// Replaces the rows of the table that begins with `head`.
+fn with_rows(readme: &str, head: &str, rows: &str) -> String {
+    let start = readme.find(head).expect(head);
+    let header: usize = readme[start..].split_inclusive('\n').take(2).map(str::len).sum();
+    let (_, after) = readme[start..].split_once("\n\n").expect("text after the table");
+    format!("{}{rows}\n{after}", &readme[..start + header])
 }
 
 #[test]
 fn the_comparison_shows_what_was_measured() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let read = |path: &str| fs::read_to_string(root.join(path)).expect("a readable file");
-    let (readme, results) = (read("README.md"), read("docs/results/serf.md"));
-    let (before, table) = readme.split_once(HEAD).expect("the README has the comparison");
-    let (head, rows) = table.split_once("---:|\n").expect("a table");
-    let (_, dated) = rows.split_once("\n\nMeasured on ").expect("the date below the table");
-    let (_, after) = dated.split_once('\n').expect("text after the date");
-    let rows = comparison(&results);
-    let expected = format!("{before}{HEAD}{head}---:|\n{rows}\n{after}");
+    let path = root().join("README.md");
+    let readme = fs::read_to_string(&path).expect("the README");
+    let (serf, servers) = (beside_serf(), beside_servers());
+    let expected = with_rows(&readme, "| gossip, without encryption |", &serf);
+    let expected = with_rows(&expected, "| three nodes |", &servers);
     if std::env::var_os("REWRITE").is_some() {
-        fs::write(root.join("README.md"), expected).expect("the README can be written");
+        fs::write(path, expected).expect("the README can be written");
         return;
     }
-    assert!(readme == expected, "README.md differs from docs/results/serf.md. Expected:\n{rows}");
+    assert!(readme == expected, "the README differs from the results:\n{serf}\n{servers}");
 }
