@@ -6,6 +6,7 @@
 //! | Only their owner can read the files. | [`private`] |
 //! | A crash leaves the old content of a file or the new one. | [`Replacement`] |
 //! | A write counts only if its file still has its name. | [`Identity`] |
+//! | A copy of a file may be older than the original, and is recognised. | [`Place`] |
 //! | Nothing builds on bytes whose flush has failed. | [`drop_cache`] |
 //! | A database is checked without changing it, and reads no damaged page. | `database` |
 
@@ -14,12 +15,14 @@ pub mod database;
 mod durable;
 mod identity;
 mod lock;
+mod place;
 pub mod private;
 mod replacement;
 
 pub use self::durable::{drop_cache, sync_folder, sync_name};
 pub use self::identity::Identity;
 pub use self::lock::DirectoryLock;
+pub use self::place::Place;
 pub use self::replacement::{Replacement, replace};
 
 use std::io;

@@ -13,6 +13,8 @@ pub struct Config {
     /// The time between two comparisons with the other owners, and between two searches for
     /// tombstones.
     pub upkeep: Duration,
+    /// Whether each start is taken for a restore. Nothing on a disk shows that it was rolled back.
+    pub assumes_restore: bool,
     /// The three kinds of repair. They are turned off only to measure what each contributes.
     pub hints: bool,
     pub read_repair: bool,
@@ -28,6 +30,7 @@ impl Default for Config {
             hedge: Duration::from_millis(25),
             patience: Duration::from_millis(400),
             upkeep: Duration::from_secs(30),
+            assumes_restore: false,
             hints: true,
             read_repair: true,
             merkle_repair: true,
@@ -77,4 +80,6 @@ pub enum Fault {
     CountsLackingAsWhole,
     /// A damaged owner counts as one that has answered in full.
     TrustsDamaged,
+    /// An owner that knows of its restore counts in quorums before it has copied.
+    TrustsRestored,
 }

@@ -40,6 +40,10 @@ pub trait Disk: Send {
         end: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()>;
+    /// Whether the files are a copy, which may lack later commits. The next commit ends that.
+    fn is_copy(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Debug)]

@@ -74,6 +74,7 @@ pub struct Files(Arc<Directory>);
 /// It also works while commits fail.
 pub struct Reader {
     shared: Arc<Shared>,
+    is_copy: bool,
 }
 
 impl Files {
@@ -101,7 +102,11 @@ impl Files {
         let view = View { engine: Some(engine.clone()), recent: Cache::new(RECENT_BYTES) };
         let shared = Arc::new(Shared(Mutex::new(view)));
         let writer = Writer::start(engine, shared.clone(), mark)?;
-        Ok((Reader { shared }, writer))
+        if writer.is_copy {
+            let path = self.0.path().display();
+            tracing::warn!("{path} is a copy, so it counts in quorums only once it has caught up");
+        }
+        Ok((Reader { shared, is_copy: writer.is_copy }, writer))
     }
 }
 
@@ -126,6 +131,10 @@ impl Disk for Reader {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> io::Result<()> {
         self.shared.view().read(|tree| tree.scan(start, end, visit))
+    }
+
+    fn is_copy(&self) -> bool {
+        self.is_copy
     }
 }
 

@@ -6,19 +6,21 @@ use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::PathBuf;
 
-use tidings_files::private;
-use tidings_proto::wire::record::{Bytes, Reader, Wire, record};
+use tidings_files::{Place, if_present, private};
+use tidings_proto::wire::record::{Appended, Bytes, Reader, Wire, record};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::directory::{self, Directory};
 
-/// Who the store is. It is written once or twice in the life of a store.
+/// Who the store is. It is written when the store is new, and after its files were copied.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Papers {
     /// A random number that is also in each commit, and tells these files from another store's.
     pub(super) mark: u64,
     /// Those of `notes::IDENTITY`, or none.
     pub(super) values: Vec<Bytes>,
+    /// The file of the [`Head`]. Each commit changes it, so no program that restores files skips it.
+    pub(super) head: Appended<Place>,
 }
 
 /// A commit that is durable. It is written after each one but not flushed, so it may be behind.
@@ -84,6 +86,14 @@ impl Sidecar for Head {
     const KIND: [u8; 4] = *b"TSHD";
 }
 
+impl Papers {
+    /// Whether they were written beside another file of the [`Head`] than the present one.
+    pub(super) fn are_copied(&self, directory: &Directory) -> io::Result<bool> {
+        let present = if_present(Place::of(&Head::path(directory)))?;
+        Ok(self.head.0.is_some_and(|noted| !present.is_some_and(|it| it.is(noted))))
+    }
+}
+
 impl HeadFile {
     /// Creates the file if this store has none yet.
     pub(super) fn open(directory: &Directory, mark: u64) -> io::Result<HeadFile> {
@@ -99,7 +109,7 @@ impl HeadFile {
     }
 }
 
-record!(Papers { mark, values });
+record!(Papers { mark, values, head });
 record!(Head { mark, seqno, journal });
 
 const VERSION: u8 = 1;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fjall::AbstractTree;
+use tidings_files::Place;
 
 use super::engine::Engine;
-use super::sidecars::{HeadFile, Papers, Sidecar};
+use super::sidecars::{Head, HeadFile, Papers, Sidecar};
 use super::space::is_full;
 use super::tree::{self, MEMTABLE_BYTES};
 use super::worker::Worker;
@@ -23,6 +24,8 @@ pub struct Writer {
     head: Option<HeadFile>,
     /// What its file says.
     papers: Option<Papers>,
+    /// The papers go on showing that until the store has noted it, which its first commit does.
+    pub(super) is_copy: bool,
     engine: Arc<Engine>,
     shared: Arc<Shared>,
 }
@@ -30,8 +33,9 @@ pub struct Writer {
 impl Writer {
     pub(super) fn start(engine: Arc<Engine>, shared: Arc<Shared>, mark: u64) -> io::Result<Writer> {
         let papers = Papers::load(&engine.directory)?.filter(|papers| papers.mark == mark);
+        let is_copy = papers.as_ref().map_or(Ok(false), |it| it.are_copied(&engine.directory))?;
         let worker = Worker::start(engine.clone())?;
-        let mut writer = Writer { worker, mark, head: None, papers, engine, shared };
+        let mut writer = Writer { worker, mark, head: None, papers, is_copy, engine, shared };
         // This seals what an earlier release has written. On a full disk, reads work without it.
         if let Err(error) = writer.commit(&[]) {
             tracing::warn!("the store cannot write yet: {error}");
@@ -92,9 +96,13 @@ impl Writer {
         head_file.write(head)?;
         let notes = || changes.iter().filter(|(key, _)| key[0] == 0xFF);
         let lacks_values = self.papers.as_ref().is_none_or(|papers| papers.values.is_empty());
-        if lacks_values && (self.papers.is_none() || changes.is_empty() || notes().next().is_some())
-        {
+        let are_papers_due = match changes {
+            [] => !self.is_copy,
+            _ => self.is_copy || self.papers.is_none() || lacks_values && notes().next().is_some(),
+        };
+        if are_papers_due {
             self.copy_identity()?;
+            self.is_copy = false;
         }
         if notes().any(|(key, value)| **key == DAMAGE_UNDER_REPAIR && value.is_none()) {
             self.forget_damage()?;
@@ -135,7 +143,8 @@ impl Writer {
     fn copy_identity(&mut self) -> io::Result<()> {
         let values = IDENTITY.iter().map(|key| self.engine.tree.get(key));
         let values = values.collect::<io::Result<Option<Vec<Bytes>>>>()?.unwrap_or_default();
-        let papers = Papers { mark: self.mark, values };
+        let head = Place::of(&Head::path(&self.engine.directory))?.into();
+        let papers = Papers { mark: self.mark, values, head };
         if self.papers.as_ref() != Some(&papers) {
             papers.save(&self.engine.directory)?;
             self.papers = Some(papers);

@@ -56,8 +56,10 @@ impl Node {
                 }
                 let newest = old.map_or(Stamp::default(), |old| old.newest());
                 // It may have lost a later timestamp, above which the writer would have to go.
-                let trust =
-                    if self.is_lacking(scope.partition) { Trust::Lacking } else { Trust::Whole };
+                let trust = match self.trust(scope.partition) {
+                    Trust::Lacking if !self.is_lacking(scope.partition) => Trust::Whole,
+                    trust => trust,
+                };
                 (Answer::Held { newest, trust: trust.into() }, Some(key))
             }
             other => (self.answer_for_partition(scope, other)?, None),

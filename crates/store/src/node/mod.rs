@@ -107,6 +107,7 @@ impl Node {
         disk: Option<Box<dyn Disk>>,
         now: Now,
     ) -> io::Result<Node> {
+        let is_restored = disk.as_ref().is_some_and(|it| config.assumes_restore || it.is_copy());
         let mut shelf = Shelf::new(disk);
         let id = identity(&mut shelf, &mut rng)?;
         let (ring, standings) = (shelf.note(Note::Ring)?, Standing::load(&mut shelf, &mut rng)?);
@@ -149,6 +150,9 @@ impl Node {
         };
         ring.into_iter().for_each(|ring| node.follow(ring));
         node.load_damage()?;
+        if is_restored {
+            node.mark_restored();
+        }
         node.raise_alarms();
         Ok(node)
     }

@@ -170,6 +170,14 @@ impl Node {
         }
     }
 
+    /// A restored owner has forgotten timestamps above which later writes have to go. If it counted
+    /// before it has copied, an earlier write at a silent owner could replace an acknowledged one.
+    pub(super) fn mark_restored(&mut self) {
+        if !self.config.has(Fault::TrustsRestored) {
+            Partition::all().for_each(|it| self.change(it, |stored| stored.is_lacking = true));
+        }
+    }
+
     /// Only for a node outside the ring.
     pub(super) fn forget_fence(&mut self, partition: Partition) {
         self.change(partition, |stored| stored.fence = Fence::default());

@@ -82,6 +82,10 @@ impl Request<'_> {
                     Ok(Trust::Lacking) if !self.level.is_sloppy => {
                         State::Refused { why: Refusal::Unready, again }
                     }
+                    // A member that stands in knows no more than this owner.
+                    Ok(Trust::Warming) if R::WRITES && self.level.is_sloppy => {
+                        State::Answered(Trust::Whole)
+                    }
                     Ok(trust) => State::Answered(trust),
                     Err(why) => State::Refused { why, again },
                 };

@@ -6,6 +6,7 @@ mod clocks;
 mod failures;
 mod faults;
 mod format;
+mod hidden;
 mod history;
 mod hostile;
 mod plain;

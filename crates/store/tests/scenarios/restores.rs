@@ -420,7 +420,8 @@ struct Life {
 fn restore(seed: u64, fault: Option<Fault>, is_traced: bool) -> Option<String> {
     let mut rng = Rng::from_u64(!seed);
     let members = [3, 3, 4, 5][rng.index(4)];
-    let mut world = World::cluster(seed, config(fault), members, 0);
+    let config = Config { assumes_restore: seed % 3 == 2, ..config(fault) };
+    let mut world = World::cluster(seed, config, members, 0);
     world.is_traced = is_traced;
     // A step beyond the last means that the host is not rolled back.
     let common = rng.index(STEPS);

@@ -21,6 +21,13 @@ impl Builder {
         self
     }
 
+    /// Says that the disk may have been rolled back to a snapshot, which a node cannot see. After
+    /// its start, this member then counts in no quorum until it has caught up with enough other
+    /// owners: with both, if a key has three copies.
+    pub fn store_assume_restored(self) -> Builder {
+        self.tune_store(|config| config.assumes_restore = true)
+    }
+
     /// Changes the settings of the store. This exists for the tests in this repository, so any
     /// release may change it.
     #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use tidings_proto::base::rng::Rng;
+use tidings_proto::wire::record::Appended;
 
 use super::earlier::Earlier;
 use super::sidecars::{Papers, Sidecar};
@@ -87,7 +88,9 @@ impl Original {
             let (directory, mark) = (Directory::lock(&path).unwrap(), u64::from(id));
             let head = Tree::open(&directory.records(), mark).unwrap().commit(&[]).unwrap();
             head.save(&directory).unwrap();
-            Papers { mark, values: vec![[id].into(); 2] }.save(&directory).unwrap();
+            Papers { mark, values: vec![[id].into(); 2], head: Appended(None) }
+                .save(&directory)
+                .unwrap();
             return original;
         }
         let (_, mut writer) = open(&path).unwrap();

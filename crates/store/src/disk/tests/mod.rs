@@ -175,6 +175,28 @@ fn a_directory_is_refused_until_both_halves_are_dropped() {
     open(dir.path()).unwrap();
 }
 
+#[cfg(unix)]
+#[test]
+fn copied_files_are_a_copy_until_the_store_has_committed_and_renamed_ones_are_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, renamed, copy] = ["first", "renamed", "copy"].map(|name| dir.path().join(name));
+    let is_copy = |path| open(path).unwrap().0.is_copy();
+    assert!(!is_copy(&first));
+    open(&first).unwrap().1.commit(&identity(1)).unwrap();
+    fs::rename(&first, &renamed).unwrap();
+    assert!(!is_copy(&renamed));
+    // The time of a file's birth has steps of some milliseconds.
+    let head = |folder: &Path| tidings_files::Place::of(&folder.join("head")).unwrap();
+    wait_until("the copy is younger", || {
+        tidings_files::if_present(fs::remove_dir_all(&copy)).unwrap();
+        copy_folder(&renamed, &copy);
+        !head(&copy).is(head(&renamed))
+    });
+    assert_eq!([is_copy(&copy), is_copy(&copy)], [true; 2]);
+    open(&copy).unwrap().1.commit(&batch(0, 1, 8)).unwrap();
+    assert!(!is_copy(&copy));
+}
+
 #[test]
 fn an_interrupted_creation_starts_again() {
     let dir = tempfile::tempdir().unwrap();

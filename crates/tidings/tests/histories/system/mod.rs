@@ -35,6 +35,7 @@ const EXPECTED: &[&str] = &[
     "signatures off",
     "signatures warn",
     "signatures required",
+    "seeds that assume restores",
     "acquisitions",
     "store reads",
     "store writes",

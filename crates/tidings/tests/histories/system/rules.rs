@@ -34,6 +34,8 @@ pub(super) enum Excuse {
     CopiesDestroyed,
     /// A rollback has taken one copy of the quorum, and repair had not replaced it yet.
     NotYetRepaired,
+    /// The same, although the members assume restores: they have forgotten who the owners are.
+    RingRolledBack,
     /// The clock of the node that set the deadline was slow, or those of two nodes were fast.
     ClockPastLease,
 }
@@ -130,7 +132,7 @@ impl Case<'_> {
         let is_unknowing = since().any(hides_loss) || self.blows().any(|blow| blow.takes_ring);
         let is_rare =
             self.read.copies.iter().any(|it| it.any_has(least) && !it.majority_has(least));
-        (is_unknowing && is_rare).then_some(Excuse::NotYetRepaired)
+        self.excuse_ignorance().filter(|_| is_unknowing && is_rare)
     }
 
     /// Why a write may not have replaced an earlier record with the timestamp `least`: a rollback hid
@@ -143,7 +145,15 @@ impl Case<'_> {
             && write.copies.iter().any(|copies| !copies.majority_has(least))
             && self.read.copies.iter().any(|copies| copies.any_has(least));
         let needs_to_see = write.outcome == Outcome::Absent || had_wrong_clock;
-        (was_hidden && needs_to_see).then_some(Excuse::NotYetRepaired)
+        self.excuse_ignorance().filter(|_| was_hidden && needs_to_see)
+    }
+
+    /// Members that assume a restore wait for the other owners, if they still know who those are.
+    fn excuse_ignorance(&self) -> Option<Excuse> {
+        if !self.record.assumes_restores {
+            return Some(Excuse::NotYetRepaired);
+        }
+        self.blows().any(|blow| blow.takes_ring).then_some(Excuse::RingRolledBack)
     }
 
     /// Whether the deadline of this request may be so near at the end of the read.
@@ -213,6 +223,7 @@ impl Excuse {
             Excuse::VotersDestroyed => "seeds excused: a quorum of the log was destroyed",
             Excuse::CopiesDestroyed => "seeds excused: all copies of a write were destroyed",
             Excuse::NotYetRepaired => "seeds excused: a rollback was not repaired yet",
+            Excuse::RingRolledBack => "seeds excused: the ring was rolled back",
             Excuse::ClockPastLease => "seeds excused: a clock moved past a lease",
         }
     }

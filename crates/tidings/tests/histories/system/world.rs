@@ -49,6 +49,8 @@ pub(super) struct Record {
     pub(super) ring: Option<Arc<Ring>>,
     /// Of the log, from before the first fault.
     pub(super) backup: Vec<u8>,
+    /// Whether the members of the store take each start for a restore.
+    pub(super) assumes_restores: bool,
     pub(super) dismisses_clients: bool,
     /// The first nodes on different sides that have both owned.
     pub(super) two_owners: Option<String>,
@@ -78,8 +80,10 @@ impl World {
         let (files, mut gossip) = (credentials.clone(), Config::lan());
         gossip.split_policy =
             if all_sides_own { SplitPolicy::None } else { SplitPolicy::KeepMajority };
+        let assumes_restores = Rng::from_u64(!seed).chance(0.5);
         let describe = move |machine: usize, node: Builder| {
             let node = if machine > 0 { node.store() } else { node };
+            let node = if assumes_restores { node.store_assume_restored() } else { node };
             let node = node.tune_store(move |config| {
                 config.upkeep = UPKEEP;
                 config.fault = planted;
@@ -88,9 +92,10 @@ impl World {
         };
         let cluster = Cluster::new(rng, machines, Planted::Nothing, Box::new(describe)).await;
         cluster.count(label, 1);
+        cluster.count("seeds that assume restores", assumes_restores.into());
         let stage = Stage::new(&cluster);
-        let (expiry, record) = Default::default();
-        Arc::new(World { cluster, stage, credentials, expiry, record })
+        let record = Mutex::new(Record { assumes_restores, ..Record::default() });
+        Arc::new(World { cluster, stage, credentials, expiry: Default::default(), record })
     }
 
     pub(super) fn record(&self) -> MutexGuard<'_, Record> {

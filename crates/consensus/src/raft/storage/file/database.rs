@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::path::Path;
 
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
+use tidings_files::Place;
 use tidings_files::database::{self as file, Guard};
 
 use super::directory::text;
 use super::mark::Mark;
-use super::place::Place;
 use crate::raft::storage::disk::{Batch, Change, Opened, damaged, decoded};
 use tidings_proto::wire::record::Wire;
 

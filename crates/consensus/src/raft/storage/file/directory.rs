@@ -16,13 +16,12 @@ use std::path::{Path, PathBuf};
 
 use tidings_files::database::Guard;
 use tidings_files::{
-    DirectoryLock, Identity, Replacement, drop_cache, if_present, private, sync_folder,
+    DirectoryLock, Identity, Place, Replacement, drop_cache, if_present, private, sync_folder,
 };
 
 use super::database::{self, Database};
 use super::mark::{MARK, Mark, Marker};
 use super::named;
-use super::place::Place;
 use crate::model::{Loss, VoterId};
 use crate::raft::storage::disk::{Batch, Change, Opened, Opening, Slot, damaged};
 

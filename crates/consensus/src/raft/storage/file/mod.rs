@@ -4,7 +4,6 @@
 mod database;
 mod directory;
 mod mark;
-mod place;
 mod snapshot;
 #[cfg(feature = "_trials")]
 pub mod trials;

@@ -3,11 +3,11 @@
 
 use std::fmt::Debug;
 
-use super::place::Place;
 use super::snapshot;
 use crate::model::{Founding, Loss, VoterId};
 use crate::raft::format::{Entry, EntryId, Format, Snapshot, SnapshotData, SnapshotMeta, Vote};
 use crate::raft::storage::disk::{Batch, decoded, is_damage};
+use tidings_files::Place;
 use tidings_proto::wire::record::{Reader, Wire};
 
 /// Reads the bytes as each stored value, as a list of entries, and as a snapshot. Returns whether

@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tidings_proto::wire::record::record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub struct Place {
     /// 0 on systems without inodes.
     inode: u64,
     /// When the file was created, since 1970. Not every file system records it.
@@ -21,12 +21,12 @@ pub(super) struct Place {
 record!(Place { inode, born });
 
 impl Place {
-    pub(super) fn of(path: &Path) -> io::Result<Place> {
+    pub fn of(path: &Path) -> io::Result<Place> {
         fs::metadata(path).map(|metadata| Place::from(&metadata))
     }
 
     /// Whether both are the same file.
-    pub(super) fn is(self, other: Place) -> bool {
+    pub fn is(self, other: Place) -> bool {
         match (self.born, other.born) {
             (Some(one), Some(another)) if one != another => false,
             // Linux lets no copy keep this time, and some of its file systems renumber inodes.
