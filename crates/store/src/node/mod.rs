@@ -87,7 +87,9 @@ pub(crate) struct Node {
     waiting: Waiting,
     /// After a failed commit: when to try again.
     retry_commit: Option<Time>,
-    started_ms: u64,
+    started: Now,
+    /// Whether it knew at its start that its disk may have gone back.
+    is_restored: bool,
     last_stamp: u64,
     is_announced: bool,
     /// When the disk was last reported for a failed read.
@@ -126,7 +128,8 @@ impl Node {
             is_warm: false,
             unheard: BTreeSet::new(),
             has_heard_all: false,
-            started_ms: now.wall_ms,
+            started: now,
+            is_restored,
             should_compare: false,
             spreads_rings: true,
             forwarded: Vec::new(),

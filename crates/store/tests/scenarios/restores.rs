@@ -206,25 +206,29 @@ fn a_write_after_a_restore_wins_over_an_earlier_one_through_a_clock_that_was_ahe
 }
 
 #[test]
-fn a_note_from_before_a_delete_keeps_nothing_although_the_fence_is_ahead() {
-    let mut world = cluster(None, 3);
-    let first = world.snapshot(1);
-    world.crash(1);
-    world.crash(2);
-    world.start(2);
-    world.machines[3].clock_error_ms = SLIGHT_ERROR_MS;
-    world.run(ms(1000));
-    world.set(3, "{a}noted", "value").unwrap();
-    world.run(ms(100));
-    let snapshot = world.snapshot(2);
-    assert!(snapshot.keys().any(|name| name.starts_with(b"\xFFn")));
-    world.start(1);
-    world.run(ms(2000));
-    collect(&mut world, "{a}noted");
-    world.roll_back(1, first);
-    world.roll_back(2, snapshot);
-    world.run(ms(5000));
-    assert_eq!(world.get(3, "{a}noted"), Ok(None));
+fn a_note_from_before_a_delete_keeps_nothing_although_the_fence_is_ahead_or_the_start_behind() {
+    for [error_at_start_ms, later_error_ms] in [[0, 0], [-86_400_000, 0], [-86_400_000; 2]] {
+        let mut world = cluster(None, 3);
+        let first = world.snapshot(1);
+        world.crash(1);
+        world.crash(2);
+        world.start(2);
+        world.machines[3].clock_error_ms = SLIGHT_ERROR_MS;
+        world.run(ms(1000));
+        world.set(3, "{a}noted", "value").unwrap();
+        world.run(ms(100));
+        let snapshot = world.snapshot(2);
+        assert!(snapshot.keys().any(|name| name.starts_with(b"\xFFn")));
+        world.start(1);
+        world.run(ms(2000));
+        collect(&mut world, "{a}noted");
+        world.roll_back(1, first);
+        world.machines[2].clock_error_ms = error_at_start_ms;
+        world.roll_back(2, snapshot);
+        world.machines[2].clock_error_ms = later_error_ms;
+        world.run(ms(5000));
+        assert_eq!(world.get(3, "{a}noted"), Ok(None));
+    }
 }
 
 #[test]
