@@ -321,7 +321,7 @@ pub struct Stats {
     pub malformed_packets: u64,
 }
 
-/// What an operator should know. A cause that lasts is reported again every minute.
+/// What an operator should know. A cause that lasts is reported again every 20 s.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// The disk has refused a read or a commit. Other owners serve the keys meanwhile.

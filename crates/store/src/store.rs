@@ -160,6 +160,7 @@ impl Store {
 async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
     // A survey is for people, who would rather see a member as silent than wait for it.
     let soon = task.now() + 2 * { task.node().config.patience };
+    let is_request = matches!(command, Command::Key { .. } | Command::Scan { .. } | Command::Count);
     let result = match command {
         _ if is_busy => Err(Error::Busy),
         Command::Key { key, operation, level } => {
@@ -170,7 +171,7 @@ async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
     };
     let mut node = task.node();
-    node.stats.requests += 1;
+    node.stats.requests += u64::from(is_request);
     match result {
         Err(Error::NoQuorum(_)) => node.stats.no_quorum += 1,
         Err(Error::Unknown(_)) => node.stats.outcome_unknown += 1,

@@ -11,7 +11,8 @@ use crate::io::{Room, Trouble};
 /// The kinds of trouble that were reported lately, and when each is due again.
 pub(super) type Raised = Vec<(Discriminant<Trouble>, Time)>;
 
-const REPETITION: Duration = Duration::from_secs(60);
+/// The agent ends an alarm that is not repeated.
+const REPETITION: Duration = Duration::from_secs(20);
 
 impl Node {
     pub(crate) fn raise_alarms(&mut self) {

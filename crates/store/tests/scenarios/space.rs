@@ -45,7 +45,7 @@ fn members_with_little_room_refuse_additions_at_once_and_can_be_emptied() {
     world.troubles.clear();
     world.run(ms(125_000));
     assert_eq!([0, 1, 2].map(|node| world.store(node).report().keys), [1, 2, 2]);
-    assert_eq!(world.troubles.len(), 6, "each member repeats its alarm every minute");
+    assert_eq!(world.troubles.len(), 18, "each member repeats its alarm every 20 s");
     assert!(world.troubles.iter().all(|it| matches!(it, Trouble::Full(_))));
     (0..3).for_each(|node| world.set_low(node, false));
     assert!(world.run_until(ms(1000), |world| world.store(0).report().keys == 2));
