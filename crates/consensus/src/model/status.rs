@@ -37,6 +37,11 @@ pub struct VoterStatus {
     pub trouble: Option<String>,
 }
 
+impl VoterStatus {
+    /// The trouble of a voter that cannot be reached.
+    pub const SILENT: &str = "does not answer";
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Leader,

@@ -183,7 +183,7 @@ fn rows(
     }
     let row = |(at, voter): (usize, Voter)| {
         let trouble = match file {
-            None => Some("does not answer".to_owned()),
+            None => Some(VoterStatus::SILENT.to_owned()),
             Some(None) => Some("was started without --voter".to_owned()),
             Some(Some(Err(reason))) => Some(reason.clone()),
             Some(Some(Ok(id))) if *id == voter.id => None,

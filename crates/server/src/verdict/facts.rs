@@ -85,6 +85,8 @@ pub struct Absent {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Need {
     Start,
+    /// Gossip hears it, but requests get no answer.
+    Link,
     /// A commit of the ring, because it was wiped or renamed.
     Commit,
     /// It runs, so its own status has to tell.

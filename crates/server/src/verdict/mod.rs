@@ -19,9 +19,14 @@ pub fn judge(facts: &Facts) -> Verdict {
     let mut found = vec![gossip::disk(own), gossip::certificate(own), gossip::not_ready(facts)];
     // What an agent outside the cluster knows about it is out of date.
     if own.outside.is_none() {
-        found.push(gossip::cut_off(facts));
-        found.extend(quorums::problems(&facts.quorums));
-        found.push(gossip::failed(facts));
+        let (cut_off, mut losses) = (gossip::cut_off(facts), quorums::problems(&facts.quorums));
+        losses.push(gossip::failed(facts));
+        // To give up members would harm a cluster that is healthy beyond the cut.
+        for loss in losses.iter_mut().flatten().filter(|_| cut_off.is_some()) {
+            loss.next.insert_str(0, "First make sure that this agent is not the one cut off. ");
+        }
+        found.push(cut_off);
+        found.extend(losses);
         found.extend(gossip::services(&facts.services));
     }
     let mut problems = Vec::from_iter(found.into_iter().flatten());

@@ -30,9 +30,9 @@ fn voters(log: &Log) -> Option<Problem> {
     let start =
         |otherwise: &str| format!("start {} or repair the network. {otherwise}", listed(&down));
     if !log.has_quorum {
-        let next = match &log.remedy {
+        let next = match link(&log.absent).or_else(|| log.remedy.clone()) {
             _ if 2 * down.len() >= log.voters.len() => start(&recovery(log)),
-            Some(remedy) => remedy.clone(),
+            Some(remedy) => remedy,
             None => SEE_LOG.to_owned(),
         };
         let what = format!("the Raft log has no quorum{why}");
@@ -45,7 +45,7 @@ fn voters(log: &Log) -> Option<Problem> {
         false => "nothing fails yet, but locks and strong keys may stop if another voter fails",
     };
     let next = match down.is_empty() {
-        true => SEE_LOG.to_owned(),
+        true => link(&log.absent).unwrap_or_else(|| SEE_LOG.to_owned()),
         false => start("To replace a voter, run `tidings consensus voters set VOTER...`"),
     };
     Some(problem("consensus_voter_silent", Warning, &what, cost, &next))
@@ -96,18 +96,28 @@ fn copies(ring: &Ring) -> Option<Problem> {
 
 fn way_to_copies(ring: &Ring) -> String {
     let down = in_need(&ring.absent, Need::Start);
-    if !down.is_empty() {
-        let removals: String = down.iter().map(|name| format!(" --remove {name}")).collect();
-        format!(
-            "start {} or repair the network. If that is impossible, run \
-             `tidings ring commit{removals}`",
-            listed(&down)
-        )
+    let removals: String = down.iter().map(|name| format!(" --remove {name}")).collect();
+    let commit = format!("run `tidings ring commit{removals}`");
+    let forced = format!("run `tidings ring commit{removals} --force`, which may lose writes");
+    if let Some(link) = link(&ring.absent) {
+        link
+    } else if !down.is_empty() {
+        let last = if ring.without_quorum > 0 { forced } else { commit };
+        format!("start {} or repair the network. If that is impossible, {last}", listed(&down))
     } else if ring.absent.iter().any(|it| it.need == Need::Commit) {
-        "run `tidings ring commit`".to_owned()
+        commit
     } else {
         "run `tidings ring status`, which shows a repair and what it waits for".to_owned()
     }
+}
+
+fn link(absent: &[Absent]) -> Option<String> {
+    let names = in_need(absent, Need::Link);
+    let first = names.first()?;
+    let names = listed(&names);
+    Some(format!(
+        "check the host and the TCP port for gossip of {names}; see `tidings why {first}`"
+    ))
 }
 
 fn disks(ring: &Ring) -> Option<Problem> {

@@ -43,6 +43,14 @@ fn a_large_outage_has_a_short_text_and_names_stay_text() {
 }
 
 #[test]
+fn an_agent_that_is_cut_off_warns_before_it_advises_to_give_up_members() {
+    let verdict =
+        judge(&Facts { members: 3, failed: vec!["b".into(), "c".into()], ..Facts::default() });
+    assert_eq!(verdict.problems[0].name, "cut_off");
+    assert!(verdict.problems[1].next.starts_with("First make sure"), "{verdict:?}");
+}
+
+#[test]
 fn a_leader_does_not_make_a_log_healthy() {
     let absent = vec![Absent { name: "b".into(), why: "hangs".into(), need: Need::Look }];
     let (mut facts, remedy) = (Facts::default(), Some("check the disks".into()));

@@ -40,6 +40,8 @@ pub(super) struct KeyWatch {
     broken: UnknownSenders,
     /// Peers whose connections were closed without a proof.
     unproven: UnknownSenders,
+    /// When this process last woke from a pause.
+    pub(super) resumed: Option<Instant>,
     /// Addresses outside the allowed networks.
     outside: UnknownSenders,
     /// Peers without a valid certificate: those that were refused, and those that `warn` let pass.
@@ -170,6 +172,8 @@ impl Driver {
                 let due = watch.broken.count(ip, FAULTS_MIN, now);
                 due.map(|packets| Alarm::BrokenPacket { from, packets })
             }
+            // Honest peers have given up the connections that waited during the pause.
+            Dropped::Unproven if watch.resumed.is_some_and(|at| now - at < BACKLOG_TIME) => None,
             Dropped::Unproven => {
                 let due = watch.unproven.count(ip, FAULTS_MIN, now);
                 due.map(|connections| Alarm::UnprovenConnection { from, connections })
@@ -237,6 +241,8 @@ const REPORTED_MAX: usize = 8;
 const UNKNOWN_SENDERS_MAX: usize = 32;
 /// Broken packets or connections in that time that are worth an alarm. A bad network causes some.
 const FAULTS_MIN: u64 = 10;
+/// How long the connections of a pause may take to be accepted.
+const BACKLOG_TIME: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

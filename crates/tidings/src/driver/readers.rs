@@ -92,6 +92,7 @@ impl Driver {
         let me = self.identity.id;
         self.renewal.on_alarm(alarm, &self.core, self.clock.mono());
         match alarm {
+            Alarm::Paused { .. } => self.key_watch.resumed = Some(Instant::now()),
             Alarm::NameConflict { name, holder, loser } if *loser == me => {
                 let view = self.core.view();
                 if view.left() {

@@ -76,6 +76,7 @@ fn absence(answer: &Answer, ring: &Ring, nodes: &Nodes, members: &Members) -> Op
         (Some(why @ Silence::Renamed(_)), _) => (why.to_string(), Need::Commit),
         (_, Some(why)) => (why.to_owned(), Need::Start),
         (Some(Silence::Refused(Refusal::Stranger)), _) => ("was wiped".to_owned(), Need::Commit),
+        (Some(why @ Silence::Refused(Refusal::Silent)), _) => (why.to_string(), Need::Link),
         (Some(why), _) => (why.to_string(), Need::Look),
     };
     // A change that removes or replaces it is under way already.

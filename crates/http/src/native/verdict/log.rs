@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidings_consensus::model::{Status, Voter};
+use tidings_consensus::model::{Status, Voter, VoterStatus};
 use tidings_server::verdict::facts::{Absent, Log, Need};
 
 use crate::native::consensus::summary;
@@ -25,6 +25,7 @@ pub(super) fn facts(app: &App, asked: Option<&Status>) -> Option<Log> {
         let trouble = || asked?.voters.iter().find(|it| it.voter == *voter)?.trouble.clone();
         let (why, need) = match why_down(&members, &voter.name) {
             Some(why) => (why.to_owned(), Need::Start),
+            None if trouble()? == VoterStatus::SILENT => (trouble()?, Need::Link),
             None => (trouble()?, Need::Look),
         };
         Some(Absent { name: voter.name.clone(), why, need })

@@ -59,6 +59,28 @@ fn owners_that_have_left_cost_copies_and_then_the_quorum() {
 }
 
 #[test]
+fn the_advice_for_two_lost_owners_ends_the_outage() {
+    let (cluster, [x, mut y, mut z]) = Cluster::with_store();
+    [&mut y, &mut z].into_iter().for_each(leave);
+    let next = expect(&x, "critical", "store_no_quorum", "y has left and z has left");
+    assert!(next.contains("`tidings ring commit --remove y --remove z --force`"), "{next}");
+    let commit = "/v1/tidings/ring/commit?remove=y&remove=z";
+    assert_ne!(x.put(commit, b"").status, 200);
+    assert_eq!(x.put(&format!("{commit}&force"), b"").status, 200);
+    [&x, &cluster.plain].into_iter().for_each(expect_calm);
+}
+
+#[test]
+fn a_cut_link_is_found_although_gossip_lists_everybody_as_alive() {
+    let (_cluster, [x, _y, _z]) = Cluster::with_store();
+    x.network().cut_link("x", "z");
+    let next = expect(&x, "warning", "store_copies_missing", "z does not answer");
+    assert!(next.contains("TCP port") && !x.sees("z", "failed"), "{next}");
+    x.network().heal();
+    expect_calm(&x);
+}
+
+#[test]
 fn a_wiped_owner_lacks_its_copies_until_a_commit() {
     let (cluster, [x, _y, z]) = Cluster::with_store();
     drop(z);
