@@ -137,6 +137,8 @@ pub enum Command {
     Count,
     /// Gets [`Reply::Survey`].
     Survey,
+    /// The node is about to stop. Gets [`Reply::Drained`] once that fails no request of another node.
+    Drain,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -184,6 +186,7 @@ pub enum Reply {
     /// become tombstones.
     Count(u64),
     Survey(Survey),
+    Drained,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::io::{Command, Disk, Error, Input, Output, Refusal, Reply, Report, Rights, Stats};
 use crate::limits::REQUESTS_MAX;
 use crate::message::Answer;
-use crate::node::{Node, Shared, Task, TaskId};
+use crate::node::{Node, Shared, Task, TaskId, drain};
 use crate::record::Encoded;
 use crate::request;
 use crate::ring::{Ring, StoreId};
@@ -132,6 +132,7 @@ impl Store {
                 let future = self.suspended.remove(&id).expect("only suspended tasks are woken");
                 self.poll(id, future);
             } else if let Some((caller, key, edit, level)) = node.forwarded.pop() {
+                node.begin_passed_edit();
                 drop(node);
                 self.spawn(|task| async move {
                     let outcome = match is_busy {
@@ -141,6 +142,7 @@ impl Store {
                         }
                     };
                     task.node().reply(caller, outcome);
+                    task.node().end_passed_edit();
                 });
             } else {
                 return;
@@ -162,6 +164,10 @@ async fn reply(task: Task, id: u64, command: Command, is_busy: bool) {
     let soon = task.now() + 2 * { task.node().config.patience };
     let is_request = matches!(command, Command::Key { .. } | Command::Scan { .. } | Command::Count);
     let result = match command {
+        Command::Drain => {
+            drain(&task).await;
+            Ok(Reply::Drained)
+        }
         _ if is_busy => Err(Error::Busy),
         Command::Key { key, operation, level } => {
             request::run(&task, key, operation, level).await.map(Reply::Done)

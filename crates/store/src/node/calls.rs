@@ -230,6 +230,9 @@ impl Node {
         {
             return self.reply(caller, outcome);
         }
+        if let Err(refusal) = self.admit_unless_draining(&question) {
+            return self.reply(caller, Err(refusal));
+        }
         let scope = scope.map(|(partition, fence)| {
             // A false fence would take this node out of the partition's quorums.
             if rights.replicates {

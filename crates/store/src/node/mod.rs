@@ -6,6 +6,7 @@ mod calls;
 mod clocks;
 mod collecting;
 mod damage;
+mod draining;
 mod fresh;
 mod hints;
 mod lanes;
@@ -27,6 +28,8 @@ use self::alarms::Raised;
 pub(crate) use self::calls::{Ask, Caller, Scope};
 use self::calls::{Calls, Waiting};
 use self::clocks::Clocks;
+use self::draining::Draining;
+pub(crate) use self::draining::drain;
 use self::hints::Hints;
 use self::lanes::Lanes;
 pub(crate) use self::lanes::{LaneId, Place, Turn, Weight};
@@ -81,6 +84,7 @@ pub(crate) struct Node {
     /// Since the last alarm about that.
     forgotten_fences: usize,
     clocks: Clocks,
+    draining: Draining,
     standings: Vec<Standing>,
     calls: Calls,
     lanes: Lanes,
@@ -141,6 +145,7 @@ impl Node {
             raised: Raised::new(),
             forgotten_fences: 0,
             clocks: Clocks::default(),
+            draining: Draining::default(),
             standings,
             calls: Calls::new(rng.u64() >> 16),
             lanes: Lanes::default(),

@@ -24,7 +24,7 @@ impl Node {
         #[cfg(feature = "consensus")]
         {
             self.consensus().save_quorum().await;
-            consensus::stop(&self.handle).await;
+            self.stop_serving().await;
         }
         // It also leaves if no seed answers: then it is the last node of its cluster.
         let _ = tokio::time::timeout(SUCCESSOR_WAIT, self.find_successor()).await;
@@ -41,6 +41,14 @@ impl Node {
             tracing::warn!("no spare has taken this voter's place: {error}");
         }
         self.leave().await
+    }
+
+    /// Ends the work for other nodes, so that none of their requests is left without an answer.
+    #[cfg(feature = "consensus")]
+    async fn stop_serving(&self) {
+        #[cfg(feature = "store")]
+        crate::store::Attached::of(self.shared()).drain().await;
+        consensus::stop(&self.handle).await;
     }
 
     /// Gives the data to the seeds if this node has the last copy and no disk. That happens in a
@@ -73,7 +81,7 @@ impl Node {
     /// directory is free and holds what the node had received.
     pub async fn stop(&self) {
         #[cfg(feature = "consensus")]
-        consensus::stop(&self.handle).await;
+        self.stop_serving().await;
         let _ = self.shared().driver_requests.send(DriverRequest::Stop).await; // refused: it has ended
         self.stopped().await;
     }

@@ -2,11 +2,12 @@
 //! on rings and changes of members, and ends the store when the loop ends.
 
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use tidings_proto::NodeId;
 use tidings_proto::base::policy::RINGS;
 use tidings_proto::io::Event;
-use tidings_store::io::{Report, Stats};
+use tidings_store::io::{Command, Report, Stats};
 use tidings_store::ring::Ring;
 use tidings_store::{Config, Wire};
 use tokio::runtime::Handle;
@@ -16,6 +17,9 @@ use super::inbox::{Arrival, Inbox};
 use crate::driver::{Attachment, Launch, Shared};
 use crate::host::disk::Closing;
 use crate::mutex::locked;
+
+/// An agent has five seconds for its whole shutdown.
+const DRAIN_WAIT: Duration = Duration::from_millis(1500);
 
 /// The loop's side.
 struct InLoop(Arc<Attached>);
@@ -91,6 +95,15 @@ impl Drop for InLoop {
 impl Attached {
     pub(crate) fn of(node: &Shared) -> &Arc<Attached> {
         node.state()
+    }
+
+    /// Finishes the edits that other nodes have passed to this one, before its streams close.
+    pub(crate) async fn drain(&self) {
+        if self.runtime.get().is_some()
+            && tokio::time::timeout(DRAIN_WAIT, self.inbox.submit(Command::Drain)).await.is_err()
+        {
+            tracing::warn!("the store stops before it has answered all edits of other nodes");
+        }
     }
 
     /// Waits for the end of the store, after the loop has ended.
