@@ -341,7 +341,10 @@ impl Keeper {
             }
         };
         match timeout(self.shared.beats(HAND_OVER_BEATS), handed).await {
-            Ok(()) => tracing::info!("another voter has taken over the leadership"),
+            Ok(()) => {
+                tracing::info!("another voter has taken over the leadership");
+                sleep(LINGER).await;
+            }
             Err(_) => tracing::warn!("no voter has taken over the leadership in time"),
         }
     }
@@ -397,4 +400,7 @@ impl Peers for RaftPeers {
 /// An open one is looked at as often.
 const REOPEN_BEATS: u32 = 50;
 const HAND_OVER_BEATS: u32 = 10;
+/// A former leader runs for this long before it stops. The writes that it has taken commit meanwhile,
+/// and nodes that still send it some are refused. Otherwise their outcomes would be unknown.
+const LINGER: Duration = Duration::from_secs(1);
 const STOP_BEATS: u32 = 10;

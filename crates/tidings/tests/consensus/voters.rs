@@ -133,14 +133,24 @@ async fn a_leader_that_stops_or_leaves_hands_over_first() {
         let cluster = Cluster::founded(6).await;
         let (leader, followers) = cluster.roles().await;
         let began = Instant::now();
-        match leaves {
-            true => cluster.node(leader).leave().await.unwrap(),
-            false => cluster.node(leader).stop().await,
-        }
+        let stopping = async {
+            match leaves {
+                true => cluster.node(leader).leave().await.unwrap(),
+                false => cluster.node(leader).stop().await,
+            }
+        };
+        let taking_over = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            assert_eq!(cluster.try_set("x", "s/k", "v").await, Ok(()));
+            assert!(followers.iter().any(|it| cluster.on(it).counters().voter.unwrap().leads));
+            assert!(began.elapsed() < Duration::from_millis(300), "sooner than any election");
+        };
+        tokio::join!(stopping, taking_over);
         let stopped = Instant::now();
         assert_eq!(cluster.try_set("x", "s/k", "v").await, Ok(()));
         assert!(stopped.elapsed() < Duration::from_millis(200), "sooner than any election");
-        assert!(leaves || began.elapsed() < Duration::from_millis(300));
+        // For one more second, the former leader answers those that still write to it.
+        assert!(leaves || began.elapsed() < Duration::from_millis(1300));
         assert!(followers.contains(&cluster.roles().await.0));
         assert_eq!(cluster.try_set(leader, "s/k", "v").await, Err(Error::Stopped));
     }
