@@ -75,6 +75,6 @@ fn reads_and_scans_show_what_is_durable_while_no_disk_takes_a_commit() {
     assert_eq!(Vec::from_iter(entries.into_iter().map(|(_, it)| Some(it.value))), [text("old")]);
     assert_eq!(world.command(3, Command::Count), Ok(Reply::Count(1)));
     world.troubles.clear();
-    world.run(ms(61_000));
+    world.run(ms(21_000));
     assert!(matches!(world.troubles[..], [Trouble::Disk { .. }, _, _]), "{:?}", world.troubles);
 }
