@@ -53,6 +53,9 @@ pub struct Agent {
     /// Offer this agent's disk to the partitioned store; needs --data-dir.
     #[arg(long)]
     pub store: bool,
+    /// The disk may have been rolled back: count in no quorum of the store until caught up.
+    #[arg(long)]
+    pub store_assume_restored: bool,
     /// A tag of this node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub tag: Vec<String>,

@@ -88,6 +88,8 @@ pub struct Settings {
     pub store: bool,
     /// Its share of the store in relation to the other members.
     pub store_weight: u64,
+    /// Whether the disk of the store may have been rolled back.
+    pub store_assume_restored: bool,
     pub tags: BTreeMap<String, String>,
     pub log_level: LevelFilter,
     /// The file of keys that encrypt all packets.
@@ -299,6 +301,7 @@ impl Loaded {
         self.settings.replace_after = old.settings.replace_after;
         self.settings.store = old.settings.store;
         self.settings.store_weight = old.settings.store_weight;
+        self.settings.store_assume_restored = old.settings.store_assume_restored;
         self.settings.datacenter = old.settings.datacenter;
         (self.settings.dns, self.settings.dns_clients) =
             (old.settings.dns, old.settings.dns_clients);
@@ -340,6 +343,7 @@ impl Settings {
             strong: Vec::new(),
             store: false,
             store_weight: 1,
+            store_assume_restored: false,
             tags: BTreeMap::new(),
             log_level: LevelFilter::INFO,
             keyring: None,

@@ -45,6 +45,9 @@ impl Loaded {
         #[cfg(feature = "store")]
         if settings.store {
             builder = builder.store().store_weight(settings.store_weight);
+            if settings.store_assume_restored {
+                builder = builder.store_assume_restored();
+            }
         }
         for (key, value) in &settings.tags {
             builder = builder.tag(key.clone(), value.clone());

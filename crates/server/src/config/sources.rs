@@ -43,6 +43,7 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("seed_majority", flags.seed_majority),
         ("voter", flags.voter),
         ("store", flags.store),
+        ("store_assume_restored", flags.store_assume_restored),
     ];
     let switches = switches.map(|(key, on)| (key, on.then(|| true.to_string())));
     let lists = [

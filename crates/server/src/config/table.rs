@@ -151,6 +151,13 @@ fn own_settings() -> Vec<Setting> {
         setting("strong", Some("--strong"), PREFIX_EXPECTED, read_strong, |s| s.strong.join(",")),
         setting("store", Some("--store"), BOOLEAN_EXPECTED, read_store, |s| s.store.to_string()),
         setting("store_weight", None, WEIGHT_EXPECTED, read_weight, |s| s.store_weight.to_string()),
+        setting(
+            "store_assume_restored",
+            Some("--store-assume-restored"),
+            BOOLEAN_EXPECTED,
+            |s, text| text.parse().ok().map(|is_on| s.store_assume_restored = is_on),
+            |s| s.store_assume_restored.to_string(),
+        ),
         setting("cluster", Some("--cluster"), "1 to 128 bytes", read_cluster, |s| {
             s.gossip.cluster.clone()
         }),
