@@ -134,22 +134,12 @@ fn verdict((passed, of): (usize, usize)) -> String {
     format!("**{passed} of {of}** checked rows pass.")
 }
 
-/// The pages that other targets of the Makefile write: name, subject and target.
-const MEASURED: [(&str, &str, &str); 10] = [
-    ("serf", "agents compared with Serf, on real sockets", "bench-readme"),
-    ("writes", "the cost of a write, compared with release 0.2", "bench-broadcast"),
-    ("discovery", "service discovery with real agents", "bench-discovery"),
-    ("consensus", "fail-over, writes and memory, beside Consul and etcd", "bench-consensus"),
-    ("kubernetes", "from a failed agent to its Node's condition", "bench-kubernetes"),
-    ("core", "the core compared with foca", "bench-core"),
-    ("state", "replicated state compared with chitchat and merkle-search-tree", "bench-state"),
-    ("service", "one service, with this library and with chitchat", "bench-service"),
-    ("reconcile", "the cost of syncing two replicas", "reconcile"),
-    ("prediction", "predictions compared with 50 real agents", "predict"),
-];
+/// The part of the index before this heading lists the benchmarks, and stays as it is.
+const PUBLISHED: &str = "## Published results, repeated in the simulator";
 
 /// Reads the number of passed rows from the pages, so that a single page can be rewritten.
 fn index(out: &Path) -> String {
+    let old = fs::read_to_string(page(out, "README")).unwrap_or_default();
     let mut rows = String::new();
     let (mut passed, mut of) = (0, 0);
     let papers = PAPERS.iter().map(|p| (p.name, p.about, format!("paper {}", p.name)));
@@ -165,13 +155,9 @@ fn index(out: &Path) -> String {
             plain(about)
         );
     }
-    let mut measured = String::new();
-    for (name, about, target) in MEASURED.iter().filter(|(name, ..)| page(out, name).exists()) {
-        let _ = writeln!(measured, "| [{name}]({name}.md) | {about} | `make {target}` |");
-    }
+    let measured = old.split_once(PUBLISHED).map_or("# Results\n\n", |(before, _)| before);
     format!(
-        "# Results\n\n## Measurements\n\n| page | shows | command |\n|---|---|---|\n{measured}\n\
-         ## Published results, repeated in the simulator\n\n\
+        "{measured}{PUBLISHED}\n\n\
          Written by `make results` from seed 1: the same seed writes the same pages. \
          A row passes if our value is within the accepted range; the paper's value is \
          shown if there is one.\n\n| page | shows | passes | command |\n|---|---|--:|---|\n{rows}\
@@ -199,5 +185,13 @@ mod tests {
         fs::write(&path, format!("# X\n\n{}\n", verdict((11, 12)))).unwrap();
         assert_eq!(read_verdict(&path), Some((11, 12)));
         assert!(index(dir.path()).contains("| | all | 0 of 0 | |"));
+    }
+
+    #[test]
+    fn the_index_keeps_its_list_of_benchmarks() {
+        let dir = tempfile::tempdir().unwrap();
+        let edited = index(dir.path()).replace(PUBLISHED, &format!("a benchmark\n\n{PUBLISHED}"));
+        fs::write(page(dir.path(), "README"), format!("{edited}an outdated row\n")).unwrap();
+        assert_eq!(index(dir.path()), edited);
     }
 }
