@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_member_that_flaps_is_not_avoided() {
         let (mut node, members) = cluster(Config::lan());
-        (0..3).for_each(|_| node.swim().on_flap(members[0]));
+        (0..3).for_each(|_| node.swim().on_flap(members[0], false));
         accuse(&mut node, members[0], &members[5..]);
         accuse(&mut node, members[1], &members[5..]);
         assert_eq!(avoided(&node), [members[1]]);
