@@ -84,7 +84,7 @@ const PROTO_DEPENDENCIES: [&str; 6] =
 /// The crates of this repository on which each crate may depend, tests included.
 const DIRECTION: [(&str, &[&str]); 14] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
-    ("files", &[]),
+    ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
     ("store", &["tidings-proto", "tidings-files", "tidings-store"]),         // the same
     (

@@ -36,7 +36,7 @@ impl Plan {
         // A change that is under way may have lost its old owners since its commit.
         let under_way = ring.change.as_ref().filter(|change| change.step != Step::Releasing);
         if let Some(under_way) = under_way.filter(|it| is_same || it.step == Step::Switching) {
-            let gone = offers.gone(&under_way.previous, &members);
+            let gone = offers.gone(ring.members(), &members);
             let given_up = give_up(ring, survey, &gone, change)?;
             if !given_up.is_empty() {
                 let next = ring.abandoning([&under_way.abandoned[..], &given_up].concat());
@@ -46,7 +46,7 @@ impl Plan {
         if is_same && under_way.is_some() {
             return Ok(offers.describe(Some(ring), &ring.layout, Next::Nothing));
         }
-        let gone = offers.gone(ring.read_layout(), &members);
+        let gone = offers.gone(ring.read_layout().members().iter(), &members);
         let layout = match is_same {
             true => Layout::clone(&ring.layout),
             false => place(Some(ring.read_layout()), members, copies)?,
@@ -88,10 +88,14 @@ impl Offers<'_> {
         Ok(members.into_values().cloned().collect())
     }
 
-    /// The members of a layout that nobody expects back: they are down, and no members any more.
-    fn gone<'l>(self, layout: &'l Layout, members: &[Member]) -> Vec<&'l Member> {
+    /// Those among `all` that nobody expects back: they are down, and no members any more.
+    fn gone<'l>(
+        self,
+        all: impl Iterator<Item = &'l Member>,
+        members: &[Member],
+    ) -> Vec<&'l Member> {
         let is_expected = |id| self.has(id) || members.iter().any(|member| member.id == id);
-        layout.members().iter().filter(|member| !is_expected(member.id)).collect()
+        all.filter(|member| !is_expected(member.id)).collect()
     }
 
     fn describe(self, ring: Option<&Ring>, after: &Layout, next: Next) -> Plan {
@@ -147,8 +151,8 @@ impl Offers<'_> {
             let owners = next.layout.owners(partition).chain(sources);
             awaited.extend(owners.filter(is_awaited).map(|member| member.name.to_string()));
         }
-        let abandoned = previous.members().iter().filter(|member| next.has_abandoned(member.id));
-        let names: Vec<_> = abandoned.map(|member| member.name.to_string()).collect();
+        let abandoned = next.members().filter(|member| next.has_abandoned(member.id));
+        let names = Vec::from_iter(BTreeSet::from_iter(abandoned.map(|it| it.name.to_string())));
         let abandons = (!names.is_empty()).then_some(Warning::Abandons { names });
         awaited.into_iter().map(|name| Warning::Down { name }).chain(abandons).collect()
     }
@@ -176,6 +180,12 @@ fn give_up(
     let is_gone = |owner: &Member| gone.iter().any(|it| it.id == owner.id);
     let mut needed = BTreeMap::new();
     for partition in Partition::all() {
+        // A recovered log decides no step before it has heard the owners that serve reads.
+        let serving = ring.layout.owners(partition).filter(|_| *step == Step::Switching);
+        if serving.clone().filter(|it| !is_gone(it)).count() < ring.layout.cover() {
+            let lost = serving.filter(|it| is_gone(it) && !ring.has_abandoned(it.id));
+            needed.extend(lost.map(|it| (&it.name, it.id)));
+        }
         let owners = previous.owners(partition);
         let lacks = |owner: &Member| survey.is_some_and(|it| it.lacks(owner.id, partition));
         let is_damaged =
@@ -211,3 +221,28 @@ fn load(layout: &Layout, member: &Member) -> usize {
 const COPIES: usize = 3;
 /// Under uneven zones, a plan names the heaviest members, and all with this much of their share.
 const OVERLOADED_PERCENT: u64 = 106;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn force_gives_up_the_lost_new_owners_of_a_ring_that_is_switching() {
+        let [a, b, c, d] = [0, 1, 2, 3].map(|id| Member {
+            id: StoreId(id),
+            name: format!("n{id}").into(),
+            zone: "".into(),
+            weight: 1,
+        });
+        let first = Ring::first(1, place(None, vec![a.clone(), b.clone(), c.clone()], 3).unwrap());
+        let larger = place(Some(&first.layout), vec![a.clone(), b.clone(), c, d], 3).unwrap();
+        let (ring, offers) = (first.changed_to(larger, Vec::new()).unwrap().advanced(), [a, b]);
+        let plan = |is_forced| {
+            let change = Change::new().remove("n2").remove("n3").force(is_forced);
+            Plan::new(Some(&ring), None, 1, &offers, &change)
+        };
+        assert!(matches!(plan(false), Err(RingError::Stuck { gone }) if gone == ["n2", "n3"]));
+        let expected = ring.abandoning(vec![StoreId(2), StoreId(3)]);
+        assert!(matches!(plan(true).unwrap().next, Next::Ring(next) if next == expected));
+    }
+}
