@@ -16,7 +16,7 @@ def test(user: User) -> None:
     init = f"tidings consensus init editor --http-addr {agent.http}"
     wait_long(init, lambda: user.shell(init)[0])
     tab = user.visit(agent.http)
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     with_a_mouse(user, tab, agent, "app/greeting")
     with_a_mouse(user, tab, agent, "strong/greeting")
     with_a_keyboard(tab, agent)
@@ -41,12 +41,12 @@ def with_a_mouse(user: User, tab: Tab, agent: Agent, key: str) -> None:
     tab.sees("Value", "size", within="section")
     holds(tab, TEXT)
     tab.require(stored(agent, key) == TEXT.encode(), "the new key has another value")
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     tab.click("main a", "New key")
     create(tab, key, "again")
     tab.sees("Nothing was changed: This key exists already.")
     user.look(tab, "new-key")
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     for name in key.replace("/", "/ ").split():
         follow(tab, name)
     holds(tab, TEXT)
@@ -67,7 +67,7 @@ def with_a_mouse(user: User, tab: Tab, agent: Agent, key: str) -> None:
     tab.click("button", "Delete it")
     tab.sees("Deleted.", "This key does not exist.")
     tab.require(stored(agent, key) is None, "the key was not deleted")
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     tab.sees("There are no keys here.")
 
 
@@ -86,7 +86,7 @@ def with_a_keyboard(tab: Tab, agent: Agent) -> None:
     tab.activate("button", "Save")
     tab.sees("Saved.")
     tab.activate("button", "Delete")
-    tab.sees("Delete this key on all nodes?", within="dialog")
+    tab.sees("Delete this key on all members of the cluster …?", within="dialog")
     tab.press("Escape")
     tab.until(
         "Escape closes the question", lambda: not tab.ask("!!document.querySelector('dialog')")
@@ -113,7 +113,7 @@ def other_values(tab: Tab, agent: Agent) -> None:
     )
     tab.require(str(flags) in agent.get("/v1/kv/windows")[1], "the flags have changed")
     agent.put("/v1/kv/binary%FF", b"\xff\x00\x01")
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     follow(tab, "binary\ufffd")
     tab.sees("ff 00 01", "This value is not plain text.", without="Save")
     tab.click("button", "Delete")

@@ -5,11 +5,11 @@ import signal
 from tests.harness import Agent
 
 from .tab import Tab
-from .user import ROW, User, go_to
+from .user import ROW, User, go_to, shows_the_verdict
 
 EMPTY = {
     "Services": "No service is registered.",
-    "Keys": "There are no keys here.",
+    "KV": "There are no keys here.",
     "Flags": "There are no flags.",
     "Locks": "Locks need a Raft log",
 }
@@ -18,7 +18,7 @@ EMPTY = {
 def test(user: User) -> None:
     first = user.agent("n1")
     tab = user.visit(first.http)
-    tab.sees("One node is alive.", within="h1")
+    tab.sees("One member is alive.", within="h1")
     user.look(tab, "new")
     for view, text in EMPTY.items():
         go_to(tab, view)
@@ -27,13 +27,14 @@ def test(user: User) -> None:
     tab.sees("There is no such view.")
     tab.click("main a", "Go to the overview.")
     try_step(user, tab, "Register a service:")
-    tab.sees("1 of 1 service is not healthy.", within="h1")
+    tab.sees("1 of 1 service has no healthy instance: web.", within="h1")
     try_step(user, tab, "See why web is not healthy:")
     first.put("/v1/agent/service/deregister/web")
     second = user.agent("n2", join=first)
-    tab.sees("All 2 nodes are alive.", within="h1")
+    tab.sees("All 2 members are alive.", within="h1")
     second.stop(signal.SIGKILL)
-    tab.sees("1 of 2 nodes has failed.", within="h1")
+    tab.sees("1 of 2 members has failed: n2.", within="h1")
+    shows_the_verdict(tab, first)
     tab.sees("tidings why n2", within="#steps")
     try_step(user, tab, "See why n2 is considered failed:")
     tab.finish()
@@ -60,9 +61,9 @@ def lose_the_agent(user: User, agent: Agent) -> None:
     is_back(tab, agent, "after-the-stop")
     agent.stop(signal.SIGKILL)
     is_lost(tab)
-    go_to(tab, "Nodes")
+    go_to(tab, "Members")
     tab.sees("The agent does not answer.", within="main", without="alive 127")
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     agent.start()
     is_back(tab, agent, "after-the-kill")
     tab.finish("net::ERR_(CONNECTION_|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)")
@@ -80,4 +81,4 @@ def is_back(tab: Tab, agent: Agent, key: str) -> None:
     agent.put(f"/v1/kv/{key}", "back")
     tab.sees(key, within=ROW)
     tab.sees("live · version", without="may be wrong")
-    tab.sees("node", within="h1")
+    tab.sees(within="#verdict .level")

@@ -37,15 +37,17 @@ def test(user: User) -> None:
     tab.sees(shown(NODE), within=".top")
     tab.sees(shown(WILD), within="tbody")
     inspect(user, tab, "overview")
+    tab.sees(HTML, "Run tidings why --service NAME", within="#problems")
     tab.click("tbody th a", shown(WILD))
     tab.sees(f"in zone {shown(WILD)}", f"{shown(WILD)}={shown(WILD)}")
-    inspect(user, tab, "nodes", "bold")
+    inspect(user, tab, "members", "bold")
     follow(tab, shown(NODE))
     tab.sees("tags", f"{shown(WILD)}={shown(WILD)}", within="dl")
     inspect(user, tab, "node", "bold")
     follow(tab, shown(WILD))
     tab.sees(f"It is out because of the check “{shown(WILD)}”.")
     tab.sees(HTML, "x\\u{1b}[31m \\u{202e}y", within="pre")
+    tab.sees(f"Meta: owner={shown(WILD)}")
     inspect(user, tab, "service", "bold")
     for view in ["Services", "Flags", "Locks"]:
         go_to(tab, view)
@@ -54,7 +56,7 @@ def test(user: User) -> None:
         tab.sees(shown(WILD), within=f"{ROW} .name")
         inspect(user, tab, view.lower(), "bold")
     follow(tab, shown(f"locks/{WILD}"))
-    tab.sees("locked by")
+    tab.sees(f"locked by {shown(NODE)}, with the session {shown(WILD)}")
     inspect(user, tab, "lock", "bold")
     keys(user, tab, agent)
     dots(user, tab, agent)
@@ -68,7 +70,8 @@ def fill(user: User, agent: Agent) -> None:
     wait_long(init, lambda: user.shell(init)[0])
     agent.put("/v1/tidings/tags", {"zone": WILD, WILD: WILD})
     check = {"CheckID": "check", "Name": WILD, "TTL": "1h"}
-    agent.put("/v1/agent/service/register", {"Name": WILD, "Tags": [WILD], "Check": check})
+    service = {"Name": WILD, "Tags": [WILD], "Check": check}
+    agent.put("/v1/agent/service/register", service | {"Meta": {"owner": WILD}})
     for status in ["passing", "critical"]:
         agent.put("/v1/agent/check/update/check", {"Status": status, "Output": WILD})
     flag = f"/v1/tidings/flags/{quoted(WILD)}"
@@ -93,7 +96,7 @@ def inspect(user: User, tab: Tab, view: str, *prints: str) -> None:
 
 
 def keys(user: User, tab: Tab, agent: Agent) -> None:
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     tab.click("main nav a", shown(KEYSPACE))
     *folders, name = re.findall("[^/]*/|[^/]+", WILD)
     for folder in folders:
@@ -117,7 +120,7 @@ def dots(user: User, tab: Tab, agent: Agent) -> None:
         agent.put(f"/v1/tidings/kv/kv/{name}", f"value of {name}")
         agent.put("/v1/agent/service/register", {"Name": name})
     for name in [".", ".."]:
-        go_to(tab, "Keys")
+        go_to(tab, "KV")
         follow(tab, name)
         tab.sees("Spread of the last write", "has it", within="section")
         tab.require(tab.value("#value") == f"value of {name}", "the editor has another value")
@@ -130,7 +133,7 @@ def dots(user: User, tab: Tab, agent: Agent) -> None:
         tab.sees("Browsers cannot ask for this name.")
         user.run_commands(tab, ["is passing"])
     user.agent("..", join=agent)
-    go_to(tab, "Nodes")
+    go_to(tab, "Members")
     follow(tab, "..")
     tab.sees("Browsers cannot ask for this name.")
     user.run_commands(tab, ["alive"])

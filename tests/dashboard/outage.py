@@ -18,7 +18,9 @@ def test(user: User) -> None:
     cluster = Cluster()
     fill(cluster)
     tab = user.visit(cluster.ant.http, token=READ_TOKEN)
-    tab.sees("All 5 nodes are alive, and all services are healthy.", within="h1")
+    tab.sees("All 5 members are alive, and all services are healthy.", within="h1")
+    tab.sees("Cluster production, agent ant", within=".top")
+    tab.until("the title names the cluster", lambda: "production" in tab.ask("document.title"))
     user.look(tab, "healthy")
     pause(user, tab, cluster)
     for key in ["app/owner", "motd"]:
@@ -28,10 +30,10 @@ def test(user: User) -> None:
     tour.with_a_keyboard(tab)
     on_the_island(user, cluster)
     cluster.elk.host.plug_into("mainland")
-    tab.open("/#/nodes/elk")
+    tab.open("/#/nodes/elk")  # the earlier name of the view
     tab.sees("state alive", within="dl")
     tab.sees("Time line", "recovered…failed", within="section")
-    tab.sees("1 of 5 nodes has failed.", within="h1")
+    tab.sees("Warning", "cat", within="#verdict", without="elk")
     tab.open("/#/key?keyspace=kv&key=app/release")
     tour.ask_until(tab, "4 of 5 members have the last write.", "elk has it")
     tab.finish(NO_TOKEN, "status of 504 .*/trace/")
@@ -43,7 +45,7 @@ def rollout_goes_on(user: User, cluster: Cluster) -> None:
     tab = user.visit(cluster.elk.http, "/#/flags", READ_TOKEN)
     tab.sees("checkout-limit", within=ROW)
     tab.require(tab.says("checkout-limit rolling out"), "the cut-off agent has stopped the rollout")
-    tab.open("/#/nodes/ant")
+    tab.open("/#/members/ant")
     tab.sees("recovered", within=ROW)
     tab.sees("suspected", "elk accused it", within=ROW)
     tab.finish(NO_TOKEN)
@@ -69,20 +71,20 @@ def fill(cluster: Cluster) -> None:
 
 def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     ant, dog = cluster.ant, cluster.dog
-    go_to(tab, "Nodes")
+    go_to(tab, "Members")
     dog.signal(signal.SIGSTOP)
     time.sleep(1.5)  # long enough for the alarm `paused`
     tab.sees("dog suspect", within=ROW)
     follow(tab, "dog")
     tab.sees("accused it at incarnation", "It is still suspected.", within=ROW)
-    tab.sees("All 5 nodes are alive", within="h1")
+    tab.sees(within="h1", without="failed")
     dog.signal(signal.SIGCONT)
     wait_long("dog refutes", lambda: has_refuted(ant, dog))
     own = user.visit(dog.http, token=READ_TOKEN)
     own.sees("paused", "What to do: look for swapping", within=ROW)
     user.run_commands(own, ["paused", "look for swapping"])
     user.look(own, "alarm")
-    own.open("/#/nodes/dog")
+    own.open("/#/members/dog")
     own.sees("accused it at incarnation", "It refuted the suspicion", within=ROW)
     own.finish(NO_TOKEN)
 
@@ -135,21 +137,21 @@ def break_things(tab: Tab, cluster: Cluster) -> None:
     for member in rest:
         member.change(pause_tolerated="10m")
     ant.put("/v1/kv/app/release", "2.4.1")
-    tab.sees("2 of 5 nodes have failed. 2 of 3 services are not healthy.", within="h1")
+    tab.sees("2 of 5 members have failed: cat and elk.", "database and web", within="#problems")
 
 
 def on_the_island(user: User, cluster: Cluster) -> None:
     tab = user.visit(cluster.elk.http, token=READ_TOKEN)
-    verdict = "4 of 5 nodes have failed. This agent may be the one that is cut off."
-    tab.sees(verdict, "Locks have no quorum.", within="h1")
+    tab.sees("The agent elk may be cut off: it has lost 4 of 5 members.", within="h1")
+    tab.sees("The Raft log has no quorum", within="#problems")
     tab.sees("eu 0 0 2 0", "us 0 0 2 0", "asia 1 0 0 0", within="tbody")
     user.look(tab, "island-overview")
     go_to(tab, "Services")
     tab.sees("web 1 of 5 passing", within=ROW)
-    go_to(tab, "Nodes")
+    go_to(tab, "Members")
     follow(tab, "ant")
     tab.sees("elk accused it", "This agent declared it failed", within=ROW)
-    go_to(tab, "Keys")
+    go_to(tab, "KV")
     tab.sees("motd", within=ROW)
     tab.sees("strong keys are not listed", within="main [role=alert]")
     follow(tab, "app/")

@@ -2,7 +2,7 @@
 
 from tests.harness import wait_long
 
-from .user import ROW, User, go_to
+from .user import ROW, User, go_to, shows_the_verdict
 
 
 def test(user: User) -> None:
@@ -15,12 +15,26 @@ def test(user: User) -> None:
     go_to(tab, "Ring")
     tab.sees("Every partition has a quorum.", "Each key has one copy", "1,024 partitions")
     second = user.agent("s2", "--store", join=first)
-    tab.sees("Nodes that can join", "s2")
+    tab.sees("Agents that can join", "s2")
     wait_long("s2 joins", lambda: user.shell(f"tidings ring commit {here}")[0])
-    tab.sees("Each key has 2 copies", without="Nodes that can join")
+    tab.sees("Each key has 2 copies", without="Agents that can join")
     second.stop(9)
     tab.sees("1,024 of 1,024 partitions have no quorum.", "s2 does not answer")
+    tab.sees("partitions have fewer than 2 copies", without="Each key has")
+    tab.sees("Critical", "partitions have no quorum", "s2", within="#verdict.bad")
     user.look(tab, "ring")
     tab.fill("#search", "S2")
     tab.until("the search finds s2", lambda: tab.texts(f"{ROW} .name") == ["s2"])
+    go_to(tab, "Members")
+    tab.sees("s2 failed store", "s1 alive leader voter store", within="main")
+    tab.click("#verdict a", "What to do")
+    shows_the_verdict(tab, first)
+    tab.sees("store_no_quorum open", "What to do", within="#open li")
+    user.look(tab, "store-down")
+    second.start()
+    tab.sees(without="store_no_quorum", within="#open")
+    tab.click("#ended summary")
+    tab.sees("store_no_quorum … to … ended", within="#ended li", without="What to do")
+    shows_the_verdict(tab, first)
+    user.look(tab, "store-back")
     tab.finish()

@@ -20,6 +20,7 @@ COMMANDS = """[...document.querySelectorAll("main section > footer .command")].m
   line.textContent,
   [...line.closest("section").querySelectorAll(".row > .name")].map((it) => it.textContent),
 ])"""
+ROWS_OF_TABS = "new Set([...document.querySelectorAll('.top nav a')].map(it => it.offsetTop)).size"
 # Cards hide what overflows them, so a page that does not scroll can still cut off its content.
 TOO_WIDE = """[...document.querySelectorAll("#page *:not(.clipped *, .chart *)")]
   .filter((it) => it.getBoundingClientRect().right > (it.parentElement.closest("section")
@@ -46,6 +47,19 @@ def go_to(tab: Tab, view: str) -> None:
 def follow(tab: Tab, name: str) -> None:
     """Opens the row with this name."""
     tab.click("main a.name", name)
+
+
+def shows_the_verdict(tab: Tab, agent: Agent) -> None:
+    """The overview says what the agent says, word for word."""
+
+    def agrees() -> bool:
+        verdict = agent.ask("GET", "/v1/tidings/verdict")
+        row = "{name} {level} {what} {cost} What to do: {next}"
+        rows = [row.format(**it).replace("`", "") for it in verdict["problems"]]
+        shown = [tab.text("#verdict .level").lower(), tab.text("h1"), tab.texts("#problems li")]
+        return shown == [verdict["level"], verdict["summary"], rows]
+
+    tab.until("the page shows the agent's verdict", agrees)
 
 
 def fit(tab: Tab, width: int) -> None:
@@ -133,8 +147,10 @@ class User:
         tab.require(
             tab.ask("!document.querySelector('img, b') && !window.broken"), "text is markup"
         )
+        tab.require(len(tab.texts("[role=status] h1:not([role])")) == 1, "there is no heading")
         for width in [PHONE, TABLET, DESKTOP]:
             fit(tab, width)
+            tab.require(tab.ask(ROWS_OF_TABS) == 1, f"the tabs wrap at {width} px")
             if self.pictures and width != TABLET:
                 self.pictures.mkdir(parents=True, exist_ok=True)
                 for theme in ["dark", "light"]:

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use tidings::services::Health;
 use tidings::{Member, NodeId, Status};
 use tidings_proto::View;
 use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
@@ -38,17 +39,49 @@ pub(super) async fn members(
         let listed = page.cut(found).0.into_iter().map(api::Member::from);
         return json(&Vec::from_iter(listed), query.pretty());
     }
-    found.sort_by_key(|member| STATUSES.iter().position(|status| *status == member.status));
+    found.sort_by_cached_key(|member| {
+        let place = STATUSES.iter().position(|status| *status == member.status);
+        (place, Reverse(failing_check(&app, member.id).filter(|_| member.status == Status::Alive)))
+    });
     let (listed, headers) = page.cut(found);
     let ids: Vec<NodeId> = listed.iter().map(|member| member.id).collect();
     let round_trips = app
         .node
         .query(move |view, _| Vec::from_iter(ids.into_iter().map(|id| view.contact(id)?.rtt)))
         .await?;
-    let listed = listed.into_iter().zip(round_trips);
-    let listed =
-        listed.map(|(it, rtt)| api::ListedMember { member: it.into(), rtt_ms: rtt.map(millis) });
+    let listed = listed.into_iter().zip(round_trips).map(|(it, rtt)| api::ListedMember {
+        member: it.into(),
+        rtt_ms: rtt.map(millis),
+        duties: duties(&app, it.id, &it.name),
+    });
     Ok((headers, json(&Vec::from_iter(listed), query.pretty())?).into_response())
+}
+
+fn duties(app: &App, id: NodeId, name: &str) -> api::Duties {
+    let health = failing_check(app, id).map(|health| health.as_str().to_owned());
+    api::Duties { roles: roles(app, name), health }
+}
+
+#[cfg_attr(not(feature = "consensus"), expect(unused_variables))]
+fn roles(app: &App, name: &str) -> Vec<String> {
+    #[cfg(feature = "consensus")]
+    let log = app.node.consensus().directory();
+    #[cfg(feature = "store")]
+    let ring = app.node.ring().current();
+    let roles: &[(&str, bool)] = &[
+        #[cfg(feature = "consensus")]
+        ("voter", log.is_some_and(|log| log.voters.iter().any(|it| it.name == name))),
+        #[cfg(feature = "store")]
+        ("store", ring.is_some_and(|ring| ring.members().any(|it| *it.name == *name))),
+    ];
+    roles.iter().filter(|(_, has)| *has).map(|(role, _)| (*role).to_owned()).collect()
+}
+
+/// The worst result among the checks of a member and of its services, unless all of them pass.
+fn failing_check(app: &App, id: NodeId) -> Option<Health> {
+    let of_services = app.catalog.packed_on_node(id).into_iter().map(|it| it.health);
+    let own = app.catalog.node_checks(id).into_iter().map(|check| check.health);
+    of_services.chain(own).max().filter(|worst| *worst != Health::Passing)
 }
 
 fn wanted_status(query: &Query) -> Result<Option<Status>, ApiError> {
@@ -70,6 +103,7 @@ pub(super) async fn why(
         return Err(ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
     };
     let details = &mut why.details;
+    details.duties = duties(&app, id, &why.member.name);
     details.round_trips = app.samples.round_trips(id, &probed);
     let changes = app.journal.changes_of(&why.member.name).into_iter();
     details.changes = changes.map(|(at_ms, it)| api::Change { at_ms, change: it.into() }).collect();

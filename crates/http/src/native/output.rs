@@ -98,6 +98,7 @@ fn describe(instance: &Instance, history: bool) -> api::Instance {
         id: service.id.clone(),
         address: target(instance),
         tags: service.tags.clone(),
+        meta: service.meta.clone(),
         status: instance.health().as_str().to_owned(),
         checks: checks.collect(),
         error: None,

@@ -41,6 +41,20 @@ pub struct ListedMember {
     #[serde(flatten)]
     pub member: Member,
     pub rtt_ms: Option<f64>,
+    #[serde(flatten)]
+    pub duties: Duties,
+}
+
+/// What a member does for the cluster, and how well.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Duties {
+    /// `voter` for a voter of the Raft log, and `store` for a member of the ring.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
+    /// The worst result of its checks, unless all of them pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<String>,
 }
 
 /// A member with the evidence for its status, and its past.
@@ -59,6 +73,8 @@ pub struct Why {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Details {
+    #[serde(flatten)]
+    pub duties: Duties,
     pub round_trips: Vec<MeasuredRoundTrip>,
     /// The round trip according to the coordinates.
     pub estimate_ms: Option<f64>,

@@ -59,10 +59,12 @@ function keepDigits(_, value, context) {
 
 // Asks for `url` at once, and then again and again while the page is visible; `once` asks only
 // when `url` or `version` changes. After an error, the last `data` stays, with its time `at`.
+// Without a `url`, it asks nothing.
 export function usePoll(url, { once, version, ...options } = {}) {
   const [state, setState] = useState({});
   const again = useRef(null);
   useEffect(() => {
+    if (!url) return;
     let timer;
     let turn = 0;
     async function ask() {

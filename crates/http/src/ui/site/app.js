@@ -7,26 +7,27 @@ import { Command, command } from "./command.js";
 import { Card, Empty, Notice, Tabs, Text, html } from "./parts.js";
 import { link, useRoute } from "./route.js";
 import { clock, visible } from "./text.js";
-import { verdict } from "./verdict.js";
+import { Headline } from "./verdict.js";
 import { Conflicts } from "./views/conflicts.js";
 import { Flags } from "./views/flags.js";
 import { Key } from "./views/key.js";
 import { Keys } from "./views/keys.js";
 import { Locks } from "./views/locks.js";
-import { Node } from "./views/node.js";
-import { Nodes } from "./views/nodes.js";
+import { Member } from "./views/member.js";
+import { Members } from "./views/members.js";
 import { Overview } from "./views/overview.js";
 import { Ring } from "./views/ring.js";
 import { Service } from "./views/service.js";
 import { Services } from "./views/services.js";
 
-const TABS = [["Overview", ""], ["Services", "services"], ["Nodes", "nodes"], ["Keys", "keys"],
+const TABS = [["Overview", ""], ["Services", "services"], ["Members", "members"], ["KV", "keys"],
   ["Flags", "flags"], ["Locks", "locks"], ["Ring", "ring"]];
 // By the first part of the URL: the view, the view of one item, and the tab if it is another one.
 const VIEWS = new Map(Object.entries({
   "": { all: Overview },
   services: { all: Services, one: Service },
-  nodes: { all: Nodes, one: Node },
+  members: { all: Members, one: Member },
+  nodes: { all: Members, one: Member, tab: "members" }, // for old links
   keys: { all: Keys },
   key: { all: Key, tab: "keys" },
   conflicts: { all: Conflicts, tab: "keys" },
@@ -48,12 +49,12 @@ function Page() {
   const cluster = poll.data;
   const isLocked = poll.error?.status === 403;
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
-  const headline = headlineOf(poll, isOld);
+  const verdict = verdictOf(poll, isOld);
   const tab = VIEWS.get(route.view)?.tab ?? route.view;
   const tabs = TABS.filter(([, view]) => view !== "ring" || cluster?.ring);
   useEffect(() => {
     const place = route.name ?? route.parameters.key ?? TABS.find(([, it]) => it && it === tab)?.[0];
-    document.title = [place, headline, "Tidings"].filter(Boolean).map(visible).join(" · ");
+    document.title = [cluster?.cluster, place, verdict.summary, "Tidings"].filter(Boolean).map(visible).join(" · ");
   });
   function enter(token) {
     setToken(token);
@@ -62,7 +63,9 @@ function Page() {
   }
   return html`
     <header class="top">
-      <span><strong>Tidings</strong>${cluster && html` on <${Text} of=${cluster.name} />`}</span>
+      <span>${cluster
+        ? html`Cluster <strong><${Text} of=${cluster.cluster} /></strong>, agent <${Text} of=${cluster.name} />`
+        : html`<strong>Tidings</strong>`}</span>
       <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view), view === tab])} />
       <span id="live">
         ${cluster && !isLocked && (isOld ? "not live" : html`live<span class="version"> · version ${cluster.version}</span>`)}
@@ -70,7 +73,7 @@ function Page() {
           onClick=${() => setChangesToken(!changesToken)}>Change token</button>`}
       </span>
     </header>
-    <h1 id="headline" role="status" class=${route.view && !isOld ? "small" : null}>${headline}</h1>
+    <${Headline} of=${verdict} isBrief=${route.view && !isOld} />
     ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error?.message} enter=${enter} />`}
     ${isOld && !isLocked && html`<${Notice}>
       ${poll.error?.status && html`<${Text} of=${poll.error.message} />${" "}`}
@@ -80,10 +83,12 @@ function Page() {
     ${cluster && html`<${View} key="view" route=${route} cluster=${cluster} isOld=${isOld} hidden=${isLocked} />`}`;
 }
 
-function headlineOf({ data, error }, isOld) {
-  if (error?.status === 403) return "This agent needs a token.";
-  if (error) return "This page has lost its agent.";
-  return !data ? "Loading…" : isOld ? "Waiting for the agent…" : verdict(data);
+// The agent's verdict, or why the page has none.
+function verdictOf({ data, error }, isOld) {
+  if (error?.status === 403) return { summary: "This agent needs a token." };
+  if (error) return { summary: "This page has lost its agent." };
+  if (!data) return { summary: "Loading…" };
+  return isOld ? { summary: "Waiting for the agent…" } : data.verdict;
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.

@@ -19,7 +19,7 @@ export const Output = ({ of }) => html`<pre tabindex="0">${visibleLines(of)}</pr
 export const State = ({ of, tone }) => html`<span class="state ${tone ?? toneOf(of)}">${of}</span>`;
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 export const Notice = ({ children }) => html`<p class="notice" role="alert">${children}</p>`;
-export const NodeLink = ({ name }) => html`<a href=${link("nodes", name)}><${Text} of=${name} /></a>`;
+export const MemberLink = ({ name }) => html`<a href=${link("members", name)}><${Text} of=${name} /></a>`;
 
 export const joined = (parts, between = " · ") =>
   parts.filter(Boolean).flatMap((part, place) => (place ? [between, part] : [part]));

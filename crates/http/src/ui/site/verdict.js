@@ -1,24 +1,60 @@
-// The state of the cluster in one sentence, or in one for each kind of trouble.
+// The agent's verdict: its summary above every view, its problems, and the alarms behind them.
 
-import { count, many } from "./text.js";
+import { Command, command } from "./command.js";
+import { Card, List, Row, State, Text, html } from "./parts.js";
+import { ago, clock, many } from "./text.js";
 
-export function verdict({ members, services, consensus, not_ready, owning }) {
-  const { failed } = members;
-  const nodes = members.alive + members.suspect + failed; // a suspect is alive until the verdict
-  const ill = services.unhealthy;
-  const troubles = [
-    not_ready && `This agent is not ready: ${not_ready}.`,
-    failed && `${count(failed)} of ${many(nodes, "node")} ${failed === 1 ? "has" : "have"} failed.`,
-    failed && (owning === "no" || 2 * failed > nodes) && "This agent may be the one that is cut off.",
-    ill && `${count(ill)} of ${many(services.total, "service")} ${ill === 1 ? "is" : "are"} not healthy.`,
-    consensus?.log && lacksQuorum(consensus) && "Locks have no quorum.",
-  ].filter(Boolean);
-  if (troubles.length) return troubles.join(" ");
-  const which = services.total === 1 ? "the service is" : "all services are";
-  const offered = services.total ? `, and ${which} healthy` : "";
-  return nodes === 1 ? `One node is alive${offered}.` : `All ${count(nodes)} nodes are alive${offered}.`;
+const LEVELS = new Map(Object.entries({
+  ok: ["good", "OK"], warning: ["warn", "Warning"], critical: ["bad", "Critical"],
+}));
+
+export function Headline({ of: { level, summary, problems }, isBrief }) {
+  const [tone, word] = LEVELS.get(level) ?? ["calm"];
+  return html`<div id="verdict" role="status" class="${tone} ${isBrief ? "brief" : ""}">
+    ${word && html`<span class="level">${word}</span>`}
+    <h1><${Text} of=${summary} /></h1>
+    ${isBrief && problems?.length > 0 && html`<a href="#/">What to do</a>`}
+  </div>`;
 }
 
-// Only a voter knows whether there is a leader. Other agents count the voters that have failed.
-const lacksQuorum = ({ has_leader, voters, absent }) =>
-  has_leader == null ? 2 * absent.length >= voters.length : !has_leader;
+export function Problems({ of }) {
+  const row = ({ name, level, what, cost, next }) => html`
+    <${Row} name=${name} state=${html`<${State} of=${level} />`}>
+      <span class="line"><${Text} of=${what} /> <${Text} of=${cost} /></span>
+      <${Advice} of=${next} />
+    <//>`;
+  return of.length > 0 && html`<${Card} title="Problems" total=${of.length} wide>
+    <ul id="problems">${of.map(row)}</ul>
+    <${Command} line=${command("status")} />
+  <//>`;
+}
+
+export function Alarms({ cluster: { alarms, warnings, now_ms } }) {
+  const all = [...alarms, ...warnings.map((text) => ({ alarm: "warning", text }))];
+  const [open, ended] = [all.filter((it) => !it.ended_ms), all.filter((it) => it.ended_ms)];
+  const when = ({ began_ms, ended_ms }) => ended_ms
+    ? html`<span class="when">${clock(began_ms)} to ${clock(ended_ms)} · ended ${ago(ended_ms, now_ms)}</span>`
+    : html`<${State} of=${began_ms ? `open, began ${ago(began_ms, now_ms)}` : "open"} tone="warn" />`;
+  // Some alarms end with the beginning of their remedy, because the log has nothing else.
+  const cause = ({ text, remedy }) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
+  const row = (it) => html`<${Row} name=${it.alarm} state=${when(it)}>
+    <span class="line"><${Text} of=${cause(it)} /></span>
+    ${!it.ended_ms && it.remedy && html`<${Advice} of="${it.remedy}." />`}
+  <//>`;
+  return html`<${Card} title="Alarms" total=${open.length} wide>
+    <div id="open" class="long" tabindex=${open.length ? 0 : null}>
+      <${List} of=${open} row=${row} none="This agent has no open alarm." />
+    </div>
+    ${ended.length > 0 && html`<details id="ended">
+      <summary>${many(ended.length, "ended alarm")}</summary><ul>${ended.map(row)}</ul>
+    </details>`}
+  <//>`;
+}
+
+// Commands stand between backticks. The agent puts no name there that contains one.
+function Advice({ of }) {
+  const parts = of.split("`").map((it) => html`<${Text} of=${it} />`);
+  return html`<span class="line">
+    <strong>What to do:</strong> ${parts.map((it, place) => (place % 2 ? html`<code>${it}</code>` : it))}
+  </span>`;
+}

@@ -3,7 +3,7 @@
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, List, NodeLink, Output, PAGE, Pages, Row, Search, Title, Toolbar, html, offsetOf,
+  Answer, Card, List, MemberLink, Output, PAGE, Pages, Row, Search, Title, Toolbar, html, offsetOf,
 } from "../parts.js";
 import { link } from "../route.js";
 import { ago, asText, fromBase64, size } from "../text.js";
@@ -34,7 +34,7 @@ export function ConflictList({ keyspace, name, search, offset, now }) {
 
 function row({ keyspace, key, KeyB64, kept, discarded, value, value_bytes }, now) {
   const name = key ?? new TextDecoder().decode(fromBase64(KeyB64));
-  const by = (write) => (write.name ? html`<${NodeLink} name=${write.name} />` : "a former member");
+  const by = (write) => (write.name ? html`<${MemberLink} name=${write.name} />` : "a former member");
   const lost = value === null ? null : fromBase64(value);
   return html`<${Row} key=${[discarded.writer, discarded.seq].join()}
       name=${keyspace === "kv" ? name : `${keyspace}: ${name}`} href=${keyLink(keyspace, name, KeyB64)}

@@ -19,7 +19,7 @@ export async function attempt(report, change) {
   }
 }
 
-export function Editor({ entry, change }) {
+export function Editor({ entry, cluster, change }) {
   const [draft, setDraft] = useState(null); // {text, began}: the entry that the edit began with
   const [doomed, setDoomed] = useState(null); // the entry that the user is asked about
   const [outcome, setOutcome] = useState({});
@@ -67,7 +67,8 @@ export function Editor({ entry, change }) {
         <span role="status">${outcome.done}</span>
       </div>
     </form>
-    ${doomed && html`<${Confirmation} isLocked=${doomed.Session} confirm=${remove} cancel=${() => setDoomed(null)} />`}
+    ${doomed && html`<${Confirmation} cluster=${cluster} isLocked=${doomed.Session}
+      confirm=${remove} cancel=${() => setDoomed(null)} />`}
     ${outcome.error && html`<${Notice}><${Text} of=${outcome.error} /><//>`}`;
 }
 
@@ -90,13 +91,13 @@ function editable(entry, bytes) {
 export const shown = (bytes) =>
   asText(bytes) ?? [...bytes.slice(0, 512)].map(hex).join(" ") + (bytes.length > 512 ? " …" : "");
 
-function Confirmation({ isLocked, confirm, cancel }) {
+function Confirmation({ cluster, isLocked, confirm, cancel }) {
   const dialog = useRef();
   useEffect(() => dialog.current.showModal(), []);
   const close = () => dialog.current.close();
   return html`<dialog ref=${dialog} aria-labelledby="question"
       onClose=${() => (dialog.current.returnValue ? confirm() : cancel())}>
-    <p id="question">Delete this key on all nodes?${isLocked && " Its holder loses the lock."}</p>
+    <p id="question">Delete this key on all members of the cluster <strong><${Text} of=${cluster} /></strong>?${isLocked && " Its holder loses the lock."}</p>
     <div class="buttons">
       <button class="quiet" onClick=${close}>Keep it</button>
       <button class="danger" onClick=${() => dialog.current.close("yes")}>Delete it</button>

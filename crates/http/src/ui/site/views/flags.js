@@ -27,7 +27,7 @@ export function Flags({ cluster, parameters, search }) {
 const Value = ({ of }) => html`<code><${Text} of=${JSON.stringify(of)} /></code>`;
 
 function row({ name, type, value, base, stage, concurrent, at_ms }, now) {
-  const [text, tone] = !stage ? ["on all nodes", "good"] : stage.stopped ? ["stopped", "bad"] : ["rolling out", "warn"];
+  const [text, tone] = !stage ? ["on all members", "good"] : stage.stopped ? ["stopped", "bad"] : ["rolling out", "warn"];
   const more = joined([
     html`<${Value} of=${base} />`,
     type,
@@ -40,12 +40,12 @@ function row({ name, type, value, base, stage, concurrent, at_ms }, now) {
 }
 
 function rollout(name, { value, percent, zone, stopped, members, members_total }, here) {
-  const where = zone == null ? "all nodes" : html`zone <${Text} of=${zone} />`;
+  const where = zone == null ? "all members" : html`zone <${Text} of=${zone} />`;
   const reached = stopped ? 0 : members;
   return html`
     <span class="line">
       <${Value} of=${value} /> for ${percent} % of ${where}:${" "}
-      ${count(reached)} of ${many(members_total, "node")} now. This agent has <${Value} of=${here} />.
+      ${count(reached)} of ${many(members_total, "member")} now. This agent has <${Value} of=${here} />.
     </span>
     <div class="bar">
       <span class="warn" style=${{ flexGrow: reached }} />

@@ -3,7 +3,7 @@
 import { useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { encoded, isDots, path, request, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
-import { Answer, Card, Empty, Facts, NodeLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
+import { Answer, Card, Empty, Facts, MemberLink, Notice, Search, Text, Toolbar, html } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, duration, fromBase64, size, utf8 } from "../text.js";
 import { ConflictList } from "./conflicts.js";
@@ -56,7 +56,7 @@ function StoredKey({ cluster, place, search }) {
     <//>
     <${Card} title="Value" wide>
       <${Answer} of=${found} show=${() => facts(entry, isStrong, cluster.now_ms)} />
-      ${found.at && html`<${Editor} key="editor" entry=${entry} change=${change} />`}
+      ${found.at && html`<${Editor} key="editor" entry=${entry} cluster=${cluster.cluster} change=${change} />`}
       <${Command} line=${command("kv get", [bytes], keyspaceFlag(keyspace))} />
     <//>
     ${found.at && !isStrong && html`
@@ -67,16 +67,22 @@ function StoredKey({ cluster, place, search }) {
 function facts(entry, isStrong, now) {
   if (!entry) return html`<${Empty}>This key does not exist.<//>`;
   const { Value, StampMs, Member, Kind, Flags, LifetimeMs, Session, ModifyIndex } = entry;
-  const writer = Member && html` by <${NodeLink} name=${Member} />`;
+  const writer = Member && html` by <${MemberLink} name=${Member} />`;
   return html`<${Facts} of=${{
     size: size(atob(Value ?? "").length),
     written: StampMs && html`${clock(StampMs)}, ${ago(StampMs, now)}${writer}`,
     stored: isStrong ? `in the Raft log, at index ${ModifyIndex}; a majority of the voters has it` : null,
-    "locked by": Session && html`<a href=${link("locks", null, { search: Session })}>${Session}</a>`,
+    "locked by": Session && html`<${Holder} key=${Session} id=${Session} />`,
     kind: Kind,
     flags: Flags ? JSON.stringify(Flags) : null,
     lifetime: LifetimeMs && `${duration(LifetimeMs)}, which saving starts again`,
   }} />`;
+}
+
+function Holder({ id }) {
+  const session = usePoll(path(`session/info/${id}`)).data?.[0];
+  return html`${session && html`<${MemberLink} name=${session.Node} />, with `}the session${" "}
+    <a href=${link("locks", null, { search: id })}><${Text} of=${session?.Name || id} /></a>`;
 }
 
 function NewKey({ cluster, keyspace, prefix }) {

@@ -3,7 +3,7 @@
 import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, Empty, List, NodeLink, Notice, PAGE, Row, Search, State, Text, Toolbar, html, joined,
+  Answer, Card, Empty, List, MemberLink, Notice, PAGE, Row, Search, State, Text, Toolbar, html, joined,
 } from "../parts.js";
 import { link } from "../route.js";
 import { contains, count, duration, many } from "../text.js";
@@ -11,7 +11,7 @@ import { keyLink } from "./keys.js";
 
 export function Locks({ cluster, search }) {
   return html`
-    <${Toolbar}><${Search} label="Search keys, sessions and nodes" value=${search} /><//>
+    <${Toolbar}><${Search} label="Search keys, sessions and members" value=${search} /><//>
     ${cluster.consensus?.log ? html`<${Log} search=${search} />` : html`<${Card} title="Locks" wide>
       <${Empty}>
         Locks need a Raft log, and this agent knows none. Start three agents with${" "}
@@ -46,7 +46,7 @@ function Log({ search }) {
 
 function voters({ leader, term, voters: all, prefixes, withholds_locks }, search) {
   const row = ({ name, id, role, applied, trouble }) => html`
-    <${Row} key=${id} name=${name} href=${link("nodes", name)}
+    <${Row} key=${id} name=${name} href=${link("members", name)}
       state=${html`<${State} of=${trouble ? `${role} in trouble` : role} tone=${trouble ? "bad" : "good"} />`}
       more=${trouble ? html`<${Text} of=${trouble} />` : role !== "spare" && `has applied ${count(applied)}`} />`;
   const strong = joined(prefixes.map((it) => html`<code><${Text} of=${it.prefix} /></code>`), ", ");
@@ -54,7 +54,7 @@ function voters({ leader, term, voters: all, prefixes, withholds_locks }, search
     <p class="summary">
       ${leader === null
         ? html`<span class="bad">There is no leader, so no lock can be taken or released.</span>`
-        : html`The leader is <${NodeLink} name=${leader} />, in term ${term}.`}
+        : html`The leader is <${MemberLink} name=${leader} />, in term ${term}.`}
       ${withholds_locks && " After a recovery, it gives out no locks for a while."}
       ${strong.length > 0 && html` Strong keys are under ${strong}.`}
     </p>
@@ -64,7 +64,7 @@ function voters({ leader, term, voters: all, prefixes, withholds_locks }, search
 function lock({ key, session: id, session_name, node, token }) {
   const more = html`session <${Text} of=${session_name || id} /> · fencing token ${token}`;
   return html`<${Row} key=${key} name=${key} href=${keyLink("kv", key)} more=${more}
-    state=${html`<span>held by <${NodeLink} name=${node} /></span>`} />`;
+    state=${html`<span>held by <${MemberLink} name=${node} /></span>`} />`;
 }
 
 function session({ id, name, node, ttl_ms, lock_delay_ms, behavior, checks, keys }) {
@@ -76,5 +76,5 @@ function session({ id, name, node, ttl_ms, lock_delay_ms, behavior, checks, keys
     behavior === "delete" && "deletes its keys when it ends",
     checks.length > 0 && html`checks <${Text} of=${checks.join(", ")} />`,
   ]);
-  return html`<${Row} key=${id} name=${name || id} more=${more} state=${html`<span>on <${NodeLink} name=${node} /></span>`} />`;
+  return html`<${Row} key=${id} name=${name || id} more=${more} state=${html`<span>on <${MemberLink} name=${node} /></span>`} />`;
 }

@@ -19,18 +19,17 @@ export function Next({ cluster }) {
 function steps({ members, services, addr }, failed, service) {
   const curl = `curl${hasToken() ? ` -H "Authorization: Bearer $TIDINGS_TOKEN"` : ""}`;
   const url = (route) => quoted(new URL(path(route), location.href).href);
-  const web = `{"Name": "web", "Port": 8080, "Check": {"TCP": "localhost:8080", "Interval": "10s"}}`;
   const isAlone = members.alive + members.suspect + members.failed === 1;
   return [
     failed && [`See why ${failed.name} is considered failed:`, command("why", [failed.name])],
     service?.warning + service?.critical &&
       [`See why ${service.name} is not healthy:`, command("why", [service.name], { service: true })],
-    isAlone && /^(127\.|\[::1\])/.test(addr) && ["Start a second node on this host:",
+    isAlone && /^(127\.|\[::1\])/.test(addr) && ["Start a second agent on this host:",
       `tidings agent --name n2 --bind 127.0.0.1:0 --http 127.0.0.1:0 --join ${quoted(addr)}`],
-    !services.total && ["Register a service:", `${curl} -X PUT ${url("agent/service/register")} -d '${web}'`],
-    service?.passing && [`Find the healthy instances of ${service.name} from any node:`,
+    !services.total && ["Register a service:", command("service register", ["web"], { port: "8080", tcp: "localhost:8080" })],
+    service?.passing && [`Find the healthy instances of ${service.name} from any member:`,
       `${curl} ${url(`health/service/${encodeURIComponent(service.name)}?passing`)}`],
-    ["Share a value with all nodes:", command("kv put", ["greeting", "hello"])],
+    ["Share a value with all members:", command("kv put", ["greeting", "hello"])],
     ["Watch every change as it arrives:", command("monitor")],
   ];
 }

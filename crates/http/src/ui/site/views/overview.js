@@ -1,14 +1,15 @@
-// The overview: members by zone, alarms, traffic and spread time, and a search through everything.
+// The overview: problems, members by zone, alarms, traffic, spread time, and a search of everything.
 
 import { path, usePoll } from "../agent.js";
 import { Chart } from "../chart.js";
 import { Command, command } from "../command.js";
-import { Answer, Card, Empty, List, Row, Search, Text, Toolbar, html, toneOf } from "../parts.js";
+import { Answer, Card, Empty, Search, Text, Toolbar, html, toneOf } from "../parts.js";
 import { link } from "../route.js";
-import { ago, count, duration, size } from "../text.js";
+import { count, duration, size } from "../text.js";
+import { Alarms, Problems } from "../verdict.js";
 import { KeyList } from "./keys.js";
+import { MemberList } from "./members.js";
 import { Next } from "./next.js";
-import { NodeList } from "./nodes.js";
 import { ServiceList } from "./services.js";
 
 const STATES = ["alive", "suspect", "failed", "left"];
@@ -17,58 +18,42 @@ const SHOWN = 6;
 export function Overview({ cluster, search }) {
   const all = (view) => html`<a href=${link(view, null, { search: search || null })}>All ${view}</a>`;
   const found = html`
-    <${NodeList} search=${search} limit=${SHOWN} action=${all("nodes")} />
+    <${MemberList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("members")} />
     <${ServiceList} search=${search} limit=${SHOWN} action=${all("services")} />
     <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />`;
   const summary = html`
-    <${Zones} cluster=${cluster} action=${all("nodes")} />
+    <${Problems} of=${cluster.verdict.problems} />
+    <${Zones} cluster=${cluster} action=${all("members")} />
     <${ServiceList} search="" limit=${SHOWN} action=${all("services")} />
     <${Alarms} cluster=${cluster} />
     <${History} expected=${cluster.spread_ms} />
     <${Next} cluster=${cluster} />`;
   return html`
-    <${Toolbar}><${Search} label="Search nodes, services and keys" value=${search} /><//>
+    <${Toolbar}><${Search} label="Search members, services and keys" value=${search} /><//>
     ${search ? found : summary}`;
 }
 
 function Zones({ cluster: { zones, zones_total, members }, action }) {
   const cell = (zone, status) => zone[status]
-    ? html`<a class=${toneOf(status)} href=${link("nodes", null, { zone: zone.zone, status })}
+    ? html`<a class=${toneOf(status)} href=${link("members", null, { zone: zone.zone, status })}
         aria-label="${zone[status]} ${status} in ${zone.zone || "no zone"}">${count(zone[status])}</a>`
     : html`<span class="none">0</span>`;
   const row = (zone) => html`<tr key=${zone.zone}>
     <th scope="row">
-      <a href=${link("nodes", null, { zone: zone.zone })}><${Text} of=${zone.zone || "no zone"} /></a>
+      <a href=${link("members", null, { zone: zone.zone })}><${Text} of=${zone.zone || "no zone"} /></a>
       <div class="bar">${STATES.map((status) => zone[status] > 0 &&
         html`<span class=${toneOf(status)} style=${{ flexGrow: zone[status] }} />`)}</div>
     </th>
     ${STATES.map((status) => html`<td>${cell(zone, status)}</td>`)}
   </tr>`;
   const total = members.alive + members.suspect + members.failed;
-  return html`<${Card} title="Nodes" total=${total} action=${action}>
+  return html`<${Card} title="Members" total=${total} action=${action}>
     <table class="counts">
       <thead><tr><th scope="col">zone</th>${STATES.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
       <tbody>${zones.map(row)}</tbody>
     </table>
     ${zones_total > zones.length && html`<${Empty}>${count(zones_total - zones.length)} more zones.<//>`}
     <${Command} line=${command("status")} />
-  <//>`;
-}
-
-function Alarms({ cluster: { alarms, warnings, now_ms } }) {
-  const withCode = (text) => text.split("`").map((it, place) => (place % 2 ? html`<code>${it}</code>` : it));
-  // Some alarms end with the beginning of their remedy, because the log has nothing else.
-  const cause = (text, remedy) => text.replace(/: ([^:]+)$/, (end, advice) => (remedy?.startsWith(advice) ? "" : end));
-  const row = ({ alarm, text, remedy, at_ms }) => html`
-    <${Row} name=${alarm} state=${at_ms && html`<span class="when">${ago(at_ms, now_ms)}</span>`}>
-      <span class="line"><${Text} of=${cause(text, remedy)} /></span>
-      ${remedy && html`<span class="more">What to do: ${withCode(remedy)}.</span>`}
-    <//>`;
-  const all = [...alarms, ...warnings.map((text) => ({ alarm: "warning", text }))];
-  return html`<${Card} title="Alarms" total=${all.length} wide>
-    <div class="long" tabindex=${all.length ? 0 : null}>
-      <${List} of=${all} row=${row} none="This agent has raised no alarm." />
-    </div>
   <//>`;
 }
 
@@ -80,7 +65,7 @@ function History({ expected }) {
     : html`<${Empty}>The first sample comes in a few seconds.<//>`;
   const spread = ({ at_ms, spread_p50_ms: median, spread_p99_ms: p99 }) => median.some((it) => it != null)
     ? html`<${Chart} label="Spread time" times=${at_ms} series=${{ median, p99 }} unit=${duration} />`
-    : html`<${Empty}>No update of another node has arrived lately.<//>`;
+    : html`<${Empty}>No update of another member has arrived lately.<//>`;
   const line = command("status", [], { history: true });
   return html`
     <${Card} title="Traffic of this agent">

@@ -26,18 +26,22 @@ export function Ring({ search }) {
       <${Answer} of=${found} show=${show} />
       <${Command} line=${command("ring status")} />
     <//>
-    ${offers.length > 0 && html`<${Card} title="Nodes that can join" total=${offers.length} wide>
+    ${offers.length > 0 && html`<${Card} title="Agents that can join" total=${offers.length} wide>
       <${List} of=${offers.filter(matches)} row=${offer} search=${search} />
       <${Command} line=${command("ring plan")} />
     <//>`}`;
 }
 
-function summary({ epoch, copies, step, progress, without_quorum, partitions }) {
+function summary({ epoch, copies, step, progress, without_quorum, missing_copies, partitions }) {
   const state = without_quorum
     ? html`<span class="bad">${count(without_quorum)} of ${count(partitions)} partitions have no quorum.</span>`
     : "Every partition has a quorum.";
+  const all = copies === 1 ? "one copy" : `${copies} copies`;
+  const held = missing_copies
+    ? html`<span class="warn">${count(missing_copies)} of ${count(partitions)} partitions have fewer than ${all} in service.</span>`
+    : `Each key has ${all}.`;
   return html`<div class="summary">
-    ${state} Each key has ${copies === 1 ? "one copy" : `${copies} copies`}, in epoch ${epoch}.
+    ${state} ${held} The ring is in epoch ${epoch}.
     ${step && html`<p>${STEPS.get(step) ?? step}: ${Math.floor(100 * progress)} %.</p>${bar(progress, "warn")}`}
   </div>`;
 }
@@ -50,6 +54,7 @@ function member({ id, name, zone, weight, partitions, share, leaving, silent, re
   const [text, tone] = silent ? [silent, "bad"]
     : report.damaged ? ["damaged", "bad"]
     : report.full ? ["full", "bad"]
+    : report.lacking ? ["has lost writes", "bad"]
     : leaving ? ["leaving", "warn"]
     : report.to_copy ? [`${many(report.to_copy, "partition")} to copy`, "warn"]
     : report.ready ? ["ready", "good"] : ["starting", "warn"];
@@ -62,11 +67,11 @@ function member({ id, name, zone, weight, partitions, share, leaving, silent, re
     report.hints > 0 && many(report.hints, "hint"),
   ];
   const more = joined([...placeOf(zone, weight), many(partitions, "partition"), ...(held ?? [])]);
-  return html`<${Row} key=${id} name=${name} href=${link("nodes", name)} more=${more}
+  return html`<${Row} key=${id} name=${name} href=${link("members", name)} more=${more}
     state=${html`<${State} of=${text} tone=${tone} />`}>${bar(share, tone)}<//>`;
 }
 
 const placeOf = (zone, weight) => [zone && html`zone <${Text} of=${zone} />`, weight !== 1 && `weight ${weight}`];
 
 const offer = ({ name, zone, weight }) =>
-  html`<${Row} key=${name} name=${name} href=${link("nodes", name)} more=${joined(placeOf(zone, weight))} />`;
+  html`<${Row} key=${name} name=${name} href=${link("members", name)} more=${joined(placeOf(zone, weight))} />`;

@@ -32,9 +32,11 @@ export function Service({ cluster, name, parameters, search }) {
 }
 
 function Instance({ of: instance, now }) {
-  const { node, id, address, tags, status, checks, error, alive } = instance;
+  const { node, id, address, tags, meta, status, checks, error, alive } = instance;
   const more = joined([address, id, ...tags].map((it) => html`<${Text} of=${it} />`));
-  return html`<${Row} name=${node} href=${link("nodes", node)} state=${html`<${State} of=${status} />`} more=${more}>
+  const pairs = Object.entries(meta ?? {}).map((it) => html`<${Text} of=${it.join("=")} />`);
+  return html`<${Row} name=${node} href=${link("members", node)} state=${html`<${State} of=${status} />`} more=${more}>
+    ${pairs.length > 0 && html`<span class="more">Meta: ${joined(pairs)}</span>`}
     ${status !== "passing" && html`<span class="line"><${Text} of=${reason(instance)} /></span>`}
     ${error && html`<span class="more">Its results are missing: <${Text} of=${error} /></span>`}
     ${alive && html`<ul class="inside">${checks.map((it) => html`<${Check} key=${it.id} of=${it} now=${now} />`)}</ul>`}
@@ -42,7 +44,7 @@ function Instance({ of: instance, now }) {
 }
 
 function reason({ alive, status, checks }) {
-  if (!alive) return "It is out because its node has failed.";
+  if (!alive) return "It is out because its member has failed.";
   const names = checks.filter((it) => it.status === status).map((it) => `“${it.name}”`);
   const which = names.length === 1 ? `the check ${names[0]}` : `the checks ${names.join(", ")}`;
   return status === "warning"

@@ -27,10 +27,11 @@ export function ServiceList({ search, limit, offset, ...card }) {
   <//>`;
 }
 
-function row({ name, tags, passing, warning, critical }) {
+function row({ name, tags, passing, warning, critical, avoided }) {
   const all = passing + warning + critical;
   const text = passing < all ? `${count(passing)} of ${count(all)} passing` : `${count(all)} passing`;
-  const state = html`<${State} of=${text} tone=${critical ? "bad" : warning ? "warn" : "good"} />`;
+  const silent = avoided ? `, ${count(avoided)} not answering` : "";
+  const state = html`<${State} of=${text + silent} tone=${critical ? "bad" : warning || avoided ? "warn" : "good"} />`;
   return html`<${Row} key=${name} name=${name} href=${link("services", name)} state=${state}
     more=${tags.length > 0 && html`<${Text} of=${tags.slice(0, 20).join(" · ")} />`} />`;
 }

@@ -32,7 +32,7 @@ function spread({ have, missing, unreachable, failed = [] }, search) {
     .map((it) => ({ name: it.name, text: "has it", tone: "good", more: arrival(it) }));
   const all = [...lacking, ...holders];
   const matching = all.filter((it) => contains(search, it.name, it.text));
-  const row = ({ name, text, tone, more }) => html`<${Row} name=${name} href=${link("nodes", name)}
+  const row = ({ name, text, tone, more }) => html`<${Row} name=${name} href=${link("members", name)}
     state=${html`<${State} of=${text} tone=${tone} />`} more=${more} />`;
   const last = Math.max(0, ...have.map((it) => it.delay_ms ?? 0));
   const who = lacking.length ? `${count(have.length)} of ${many(all.length, "member")}` : "Every member";

@@ -4,11 +4,12 @@ import { path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
   Answer, Card, List, PAGE, Pages, Row, Search, State, Tabs, Text, Toolbar, html, joined, offsetOf, tagsOf,
+  toneOf,
 } from "../parts.js";
 import { changed, link } from "../route.js";
 import { duration } from "../text.js";
 
-export function Nodes({ parameters, search }) {
+export function Members({ cluster, parameters, search }) {
   const { status = null, zone } = parameters;
   const tab = (it) => [it ?? "all", changed({ status: it, offset: null }), it === status];
   const action = zone != null && html`<span>
@@ -20,27 +21,42 @@ export function Nodes({ parameters, search }) {
       <${Tabs} label="States" of=${[null, "alive", "suspect", "failed", "left"].map(tab)} />
       <${Search} label="Search names, addresses and tags" value=${search} />
     <//>
-    <${NodeList} search=${search} status=${status} zone=${zone} limit=${PAGE}
+    <${MemberList} cluster=${cluster} search=${search} status=${status} zone=${zone} limit=${PAGE}
       offset=${offsetOf(parameters)} action=${action} wide />`;
 }
 
 // Without `offset`, it shows only the first page.
-export function NodeList({ search, status, zone, limit, offset, ...card }) {
+export function MemberList({ cluster, search, status, zone, limit, offset, ...card }) {
   const filter = { search: search || null, status, zone };
   const found = usePoll(path("tidings/members", { ...filter, limit, offset }));
+  const rolesOf = useRoles(cluster);
   const show = (members) => html`
-    <${List} of=${members} row=${row} search=${search} none="There is no such node." />
+    <${List} of=${members} row=${(it) => row(it, rolesOf(it))} search=${search} none="There is no such member." />
     ${offset != null && html`<${Pages} offset=${offset} total=${found.total} />`}`;
-  return html`<${Card} title="Nodes" total=${found.total} ...${card}>
+  return html`<${Card} title="Members" total=${found.total} ...${card}>
     <${Answer} of=${found} show=${show} />
     <${Command} line=${command("members", [], filter)} />
   <//>`;
 }
 
-function row(member) {
+// Returns a function that names the roles of a member. Only the voters know which of them leads.
+export function useRoles(cluster) {
+  const log = usePoll(cluster.consensus?.log && path("tidings/consensus", { brief: "" }));
+  const leader = log.error ? null : log.data?.leader;
+  return ({ name, roles = [] }) => (name === leader ? ["leader", ...roles] : roles);
+}
+
+// A member that is alive is green only if its checks pass.
+export function MemberState({ of: { status, health } }) {
+  if (status !== "alive" || !health) return html`<${State} of=${status} />`;
+  return html`<${State} of=${`alive, ${health} check`} tone=${toneOf(health)} />`;
+}
+
+function row(member, roles) {
   const { id, name, status, addr, rtt_ms, suppressed } = member;
   const rtt = status === "alive" && rtt_ms != null && `round trip ${duration(rtt_ms)}`;
   const more = [addr, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
-  return html`<${Row} key=${id} name=${name} href=${link("nodes", name)} state=${html`<${State} of=${status} />`}
-    more=${joined(more.map((it) => html`<${Text} of=${it} />`))} />`;
+  const badge = (role) => html`<span class="badge">${role}</span>${" "}`;
+  return html`<${Row} key=${id} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} />`}
+    more=${[roles.map(badge), joined(more.map((it) => html`<${Text} of=${it} />`))]} />`;
 }

@@ -5,10 +5,11 @@ import { Chart } from "../chart.js";
 import { Command, command } from "../command.js";
 import { Lanes } from "../lanes.js";
 import {
-  Answer, Card, Empty, Facts, List, NodeLink, Row, Search, State, Text, Title, Toolbar, html, joined, tagsOf,
+  Answer, Card, Empty, Facts, List, MemberLink, Row, Search, State, Text, Title, Toolbar, html, joined, tagsOf,
 } from "../parts.js";
 import { link } from "../route.js";
 import { ago, clock, contains, duration } from "../text.js";
+import { MemberState, useRoles } from "./members.js";
 
 // By the outcome of a suspicion: its tone, and what has happened.
 const OUTCOMES = new Map(Object.entries({
@@ -26,40 +27,42 @@ const OUTCOMES = new Map(Object.entries({
 const CAUSES = new Map(Object.entries({ silence: "it did not answer", refused: "its port was closed" }));
 const outcomeOf = ({ outcome }) => OUTCOMES.get(outcome) ?? ["warn", outcome];
 
-export function Node({ cluster, name, search }) {
+export function Member({ cluster, name, search }) {
   const found = usePoll(path(`tidings/why/${encoded(name)}`));
   const card = (show) => html`<${Answer} of=${found} show=${show} />`;
+  const rolesOf = useRoles(cluster);
   const now = cluster.now_ms;
   return html`
     <${Toolbar}>
-      <${Title}><a href=${link("nodes")}>Nodes</a> / <${Text} of=${name} /><//>
+      <${Title}><a href=${link("members")}>Members</a> / <${Text} of=${name} /><//>
       <${Search} label="Search accusers, outcomes, services" value=${search} />
     <//>
-    <${Card} title="Node">${card(facts)}<${Command} line=${command("why", [name])} /><//>
+    <${Card} title="Member">${card((it) => facts(it, rolesOf(it)))}<${Command} line=${command("why", [name])} /><//>
     ${found.at && !found.error?.status && html`
-      <${Card} title="Round trips from this agent">${card((node) => roundTrips(node, cluster))}<//>
-      <${Card} title="Time line" wide>${card((node) => timeLine(node, search, now))}<//>
+      <${Card} title="Round trips from this agent">${card((member) => roundTrips(member, cluster))}<//>
+      <${Card} title="Time line" wide>${card((member) => timeLine(member, search, now))}<//>
       <${Card} title="Services" total=${found.data.services.length} wide>
-        ${card((node) => services(node, search))}
+        ${card((member) => services(member, search))}
       <//>`}`;
 }
 
-function facts(node) {
+function facts(member, roles) {
   return html`<${Facts} of=${{
-    state: html`<${State} of=${node.status} />${node.suppressed && ", flapping"}`,
-    address: node.addr,
-    tags: joined(tagsOf(node).map((it) => html`<${Text} of=${it} />`)),
+    state: html`<${MemberState} of=${member} />${member.suppressed && ", flapping"}`,
+    roles: joined(roles),
+    address: member.addr,
+    tags: joined(tagsOf(member).map((it) => html`<${Text} of=${it} />`)),
     "round trip": joined([
-      node.rtt_ms != null && `${duration(node.rtt_ms)} measured`,
-      node.estimate_ms != null && `${duration(node.estimate_ms)} estimated`,
+      member.rtt_ms != null && `${duration(member.rtt_ms)} measured`,
+      member.estimate_ms != null && `${duration(member.estimate_ms)} estimated`,
     ]),
-    incarnation: node.incarnation,
-    id: node.id,
+    incarnation: member.incarnation,
+    id: member.id,
   }} />`;
 }
 
 function roundTrips({ name, round_trips: all }, cluster) {
-  if (name === cluster.name) return html`<${Empty}>This node is the agent that serves the page.<//>`;
+  if (name === cluster.name) return html`<${Empty}>This member is the agent that serves the page.<//>`;
   if (!all.length) return html`<${Empty}>This agent has not measured one yet.<//>`;
   return html`<${Chart} label="Round trips" times=${all.map((it) => it.at_ms)}
     series=${{ "round trip": all.map((it) => it.ms) }} unit=${duration} />`;
@@ -76,7 +79,7 @@ function timeLine({ suspicions, changes }, search, now) {
     : html`<${Row} key=${it.at_ms} name="suspected" state=${when(it)}>${steps(it)}<//>`;
   return html`
     ${suspicions.length + changes.length > 0 && drawing(suspicions, changes, now)}
-    ${!suspicions.length && !search && html`<${Empty}>This agent knows of no suspicion of this node.<//>`}
+    ${!suspicions.length && !search && html`<${Empty}>This agent knows of no suspicion of this member.<//>`}
     ${(matching.length > 0 || search) &&
       html`<${List} of=${matching.sort((a, b) => b.at_ms - a.at_ms)} row=${row} search=${search} />`}`;
 }
@@ -88,7 +91,7 @@ function drawing(suspicions, changes, now) {
   const cases = suspicions.map((it) => (
     { from: it.at_ms, to: it.ended_ms ?? now, tone: "warn", title: `${clock(it.at_ms)}: ${it.outcome}` }));
   const start = Math.min(now - 60e3, ...[...states, ...cases].map((it) => it.from));
-  return html`<${Lanes} label="When the node was alive, failed or suspected; the list below has the same"
+  return html`<${Lanes} label="When the member was alive, failed or suspected; the list below has the same"
     lanes=${[{ label: "state", marks: states }, { label: "suspected", marks: cases }]}
     start=${start} end=${now} tick=${clock} />`;
 }
@@ -100,7 +103,7 @@ function steps(suspicion) {
   const refutation = suspicion.outcome === "refuted" ? " with" : ". Later it refuted that with";
   return html`<ol class="steps">
     ${accusers.map((by) => html`<li>
-      ${after(by.at_ms)}<span><${NodeLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${CAUSES.get(by.how) ?? by.how}.</span>
+      ${after(by.at_ms)}<span><${MemberLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${CAUSES.get(by.how) ?? by.how}.</span>
     </li>`)}
     <li>${after(ended_ms)}<span class=${tone}>
       ${end}${refuted_incarnation != null && `${refutation} incarnation ${refuted_incarnation}`}.
@@ -108,10 +111,10 @@ function steps(suspicion) {
   </ol>`;
 }
 
-function services(node, search) {
+function services(member, search) {
   const row = ({ name, id, status }) => html`<${Row} key=${id} name=${name}
-    href=${link("services", name, { search: node.name })} state=${html`<${State} of=${status} />`}
+    href=${link("services", name, { search: member.name })} state=${html`<${State} of=${status} />`}
     more=${id !== name && html`<${Text} of=${id} />`} />`;
-  return html`<${List} of=${node.services.filter((it) => contains(search, it.name, it.id))} row=${row}
-    search=${search} none="This node offers no service." />`;
+  return html`<${List} of=${member.services.filter((it) => contains(search, it.name, it.id))} row=${row}
+    search=${search} none="This member offers no service." />`;
 }
