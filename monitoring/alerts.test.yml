@@ -90,7 +90,7 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsClusterSplit", job="tidings", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsClusterSplit", job="tidings", problem="cut_off", severity="critical"}', value: 1}
 
   - name: a member crashes in one cluster, and an agent refuses the scrape in another
     interval: 1m
@@ -107,7 +107,7 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsMembersFailed", job="tidings-eu", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsMembersFailed", job="tidings-eu", problem="members_failed", severity="warning"}', value: 1}
           - {labels: '{alertname="TidingsAgentsUnreachable", job="tidings-us", severity="warning"}', value: 1}
 
   - name: two agents cannot join, and two have full disks
@@ -125,8 +125,8 @@ tests:
       - eval_time: 10m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsAgentsNotSynced", job="tidings", severity="warning"}', value: 1}
-          - {labels: '{alertname="TidingsDiskFailed", job="tidings", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsAgentsNotSynced", job="tidings", problem="not_ready", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsDiskFailed", job="tidings", problem="disk_failed", severity="critical"}', value: 1}
 
   - name: one member of the store cannot write, and two refuse additions
     interval: 1m
@@ -138,8 +138,8 @@ tests:
       - eval_time: 30m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsDiskFailed", job="tidings", severity="critical"}', value: 1}
-          - {labels: '{alertname="TidingsStoreFull", job="tidings", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsDiskFailed", job="tidings", problem="disk_failed", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsStoreFull", job="tidings", problem="store_full", severity="critical"}', value: 1}
 
   - name: one service has lost all its instances, and another one some
     interval: 1m
@@ -154,8 +154,8 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsServiceUnavailable", job="tidings", service="db", severity="critical"}', value: 1}
-          - {labels: '{alertname="TidingsChecksFailing", job="tidings", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsServiceUnavailable", job="tidings", service="db", problem="service_unavailable", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsChecksFailing", job="tidings", problem="service_degraded", severity="warning"}', value: 1}
 
   - name: clusters that have lost one voter, two voters and all voters, and one before `init`
     interval: 1m
@@ -175,9 +175,9 @@ tests:
       - eval_time: 10m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsVoterSilent", job="tidings-1", severity="warning"}', value: 1}
-          - {labels: '{alertname="TidingsNoQuorum", job="tidings-2", severity="critical"}', value: 1}
-          - {labels: '{alertname="TidingsNoQuorum", job="tidings-3", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsVoterSilent", job="tidings-1", problem="consensus_voter_silent", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsNoQuorum", job="tidings-2", problem="consensus_no_quorum", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsNoQuorum", job="tidings-3", problem="consensus_no_quorum", severity="critical"}', value: 1}
 
   - name: a tenth of the updates are late
     interval: 1m
@@ -216,8 +216,8 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsAlarm", job="tidings", alarm="name_conflict", severity="warning"}', value: 1}
-          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings", alarm="foreign_cluster", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarm", job="tidings", alarm="name_conflict", problem="name_conflict", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings", alarm="foreign_cluster", problem="foreign_cluster", severity="warning"}', value: 1}
 
   # The tests begin at Unix time 0, and 1209600 s are 14 days.
   - name: a certificate comes within 14 days of its end, one is renewed at once, and one has a year
@@ -230,7 +230,7 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsCertificateExpiring", job="tidings-1", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsCertificateExpiring", job="tidings-1", problem="certificate_expires", severity="warning"}', value: 1}
 
   - name: a forgery now and one long ago, a revocation, and a node without a certificate that keeps trying
     interval: 1m
@@ -243,6 +243,61 @@ tests:
       - eval_time: 20m
         expr: *fired
         exp_samples:
-          - {labels: '{alertname="TidingsDataRejected", job="tidings-1", severity="critical"}', value: 1}
-          - {labels: '{alertname="TidingsAlarm", job="tidings-2", alarm="revoked", severity="warning"}', value: 1}
-          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings-2", alarm="uncertified", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsDataRejected", job="tidings-1", problem="rejected", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsAlarm", job="tidings-2", alarm="revoked", problem="revoked", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsAlarmRepeats", job="tidings-2", alarm="uncertified", problem="uncertified", severity="warning"}', value: 1}
+
+  - name: a lost quorum that only an owner knows, missing copies, and a restart of nine minutes
+    interval: 1m
+    input_series:
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-1", instance="a"}', values: 0 512x29}
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-1", instance="b"}', values: 0x30}
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-1", instance="c"}', values: 0x30}
+      - {series: 'tidings_problem{job="tidings-1", instance="a", name="store_no_quorum", level="critical"}', values: _ 1x29}
+      - {series: 'tidings_store_partitions_missing_copies{job="tidings-2", instance="a"}', values: 0 768x29}
+      - {series: 'tidings_store_partitions_missing_copies{job="tidings-3", instance="a"}', values: 0 768x8 0x20}
+      - {series: 'tidings_problem{job="tidings-3", instance="a", name="store_copies_missing", level="warning"}', values: _ 1x8 stale}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsStoreNoQuorum", job="tidings-1", problem="store_no_quorum", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsStoreCopiesMissing", job="tidings-2", problem="store_copies_missing", severity="warning"}', value: 1}
+
+  - name: an agent that is cut off speaks for the store only if no other agent is left
+    interval: 1m
+    input_series:
+      - {series: 'tidings_verdict{job="tidings-1", instance="a"}', values: 1x30}
+      - {series: 'tidings_verdict{job="tidings-2", instance="a"}', values: 2x30}
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-1", instance="a"}', values: 0x30}
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-1", instance="b"}', values: 1024x30}
+      - {series: 'tidings_store_partitions_missing_copies{job="tidings-1", instance="b"}', values: 1024x30}
+      - {series: 'tidings_problem{job="tidings-1", instance="b", name="cut_off", level="critical"}', values: 1x30}
+      - {series: 'tidings_problem{job="tidings-1", instance="b", name="store_no_quorum", level="critical"}', values: 1x30}
+      - {series: 'tidings_store_partitions_without_quorum{job="tidings-2", instance="a"}', values: 1024x30}
+      - {series: 'tidings_problem{job="tidings-2", instance="a", name="cut_off", level="critical"}', values: 1x30}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsClusterSplit", job="tidings-1", problem="cut_off", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsProblem", job="tidings-2", level="critical", problem="cut_off", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsStoreNoQuorum", job="tidings-2", problem="store_no_quorum", severity="critical"}', value: 1}
+
+  - name: problems without a rule, one that its rule misses, and one that moves from agent to agent
+    interval: 1m
+    input_series:
+      - {series: 'tidings_problem{job="tidings-1", instance="a", name="consensus_stuck", level="critical"}', values: 1x30}
+      - {series: 'tidings_problem{job="tidings-1", instance="b", name="consensus_stuck", level="critical"}', values: 1x30}
+      - {series: 'tidings_problem{job="tidings-1", instance="b", name="redis_refused", level="warning"}', values: 1x30}
+      - {series: 'tidings_problem{job="tidings-2", instance="a", name="consensus_voter_silent", level="warning"}', values: 1x30}
+      - {series: 'tidings_problem{job="tidings-3", instance="a", name="not_ready", level="critical"}', values: 1 1 1 stale}
+      - {series: 'tidings_problem{job="tidings-3", instance="b", name="not_ready", level="critical"}', values: _x3 1 1 1 stale}
+      - {series: 'tidings_problem{job="tidings-3", instance="c", name="not_ready", level="critical"}', values: _x6 1 1 1 stale}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsProblem", job="tidings-1", level="critical", problem="consensus_stuck", severity="critical"}', value: 1}
+          - {labels: '{alertname="TidingsProblem", job="tidings-1", level="warning", problem="redis_refused", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsProblem", job="tidings-2", level="warning", problem="consensus_voter_silent", severity="warning"}', value: 1}

@@ -1,7 +1,7 @@
 # Prometheus alert rules for Tidings. Scrape all agents of a cluster in one job, and put "tidings"
 # in its name. Each rule aggregates by job, so an incident is one alert in a cluster of any size.
 # What all agents report about the cluster is read from their majority, because an agent that is
-# cut off sees everything else as failed.
+# cut off sees everything else as failed. The label `problem` is the name in the agents' verdict.
 groups:
   - name: tidings
     rules:
@@ -15,15 +15,20 @@ groups:
             Run `tidings status` on one of the hosts. If the agent runs, check the network and the
             token of Prometheus.
 
-      # Every partition has a side with at most half of the agents.
+      # Every partition has a side with at most half of the agents. An agent that hears nobody says
+      # so long before it has declared the others failed.
       - alert: TidingsClusterSplit
         expr: |
           count by (job) (
             (tidings_members{status="alive"} and ignoring (status) tidings_synced == 1) * 2
               <= on (job) group_left count by (job) (tidings_synced == 1)
+            or on (job, instance) (
+              tidings_problem{name="cut_off"} and on (job)
+                (tidings_verdict unless on (job, instance) tidings_problem{name="cut_off"})
+            )
           )
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: cut_off}
         annotations:
           summary: "Agents of {{ $labels.job }} that see at most half of the cluster: {{ $value }}."
           action: >-
@@ -36,7 +41,7 @@ groups:
           floor(quantile by (job) (0.5, tidings_members{status="failed"})) > 0
             unless on (job) ALERTS{alertname="TidingsClusterSplit"}
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: members_failed}
         annotations:
           summary: "Failed members in {{ $labels.job }}: {{ $value }}."
           action: >-
@@ -59,7 +64,7 @@ groups:
       - alert: TidingsAgentsNotSynced
         expr: count by (job) (max_over_time(tidings_synced[3m]) == 0)
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: not_ready}
         annotations:
           summary: "Agents of {{ $labels.job }} that are not synced: {{ $value }}."
           action: >-
@@ -69,17 +74,48 @@ groups:
       - alert: TidingsDiskFailed
         expr: count by (job) (tidings_disk_failed == 1 or tidings_store_disk_failed == 1)
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: disk_failed}
         annotations:
           summary: "Agents of {{ $labels.job }} whose disk refuses writes: {{ $value }}."
           action: >-
             Query tidings_disk_failed == 1 or tidings_store_disk_failed == 1 to find them. Free or
             repair the disk of the data directory, which `tidings status` names.
 
+      # Only voters and members of the store know of damaged files, so the majority cannot decide.
+      - alert: TidingsStoreNoQuorum
+        expr: |
+          max by (job) (
+            tidings_store_partitions_without_quorum
+              unless on (job, instance) tidings_problem{name="cut_off"}
+          ) > 0
+          or min by (job) (tidings_store_partitions_without_quorum) > 0
+        for: 1m
+        labels: {severity: critical, problem: store_no_quorum}
+        annotations:
+          summary: "Partitions of the store of {{ $labels.job }} without a quorum: {{ $value }}."
+          action: >-
+            Reads and writes of their keys fail. Start the members that `tidings ring status` names,
+            or run the command that it gives.
+
+      # Copies are missing during most of a rolling restart.
+      - alert: TidingsStoreCopiesMissing
+        expr: |
+          max by (job) (
+            tidings_store_partitions_missing_copies
+              unless on (job, instance) tidings_problem{name="cut_off"}
+          ) > 0
+        for: 10m
+        labels: {severity: warning, problem: store_copies_missing}
+        annotations:
+          summary: "Partitions of the store of {{ $labels.job }} that lack a copy: {{ $value }}."
+          action: >-
+            Another loss may end their quorum. Start the members that `tidings ring status` names.
+            One that has lost its data directory needs `tidings ring commit`.
+
       - alert: TidingsStoreFull
         expr: count by (job) (tidings_store_full == 1)
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: store_full}
         annotations:
           summary: "Members of the store of {{ $labels.job }} that refuse additions: {{ $value }}."
           action: >-
@@ -90,7 +126,7 @@ groups:
           count by (job, service) (tidings_service_unavailable) * 2
             > on (job) group_left count by (job) (tidings_services{status="unavailable"})
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: service_unavailable}
         annotations:
           summary: "All instances of {{ $labels.service }} in {{ $labels.job }} are critical."
           action: "`tidings why SERVICE` shows the checks and members that have failed."
@@ -98,7 +134,7 @@ groups:
       - alert: TidingsChecksFailing
         expr: floor(quantile by (job) (0.5, tidings_services{status="degraded"})) > 0
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: service_degraded}
         annotations:
           summary: "Services in {{ $labels.job }} with a failing check: {{ $value }}."
           action: >-
@@ -111,7 +147,7 @@ groups:
           max by (job) (tidings_consensus_founded) == 1
             unless on (job) tidings_consensus_has_leader == 1
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: consensus_no_quorum}
         annotations:
           summary: "Consensus in {{ $labels.job }} has no leader: locks and strong keys fail."
           action: >-
@@ -122,7 +158,7 @@ groups:
         expr: |
           max by (job) (tidings_consensus_voters_silent and tidings_consensus_leader == 1) > 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: consensus_voter_silent}
         annotations:
           summary: "Voters in {{ $labels.job }} that do not answer the leader: {{ $value }}."
           action: >-
@@ -161,7 +197,7 @@ groups:
       - alert: TidingsCertificateExpiring
         expr: count by (job) (tidings_certificate_expiry_seconds - time() < 14 * 86400)
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: certificate_expires}
         annotations:
           summary: "Agents of {{ $labels.job }} whose certificate expires soon: {{ $value }}."
           action: >-
@@ -170,7 +206,7 @@ groups:
 
       - alert: TidingsDataRejected
         expr: count by (job) (tidings_alarm_age_seconds{alarm=~"rejected"} < 15 * 60)
-        labels: {severity: critical}
+        labels: {severity: critical, problem: rejected}
         annotations:
           summary: "Agents of {{ $labels.job }} that have rejected forged data: {{ $value }}."
           action: >-
@@ -190,7 +226,7 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"store_(waiting|deletes_lost|clock)"}
             or tidings_alarm_age_seconds{alarm=~"revoked"}
           ) < 15 * 60)
-        labels: {severity: warning}
+        labels: {severity: warning, problem: "{{ $labels.alarm }}"}
         annotations:
           summary: "Agents of {{ $labels.job }} that raised {{ $labels.alarm }}: {{ $value }}."
           action: >-
@@ -207,9 +243,30 @@ groups:
             or tidings_alarm_age_seconds{alarm=~"uncertified|certificate_refused|network_refused"}
           ) < 5 * 60)
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: "{{ $labels.alarm }}"}
         annotations:
           summary: "Agents of {{ $labels.job }} keep raising {{ $labels.alarm }}."
           action: >-
             Query tidings_alarm_age_seconds to find them. `tidings status` and `tidings anomalies`
             on those hosts name the member or address that causes it.
+
+      # Whatever else the verdict names, also in later releases. This rule must come last. The offset
+      # ignores a problem that moves from agent to agent, as in a rolling restart. An agent that is
+      # cut off speaks only for itself.
+      - alert: TidingsProblem
+        expr: |
+          count by (job, problem, level) (label_replace(
+            (
+              tidings_problem{name!="members_failed"}
+                unless on (job, instance) tidings_problem{name="cut_off"}
+              or tidings_problem{name=~"cut_off|certificate_expired"}
+            ) and tidings_problem offset 3m,
+            "problem", "$1", "name", "(.+)"
+          )) unless on (job, problem) ALERTS{alertname!="TidingsProblem"}
+        for: 2m
+        labels: {severity: "{{ $labels.level }}"}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that report {{ $labels.problem }}: {{ $value }}."
+          action: >-
+            Query tidings_problem to find them. `tidings status` on those hosts says what is wrong,
+            what it costs clients, and what to do.

@@ -27,7 +27,7 @@ from tests.harness import (
     steps,
     wait,
 )
-from tests.monitoring.real_prometheus import Prometheus, promtool
+from tests.monitoring.real_prometheus import Prometheus, promtool, shortened
 
 FILES = CHECKOUT / "monitoring"
 RULES = (FILES / "alerts.yml").read_text()
@@ -36,13 +36,15 @@ DASHBOARD = json.loads((FILES / "grafana.json").read_text())
 PANELS = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
 TOKEN = "only-for-this-test"
 MAIN, PLAIN = "tidings", "tidings-plain"
+STORE_IS_DOWN = ["StoreNoQuorum", "StoreCopiesMissing"]
 # Alarms that no rule selects by name: other rules cover their causes, they need no action, or only
 # programs that use the library raise them.
 ALARMS_WITHOUT_RULE = {
     *["no_seed", "too_few_seeds", "alone", "started_alone", "disk_failed", "store_full"],
     *["consensus_no_quorum", "consensus_voter_silent", "certificate_expires"],
     *["disk_recovered", "streams_restored", "bit_rot_mended", "identity_taken", "paused"],
-    "merge_hook",
+    *["store_no_quorum", "store_copies_missing", "redis_refused", "merge_hook"],
+    *["join_command_failed", "watch_failed"],
 }
 
 
@@ -77,12 +79,15 @@ class Scene:
         self.f = plain.add("f")
         wait("all have joined", lambda: 'members{status="alive"} 4' in self.a.get("/metrics")[1])
         self.a.run("consensus init a b c")
+        wait("c holds the store", lambda: self.a.attempt("ring commit").returncode == 0, 0.5)
         for agent, service in [(self.a, "web"), (self.b, "web"), (self.a, "db")]:
             check = {"TTL": "1h", "Status": "passing"}
             agent.put("/v1/agent/service/register", {"Name": service, "Check": check})
         require(self.d.get("/metrics")[0] == 403, "d refuses a scrape without the token")
         main = job(MAIN, self.a, self.b, self.c, self.d) | {"authorization": {"credentials": TOKEN}}
-        self.prometheus = Prometheus([main, job(PLAIN, self.e, self.f)], shortened(RULES))
+        # As in real use, TidingsProblem waits for longer than a single alarm stays open.
+        rules = shortened(RULES).replace("offset 3s", "offset 1m")
+        self.prometheus = Prometheus([main, job(PLAIN, self.e, self.f)], rules)
 
     def healthy(self) -> None:
         self.prometheus.wait_until_ready()
@@ -118,7 +123,7 @@ class Scene:
         self.expect(
             "checks fail, and an agent forms its own cluster",
             {MAIN: ["ChecksFailing", "ServiceUnavailable"], PLAIN: ["ClusterSplit"]},
-            "A service is unavailable",
+            "service_unavailable",
         )
         promtool("check", "metrics", text=self.a.get("/metrics")[1])
         self.a.put("/v1/agent/check/pass/service:web")
@@ -131,10 +136,10 @@ class Scene:
         self.expect(
             "a voter is killed; a name conflict, a lost disk and a stopped agent",
             {
-                MAIN: ["MembersFailed", "VoterSilent"],
+                MAIN: ["MembersFailed", "VoterSilent", *STORE_IS_DOWN],
                 PLAIN: ["Alarm", "DiskFailed", "AgentsUnreachable"],
             },
-            "Members have failed",
+            "store_no_quorum",
         )
 
     def intruder(self, name: str, *flags: str, alarm: str) -> None:
@@ -148,21 +153,23 @@ class Scene:
         self.e.kill()
         self.expect(
             "a second voter is killed, and the last agent of the other cluster",
-            {MAIN: ["MembersFailed", "NoQuorum"], PLAIN: ["ClusterDown"]},
-            "Consensus has no quorum",
+            {MAIN: ["MembersFailed", "NoQuorum", *STORE_IS_DOWN], PLAIN: ["ClusterDown"]},
+            "consensus_no_quorum",
         )
-        require(self.verdict(PLAIN) == "No agent answers", "the verdict on a dead cluster")
+        require(self.verdict(PLAIN) == "No agent gives a verdict", "a dead cluster has no verdict")
 
     def expect_silence(self, what: str) -> None:
         """No alert is even pending for three seconds, in which all agents answered."""
         silent = "count(min_over_time(up[3s]) == 1) == 6 unless on () count_over_time(ALERTS[3s])"
         self.until(what, lambda: bool(self.prometheus.query(silent)), True)
         for cluster in [MAIN, PLAIN]:
-            self.until(None, lambda it=cluster: self.verdict(it), "The cluster is healthy")
+            self.until(None, lambda it=cluster: self.verdict(it), "OK")
 
-    def expect(self, what: str, alerts: dict[str, list[str]], verdict: str) -> None:
+    def expect(self, what: str, alerts: dict[str, list[str]], problem: str) -> None:
         expected = sorted((job, f"Tidings{name}") for job in alerts for name in alerts[job])
-        self.until(what, lambda: (self.firing(), self.verdict(MAIN)), (expected, verdict))
+        self.until(what, lambda: (self.firing(), self.verdict(MAIN)), (expected, "Critical"))
+        shown = self.prometheus.query(filled(PANELS[1]["targets"][0]["expr"], MAIN))
+        require(problem in [it["metric"]["name"] for it in shown], f"{problem} is among {shown}")
 
     def until(self, what: str | None, look: Callable[..., object], expected: object) -> None:
         def describe() -> str:
@@ -211,8 +218,11 @@ def check_files() -> None:
     listed = first_column("operating/monitoring")
     require(alerts == listed, f"the manual lists each rule: {alerts ^ listed}")
     selected = "|".join(re.findall(r'alarm=~"(.*?)"', RULES))
-    others = {it for it in first_column("reference/alarms") if not re.fullmatch(selected, it)}
+    others = {it for it in first_column("reference/alarms", "## Alarms") if not re.fullmatch(selected, it)}
     require(others == ALARMS_WITHOUT_RULE, f"alarms and rules: {others ^ ALARMS_WITHOUT_RULE}")
+    named = re.findall(r'\b(?:problem: |name[!=~]+")([\w|]+)', RULES + RULE_TESTS)
+    unknown = set("|".join(named).split("|")) - first_column("reference/alarms")
+    require(not unknown, f"the manual lists each problem: {unknown}")
     for command in set(re.findall(r"`tidings ([a-z -]*[a-z])", RULES + json.dumps(DASHBOARD))):
         call([TIDINGS, *command.split(), "--help"], stdout=subprocess.DEVNULL)
     ids = [panel["id"] for panel in DASHBOARD["panels"]]
@@ -225,7 +235,8 @@ def check_files() -> None:
 def check_rules(prometheus: Prometheus) -> None:
     for rule in prometheus.rules():
         require(rule["health"] == "ok", f"Prometheus evaluates {rule}")
-        require(rule["labels"]["severity"] in ["warning", "critical"], f"severity of {rule}")
+        severities = ["warning", "critical", "{{ $labels.level }}"]
+        require(rule["labels"]["severity"] in severities, f"severity of {rule}")
         require("`tidings " in rule["annotations"]["action"], f"a command in {rule}")
     require("rule manager" not in warnings(prometheus), f"no rule failed: {warnings(prometheus)}")
 
@@ -247,6 +258,8 @@ def check_series(prometheus: Prometheus) -> None:
         kept = [it for it in re.split(r", ?", labels) if not re.match("job|instance|alarm=~", it)]
         # The tests of the rules also name alarms that no agent raises here.
         kept = [it for it in kept if it not in alarms]
+        if name == "tidings_problem":  # check_files looks up their names
+            kept = [it for it in kept if not it.startswith("name")]
         selectors.add(f"{name}{{{','.join(kept)}}}")
     for selector in sorted(selectors):
         require(prometheus.query(f"last_over_time({selector}[1h])"), f"agents have {selector}")
@@ -282,21 +295,15 @@ def job(name: str, *agents: Agent) -> dict[str, Any]:
     return {"job_name": name, "static_configs": [{"targets": [agent.http for agent in agents]}]}
 
 
-def shortened(rules: str) -> str:
-    """Turns minutes into seconds, in waits, ranges and ages. TidingsAlarm keeps its age, so that it
-    cannot end before slower alerts begin."""
-    return re.sub(r"\b(\d+)m\b", r"\1s", rules).replace("< 5 * 60", "< 5")
-
-
 def filled(expression: str, cluster: str) -> str:
     """Replaces the variables, as Grafana does."""
     values = {"job": cluster, "instance": ".*", "__rate_interval": "5s", "__range": "1h"}
     return re.sub(r"\$(\w+)", lambda variable: values[variable[1]], expression)
 
 
-def first_column(page: str) -> set[str]:
-    """The names in the first column of the tables of a page."""
-    text = (CHECKOUT / "docs" / f"{page}.md").read_text()
+def first_column(page: str, heading: str = "#") -> set[str]:
+    """The names in the first column of the tables of a page, from this heading on."""
+    text = (CHECKOUT / "docs" / f"{page}.md").read_text().split(heading, 1)[1]
     cells = re.findall(r"^\| (`.*?) \|", text, re.MULTILINE)
     return set(re.findall(r"`(\w+)`", " ".join(cells)))
 

@@ -1,6 +1,7 @@
 """Runs Prometheus on loopback."""
 
 import json
+import re
 import subprocess
 import urllib.parse
 from collections.abc import Mapping, Sequence
@@ -17,6 +18,12 @@ def promtool(*arguments: object, text: str = "") -> None:
     )
     if done.returncode:
         raise SystemExit(f"FAILED: {' '.join(command)}\n{done.stdout}{done.stderr}")
+
+
+def shortened(rules: str) -> str:
+    """Turns minutes into seconds, in waits, ranges and ages. TidingsAlarm keeps its age, so that it
+    cannot end before slower alerts begin."""
+    return re.sub(r"\b(\d+)m\b", r"\1s", rules).replace("< 5 * 60", "< 5")
 
 
 class Prometheus:
