@@ -43,7 +43,7 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     let services = ServiceCounts::of(&app.catalog);
     page.services(&services);
     page.verdict(&super::verdict::gather(&app, &services).await?);
-    page.alarms(&app.journal.alarms(), os::unix_ms());
+    page.alarms(&app.journal.alarms());
     page.histograms(&delays);
     page.agent(&app);
     #[cfg(feature = "consensus")]
@@ -226,12 +226,12 @@ impl Page {
 
     /// An age, because a counter would not show an alarm from before the first scrape, and a
     /// timestamp would have to be compared with the clock of another host.
-    fn alarms(&mut self, oldest_first: &[AlarmRecord], now_ms: u64) {
+    fn alarms(&mut self, oldest_first: &[AlarmRecord]) {
         let latest: BTreeMap<_, _> =
-            oldest_first.iter().map(|it| (it.alarm.name(), it.at_ms)).collect();
-        for (alarm, at_ms) in latest {
+            oldest_first.iter().map(|it| (it.alarm.name(), it.raised)).collect();
+        for (alarm, raised) in latest {
             let name = format!("tidings_alarm_age_seconds{{alarm=\"{alarm}\"}}");
-            let age = now_ms.saturating_sub(at_ms) as f64 / 1000.0;
+            let age = raised.elapsed().as_millis() as f64 / 1000.0;
             self.gauge(&name, "Time since this agent last raised the alarm.", age);
         }
         let open = oldest_first.iter().filter(|it| it.is_open());

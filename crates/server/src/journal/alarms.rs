@@ -82,7 +82,10 @@ impl AlarmRecord {
     }
 
     fn end(&mut self, now_ms: u64) {
-        self.ended_ms.get_or_insert(now_ms.max(self.at_ms));
+        let ended_ms = *self.ended_ms.get_or_insert(now_ms);
+        // The clock may have been set back since.
+        self.at_ms = self.at_ms.min(ended_ms);
+        self.began_ms = self.began_ms.min(self.at_ms);
     }
 }
 

@@ -112,6 +112,10 @@ impl Agent {
         self.world.network.pause(&self.name);
     }
 
+    pub(crate) fn network(&self) -> &Network {
+        &self.world.network
+    }
+
     pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> Answer {
         self.begin(method, path, body).answer()
     }

@@ -108,6 +108,25 @@ fn a_wrong_clock_is_one_alarm_that_lasts_until_it_is_set() {
 }
 
 #[test]
+fn an_alarm_ages_and_ends_in_the_present_after_the_clock_is_set_back() {
+    let (_cluster, [x, _y, _z]) = Cluster::with_store();
+    x.network().set_clock_error("x", 86_400_000);
+    expect(&x, "warning", "store_clock", "the clock of x");
+    let time = |field: &str| {
+        let alarm = alarms(&x).into_iter().find(|it| it["alarm"] == "store_clock");
+        alarm.unwrap()[field].as_u64().unwrap()
+    };
+    let tomorrow = time("began_ms");
+    x.network().set_clock_error("x", 0);
+    expect_calm(&x);
+    assert!(time("began_ms") <= time("ended_ms") && time("ended_ms") < tomorrow);
+    let (page, name) =
+        (x.get("/metrics").text(), "tidings_alarm_age_seconds{alarm=\"store_clock\"} ");
+    let age: f64 = page.lines().find_map(|it| it.strip_prefix(name)).unwrap().parse().unwrap();
+    assert!((45.0..70.0).contains(&age), "{age}");
+}
+
+#[test]
 fn lost_voters_cost_the_reserve_and_then_the_quorum() {
     let mut voters = Voters::found(3, &[]);
     let plain = voters.join("plain", &[]);
