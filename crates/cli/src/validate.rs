@@ -30,6 +30,9 @@ struct Report {
     errors: Vec<String>,
     /// What an agent would not use as it is written.
     warnings: Vec<String>,
+    /// How many of the warnings are about lines that may well be meant, and so fail no file.
+    #[serde(skip)]
+    slips: usize,
     /// What was checked, and what it needs.
     notes: Vec<String>,
     /// What each setting of Consul becomes.
@@ -58,7 +61,7 @@ pub(crate) fn run(flags: &Flags, daemon: &Daemon) -> Result<(), Failure> {
     }
     if flags.json { print_json(&to_json(&report)?) } else { report.print() }?;
     match (report.errors.len(), report.warnings.len()) {
-        (0, 0) => Ok(()),
+        (0, warnings) if warnings == report.slips => Ok(()),
         (errors, warnings) => {
             let (errors, warnings) = (counted(errors, "error"), counted(warnings, "warning"));
             Err(Failure::Failed(format!("{errors} and {warnings}")))
@@ -83,6 +86,7 @@ impl Report {
         let (loaded, failures) = config::examine(file);
         self.errors.extend(failures.iter().map(ToString::to_string));
         self.warnings.extend(loaded.doubts());
+        self.slips += loaded.slips.len();
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
         let signing_fault = signing_fault(&loaded.settings);

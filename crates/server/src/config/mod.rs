@@ -138,7 +138,7 @@ pub struct Loaded {
     pub settings: Settings,
     origins: BTreeMap<String, Origin>,
     /// Warnings of what is valid, but probably not meant.
-    slips: Vec<String>,
+    pub slips: Vec<String>,
 }
 
 /// A value from one source.
