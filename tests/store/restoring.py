@@ -123,6 +123,7 @@ class Members(Cluster):
         self.kill(names)
         for name in names:
             disks.roll_back(self.agents[name].data, self.folder / name)
+            self.agents[name].flags.append("--store-assume-restored")
         self.start("c" if "c" in names else "")
         self.follow("recover --yes c", through="c")
         self.start(names.replace("c", ""))
@@ -238,6 +239,22 @@ def lost_host(stack: ExitStack) -> None:
     cluster.expect_new_log(token)
 
 
+def late_host(stack: ExitStack) -> None:
+    """b has the latest writes and returns last. No fence tells a and c of their restore."""
+    cluster = Members(stack)
+    cluster.found()
+    cluster.snapshot("ac")
+    cluster.write_store("late")
+    cluster.kill("b")
+    cluster.restore("ac")
+    status, text = cluster.agents["d"].get("/v1/tidings/store/%7B0%7Dlate")
+    require(status >= 500, f"the restored owners answer without b: {status} {text}")
+    cluster.start("b")
+    cluster.wait_for_store()
+    cluster.kill("b")
+    cluster.expect_store("late")
+
+
 def backups(stack: ExitStack) -> None:
     """A new cluster takes the backups of another, and then loses the files of all its voters."""
     with ExitStack() as earlier:
@@ -263,7 +280,7 @@ def backups(stack: ExitStack) -> None:
     cluster.expect_store("kept")
 
 
-CASES = {it.__name__: it for it in [one_moment, different_moments, lost_host, backups]}
+CASES = {it.__name__: it for it in [one_moment, different_moments, lost_host, late_host, backups]}
 
 
 def passes(name: str) -> bool:
