@@ -1,6 +1,6 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help demo demo-locks demo-store build package test-package test-crates fix
-.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store fuzz
+.PHONY: test test-real test-simulated test-integrations test-clients soak soak-consensus soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench
 .PHONY: bench bench-readme reconcile predict results results-store
 
@@ -136,7 +136,7 @@ BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page docs/results/serf.md; sta
 bench:                      ## compares real clusters of Serf and Tidings, in three to four hours (needs root, serf, nft)
 	$(call BESIDE_SERF,full)
 
-bench-readme:               ## measures the rows of the README's comparison again, in about twelve minutes
+bench-readme:               ## measures the rows of the README's comparison again, in about fifteen minutes
 	$(call BESIDE_SERF,readme)
 
 # `bench/run --names` lists the names, and `make help` does too.
@@ -151,7 +151,7 @@ predict: build              ## how long a key takes to reach 50 real agents, com
 
 soak:                       ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1
-	$(MAKE) soak-store soak-consensus
+	$(MAKE) soak-store soak-consensus soak-troubles
 
 fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
 	./fuzz/run $(or $(SECONDS),60) $(ONLY)
@@ -161,6 +161,9 @@ soak-consensus: $(if $(TIDINGS_BIN),,build) ## real voters are replaced twice ov
 
 soak-store: $(if $(TIDINGS_BIN),,build) ## fifteen minutes of faults for five agents with a store (needs root); SECONDS=60 for less
 	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/store/run faults $(if $(SECONDS),--seconds $(SECONDS))
+
+soak-troubles: $(if $(TIDINGS_BIN),,build) ## the verdict, the alerts and the advice in each kind of trouble (needs root); ONLY="NAME..." selects some
+	TIDINGS_BIN=$(or $(TIDINGS_BIN),target/release/tidings) ./tests/monitoring/run troubles $(ONLY)
 
 results-store:              ## what hints, read repair and Merkle repair each contribute
 	$(CARGO) test --workspace --locked --test scenarios -- --ignored write_the_page

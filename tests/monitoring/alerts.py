@@ -218,7 +218,8 @@ def check_files() -> None:
     listed = first_column("operating/monitoring")
     require(alerts == listed, f"the manual lists each rule: {alerts ^ listed}")
     selected = "|".join(re.findall(r'alarm=~"(.*?)"', RULES))
-    others = {it for it in first_column("reference/alarms", "## Alarms") if not re.fullmatch(selected, it)}
+    alarms = first_column("reference/alarms", "## Alarms")
+    others = {it for it in alarms if not re.fullmatch(selected, it)}
     require(others == ALARMS_WITHOUT_RULE, f"alarms and rules: {others ^ ALARMS_WITHOUT_RULE}")
     named = re.findall(r'\b(?:problem: |name[!=~]+")([\w|]+)', RULES + RULE_TESTS)
     unknown = set("|".join(named).split("|")) - first_column("reference/alarms")
