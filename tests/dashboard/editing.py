@@ -86,7 +86,7 @@ def with_a_keyboard(tab: Tab, agent: Agent) -> None:
     tab.activate("button", "Save")
     tab.sees("Saved.")
     tab.activate("button", "Delete")
-    tab.sees("Delete this key on all members of the cluster …?", within="dialog")
+    tab.sees("Delete this key on all members of the cluster tidings?", within="dialog")
     tab.press("Escape")
     tab.until(
         "Escape closes the question", lambda: not tab.ask("!!document.querySelector('dialog')")

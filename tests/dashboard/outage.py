@@ -82,7 +82,7 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     wait_long("dog refutes", lambda: has_refuted(ant, dog))
     own = user.visit(dog.http, token=READ_TOKEN)
     own.sees("paused", "What to do: look for swapping", within=ROW)
-    user.run_commands(own, ["paused", "look for swapping"])
+    user.run_commands(own, ["paused", "Look for swapping"])
     user.look(own, "alarm")
     own.open("/#/members/dog")
     own.sees("accused it at incarnation", "It refuted the suspicion", within=ROW)

@@ -27,7 +27,7 @@ def test(user: User) -> None:
     tab.until("the search finds s2", lambda: tab.texts(f"{ROW} .name") == ["s2"])
     go_to(tab, "Members")
     tab.sees("s2 failed store", "s1 alive leader voter store", within="main")
-    tab.click("#verdict a", "What to do")
+    tab.click("#verdict a")
     shows_the_verdict(tab, first)
     tab.sees("store_no_quorum open", "What to do", within="#open li")
     user.look(tab, "store-down")

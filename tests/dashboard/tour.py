@@ -55,8 +55,8 @@ VIEWS = [
         ["Services", "web"],
         "/#/services/web",
         [
-            "cat critical 10.0.0.3:8080 · web · v2 · public It is out because its member has failed.",
-            "elk critical 10.0.0.5:8080 · web · v2 · public It is out because its member has failed.",
+            "cat critical 10.0.0.3:8080 · web · v2 · public It is out because its agent has failed",
+            "elk critical 10.0.0.5:8080 · web · v2 · public It is out because its agent has failed",
             "dog warning…slow: 2.4 s",
             "ant passing",
         ],

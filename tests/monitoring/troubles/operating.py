@@ -18,7 +18,7 @@ class Advice:
         self.host, self.problem, self.text = host, problem, ""
 
     def read(self) -> str:
-        self.text = problems_of(self.host).get(self.problem, {}).get("next", self.text)
+        self.text = str(problems_of(self.host).get(self.problem, {}).get("next", self.text))
         return self.text
 
     def says(self, pattern: str) -> str:

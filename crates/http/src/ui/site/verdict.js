@@ -13,7 +13,7 @@ export function Headline({ of: { level, summary, problems }, isBrief }) {
   return html`<div id="verdict" role="status" class="${tone} ${isBrief ? "brief" : ""}">
     ${word && html`<span class="level">${word}</span>`}
     <h1><${Text} of=${summary} /></h1>
-    ${isBrief && problems?.length > 0 && html`<a href="#/">What to do</a>`}
+    ${isBrief && problems?.length > 0 && html`<a href="#/">See ${many(problems.length, "problem")}</a>`}
   </div>`;
 }
 

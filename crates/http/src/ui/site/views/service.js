@@ -44,7 +44,7 @@ function Instance({ of: instance, now }) {
 }
 
 function reason({ alive, status, checks }) {
-  if (!alive) return "It is out because its member has failed.";
+  if (!alive) return "It is out because its agent has failed.";
   const names = checks.filter((it) => it.status === status).map((it) => `“${it.name}”`);
   const which = names.length === 1 ? `the check ${names[0]}` : `the checks ${names.join(", ")}`;
   return status === "warning"
