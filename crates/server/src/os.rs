@@ -32,6 +32,12 @@ pub fn die_with_parent(parent: u32) -> bool {
     is_there() && std::thread::Builder::new().spawn(watch).is_ok()
 }
 
+/// The space that is left on the file system of this path, if that reports a size.
+pub fn free_bytes(path: &Path) -> Option<u64> {
+    let stats = rustix::fs::statvfs(path).ok().filter(|it| it.f_blocks > 0)?;
+    Some(stats.f_bavail.saturating_mul(stats.f_frsize))
+}
+
 /// The name of this host, if it has one.
 pub(crate) fn host_name() -> Option<String> {
     let system = rustix::system::uname();

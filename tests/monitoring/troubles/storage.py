@@ -32,7 +32,7 @@ def disk_full(c: Cluster, operator: Operator) -> None:
         for number in range(100):  # until the free pages of its file are used up
             if c.n6.ask(HTTP, "PUT", f"/v1/kv/filler/{number}", "x" * 50_000)[0] != 200:
                 break
-        operator.is_told("disk_failed", "DiskFailed", [c.n6]).says("free")
+        operator.is_told("disk_full", "Problem", [c.n6], c.n6).says("free space")
 
 
 def directory_deleted(c: Cluster, operator: Operator) -> None:

@@ -21,6 +21,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 use super::answers::Answers;
+use super::free_space::FreeSpace;
 use super::guard::Guard;
 use super::polls::Polls;
 use super::reload::ReloadRequest;
@@ -67,6 +68,7 @@ pub struct App {
     pub(crate) journal: Journal,
     pub(crate) samples: Samples,
     pub(crate) polls: Polls,
+    pub(crate) free_space: FreeSpace,
     /// Signalled when a leave over HTTP is done.
     pub leaving: Notify,
     pub(crate) reloads: mpsc::Sender<ReloadRequest>,
@@ -129,6 +131,7 @@ impl App {
             answers: Answers::default(),
             registrar,
             polls: Polls::new(about.votes_or_stores),
+            free_space: FreeSpace::new(data_dir),
             node,
             about,
             tokens: watch::Sender::new(guard.tokens()),

@@ -9,6 +9,7 @@ pub(super) mod can_stop;
 pub(super) mod chunks;
 pub(super) mod error;
 pub(super) mod feed;
+pub(super) mod free_space;
 pub(super) mod guard;
 pub(super) mod gzip;
 #[cfg(feature = "consensus")]

@@ -23,6 +23,8 @@ pub struct Own {
     /// Why it takes no part in the cluster.
     pub outside: Option<String>,
     pub has_disk_failed: bool,
+    /// On the disk of its data directory.
+    pub free_bytes: Option<u64>,
     /// It has heard no member for a while. Without witnesses, it is slow to declare them failed.
     pub hears_nobody: bool,
     /// The split policy has decided against its side.

@@ -13,6 +13,8 @@ use crate::api::verdict::Problem;
 /// The alarms that explain why an agent cannot join, the most telling first.
 const OBSTACLES: [&str; 5] =
     ["certificate_refused", "join_command_failed", "too_few_seeds", "unknown_key", "no_seed"];
+/// A disk with less free space counts as full.
+const FREE_BYTES_MIN: u64 = 16 << 20;
 
 pub(super) fn disk(own: &Own) -> Option<Problem> {
     own.has_disk_failed.then(|| {
@@ -20,6 +22,14 @@ pub(super) fn disk(own: &Own) -> Option<Problem> {
         let cost = "writes of gossip keys fail at this agent";
         problem("disk_failed", Critical, &what, cost, remedy("disk_failed"))
     })
+}
+
+/// A full disk still takes the writes that fit into its files, so `disk_failed` comes and goes.
+pub(super) fn space(own: &Own) -> Option<Problem> {
+    let kib = own.free_bytes.filter(|free| *free < FREE_BYTES_MIN)? / 1024;
+    let what = format!("the data directory of {} has only {kib} KiB free", own.name);
+    let cost = "writes fail at this agent if they need more space";
+    Some(problem("disk_full", Warning, &what, cost, "free space on that disk, or enlarge it"))
 }
 
 pub(super) fn certificate(own: &Own) -> Option<Problem> {

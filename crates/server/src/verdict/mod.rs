@@ -17,6 +17,7 @@ pub fn judge(facts: &Facts) -> Verdict {
     let own = &facts.own;
     // Within a level, causes stand before their effects.
     let mut found = vec![gossip::disk(own), gossip::certificate(own), gossip::not_ready(facts)];
+    found.push(gossip::space(own));
     // What an agent outside the cluster knows about it is out of date.
     if own.outside.is_none() {
         let (cut_off, mut losses) = (gossip::cut_off(facts), quorums::problems(&facts.quorums));

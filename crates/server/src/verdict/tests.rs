@@ -35,6 +35,15 @@ fn an_agent_with_an_expired_certificate_does_not_blame_the_others() {
 }
 
 #[test]
+fn a_full_disk_is_a_problem_although_the_last_write_has_succeeded() {
+    let mut facts = Facts::default();
+    facts.own.free_bytes = Some(4096);
+    assert_eq!(found(&facts), ["warning disk_full"]);
+    facts.own.free_bytes = Some(1 << 30);
+    assert_eq!(judge(&facts).level, Level::Ok);
+}
+
+#[test]
 fn a_large_outage_has_a_short_text_and_names_stay_text() {
     let failed = (0..1000).map(|n| format!("$(n{n})")).collect();
     let verdict = judge(&Facts { members: 5000, failed, ..Facts::default() });

@@ -48,7 +48,8 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     let members = app.node.members();
     let is_missed = |it: &Member| matches!(it.status, Status::Suspect | Status::Failed);
     let doubted = members.iter().any(is_missed).then(|| members.clone());
-    let own = app.node.query(move |view, _| own(view, doubted.as_ref())).await?;
+    let free_bytes = app.free_space.bytes().await;
+    let own = app.node.query(move |view, _| own(view, doubted.as_ref(), free_bytes)).await?;
     let failed = members.iter().filter(|it| it.status == Status::Failed);
     Ok(Facts {
         own,
@@ -65,11 +66,12 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
 }
 
 /// `doubted` has all members, if any of them is suspected or has failed.
-fn own(view: &View<'_>, doubted: Option<&Members>) -> Own {
+fn own(view: &View<'_>, doubted: Option<&Members>, free_bytes: Option<u64>) -> Own {
     Own {
         name: view.me().name,
         outside: why_outside(view),
         has_disk_failed: view.writes_refused(),
+        free_bytes,
         hears_nobody: doubted.is_some_and(|members| hears_nobody(view, members)),
         must_not_own: view.owning() == Ownership::No,
         certificate_left: certificate_left(view),
