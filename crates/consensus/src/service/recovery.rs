@@ -9,7 +9,7 @@ use super::founding::is_in_use;
 use super::member::Member;
 use super::messages::{Answer, Copy, Hello, Refusal, Reply, Request, Task};
 use super::prefixes::{is_open, outermost};
-use super::remedy::TAKE_BACK;
+use super::remedy::{TAKE_BACK, without_copy};
 use super::survey::{Absent, explain};
 use super::times::COPY_BEATS;
 use super::voters::checked_names;
@@ -34,6 +34,7 @@ impl Shared {
         let mut copies = hellos.iter().filter_map(|(_, hello)| hello.as_ref()?.copy.as_ref());
         let leader = copies.find(|copy| copy.leads && copy.founding.log == log);
         let served = leader.map_or(Vec::new(), |leader| leader.digests().to_vec());
+        let none = without_copy(&hellos);
         for (name, hello) in hellos {
             let Some(Hello { voter: Some(Ok(voter)), copy: Some(copy), .. }) = hello.as_deref()
             else {
@@ -52,9 +53,7 @@ impl Shared {
                 other => return Err(other.unexpected()),
             }
         }
-        let none = "no voter with a copy of the log answers: start one, recover --from a \
-                    backup, or give up all strong keys with --empty";
-        best.map(|(_, salvaged)| salvaged).ok_or_else(|| blocked(none.to_owned()))
+        best.map(|(_, salvaged)| salvaged).ok_or_else(|| blocked(none))
     }
 
     pub(super) async fn recover(
@@ -141,7 +140,7 @@ impl Shared {
             if !force && hello.copy.is_none() && hello.loss.0 == Some(Loss::Copied) {
                 return refuse(format!(
                     "the voter {name:?} has set copied files aside, so nothing was changed: \
-                     {TAKE_BACK}; to give them up, pass --force"
+                     {TAKE_BACK}. To give the files up, pass --force with --empty"
                 ));
             }
         }

@@ -64,9 +64,27 @@ pub(super) fn without_leader(directory: &Directory, greeted: &[Greeted]) -> Stri
     }
 }
 
+/// Why a recovery has nothing to start from.
+pub(super) fn without_copy(greeted: &[Greeted]) -> String {
+    let kept = Vec::from_iter(greeted.iter().filter_map(|(name, hello)| match hello.as_deref()? {
+        Hello { voter: Some(Ok(id)), copy: None, loss, .. } if loss.0 == Some(Loss::Copied) => {
+            Some(format!("*.old-{id} on {name:?}"))
+        }
+        _ => None,
+    }));
+    if kept.is_empty() {
+        return "no voter with a copy of the log answers: start one, recover --from a backup, or \
+                give up all strong keys with --empty"
+            .to_owned();
+    }
+    format!("the copied files of the log were set aside as {}: {TAKE_BACK}", kept.join(", "))
+}
+
 fn joined<'a>(names: impl Iterator<Item = &'a String>) -> String {
     names.map(|name| shell::word(name)).collect::<Vec<_>>().join(" ")
 }
 
-pub(super) const TAKE_BACK: &str = "to use them, stop the voter, remove `.old-ID` from their \
-    names, create the empty file consensus.moved beside them, and start it";
+pub(super) const TAKE_BACK: &str = "to use them, stop the clients and the voter, remove \
+    `.old-ID` from their names, create the empty file consensus.moved beside them, and start it. \
+    If the copies are older than the voter's last stop, run `tidings consensus recover --force \
+    VOTER...` before clients return, or fencing tokens go backwards";
