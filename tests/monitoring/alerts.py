@@ -79,7 +79,8 @@ class Scene:
         self.f = plain.add("f")
         wait("all have joined", lambda: 'members{status="alive"} 4' in self.a.get("/metrics")[1])
         self.a.run("consensus init a b c")
-        wait("c holds the store", lambda: self.a.attempt("ring commit").returncode == 0, 0.5)
+        commit = "ring commit --copies 1"
+        wait("c holds the store", lambda: self.a.attempt(commit).returncode == 0, 0.5)
         for agent, service in [(self.a, "web"), (self.b, "web"), (self.a, "db")]:
             check = {"TTL": "1h", "Status": "passing"}
             agent.put("/v1/agent/service/register", {"Name": service, "Check": check})

@@ -1,6 +1,7 @@
 //! Gives the node its seeds: those of `join`, and those that the program of `join_command` prints.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::watch::Alarm;
@@ -13,7 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::children::{self, Background, End, Finished, OutputLimit};
 use crate::config::{self, Settings, join};
-use crate::{launcher, text};
+use crate::journal::{Cause, Journal};
+use crate::{launcher, os, text};
 
 /// Dropping this kills the program if it runs.
 pub struct Joining {
@@ -41,6 +43,23 @@ impl Joining {
     /// Runs the program again and again, if there is one.
     pub fn follow(&mut self, settings: &Settings, node: &Node) {
         self.spawn(settings, node, REFRESH);
+    }
+
+    /// Ends the alarms of the program whenever it succeeds or is removed, until this is dropped.
+    pub fn end_alarms_in(&self, journal: Arc<Journal>, node: Node) {
+        let mut printed = self.printed.subscribe();
+        tokio::spawn(async move {
+            while printed.changed().await.is_ok() {
+                let cause = Cause::lasts_if(printed.borrow().is_err());
+                for open in journal.open_alarms() {
+                    if matches!(open.alarm, Alarm::JoinCommandFailed { .. })
+                        && journal.review(&open, cause, os::unix_ms())
+                    {
+                        node.end_alarm(open.alarm).await;
+                    }
+                }
+            }
+        });
     }
 
     /// Applies `join` at once. The program runs in the background.

@@ -136,6 +136,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     #[cfg(not(feature = "dns"))]
     let about = AgentInfo::new(&loaded.settings, http, None);
     let app = App::start(node.clone(), setup, about, reload_orders).await?;
+    joining.end_alarms_in(Arc::clone(&app.journal), node.clone());
     let (routes, watches) = mpsc::channel(1);
     let mut handlers = Handlers::new(node.clone(), Arc::clone(&app.registrar), http, routes);
     handlers.prepare(&loaded.settings.handlers)?;

@@ -212,6 +212,14 @@ fn as_written(prefix: &[u8]) -> String {
     }
 }
 
+/// The strong prefixes that this agent knows of, but that no open one covers.
+pub(super) fn closed_prefixes(app: &App) -> Vec<String> {
+    let (known, directory) = (app.node.consensus().prefixes(), app.node.consensus().directory());
+    let open = || directory.iter().flat_map(|it| &it.prefixes).filter(|prefix| prefix.open);
+    let closed = known.iter().filter(|prefix| !open().any(|it| prefix.starts_with(&it.bytes)));
+    closed.map(|prefix| as_written(prefix)).collect()
+}
+
 /// The strong prefixes that are in use, as far as this agent knows. It asks no voter.
 pub(super) fn open_prefixes(app: &App) -> Vec<String> {
     let directory = app.node.consensus().directory();

@@ -65,7 +65,7 @@ pub struct App {
     pub(crate) guard: Mutex<Guard>,
     /// Those of the guard, for the open connections of the Redis port.
     pub tokens: watch::Sender<Option<Tokens>>,
-    pub(crate) journal: Journal,
+    pub journal: Arc<Journal>,
     pub(crate) samples: Samples,
     pub(crate) polls: Polls,
     pub(crate) free_space: FreeSpace,
@@ -136,7 +136,7 @@ impl App {
             about,
             tokens: watch::Sender::new(guard.tokens()),
             guard: Mutex::new(guard),
-            journal,
+            journal: Arc::new(journal),
             samples: Samples::default(),
             leaving: Notify::new(),
             reloads,

@@ -61,11 +61,18 @@ pub struct Log {
     /// That of `tidings consensus status`.
     pub remedy: Option<String>,
     pub withholds_locks: bool,
+    /// Those that could vote now.
+    pub spares: Vec<String>,
+    /// The strong prefixes, of the settings or of the log, that are not open.
+    pub closed_prefixes: Vec<String>,
 }
 
 #[derive(Default)]
 pub struct Ring {
     pub partitions: usize,
+    /// Of each key in the newest layout.
+    pub copies: usize,
+    pub copies_wanted: usize,
     pub without_quorum: usize,
     pub missing_copies: usize,
     pub absent: Vec<Absent>,

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use tidings::watch::Alarm;
 use tidings_proto::base::shell::word;
+use tidings_proto::io::JoinFailure;
 
 use super::facts::{Facts, Own, Services};
 use super::words::{listed, problem, some_have};
@@ -51,8 +53,24 @@ pub(super) fn certificate(own: &Own) -> Option<Problem> {
     Some(problem(kind, level, &format!("the certificate of {name} {state}"), cost, &next))
 }
 
-pub(super) fn not_ready(Facts { own, alarms, .. }: &Facts) -> Option<Problem> {
-    let what = format!("the agent {} is not ready: {}", own.name, own.outside.as_ref()?);
+/// The alarm that explains this one better.
+pub(super) fn cause_of<'a>(alarm: &Alarm, facts: &'a Facts) -> Option<&'a Alarm> {
+    failed_command(facts).filter(|_| is_unresolved(&alarm.to_string()) && alarm.name() == "no_seed")
+}
+
+fn failed_command(facts: &Facts) -> Option<&Alarm> {
+    facts.alarms.iter().rfind(|it| matches!(it, Alarm::JoinCommandFailed { .. }))
+}
+
+/// The node takes a failed `join_command` for a seed whose name does not resolve.
+fn is_unresolved(why: &str) -> bool {
+    why.contains(&JoinFailure::Unresolved.to_string())
+}
+
+pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Problem> {
+    let why = own.outside.as_ref()?;
+    let command = failed_command(facts).filter(|_| is_unresolved(why)).map(Alarm::to_string);
+    let what = format!("the agent {} is not ready: {}", own.name, command.as_ref().unwrap_or(why));
     let cost = "its clients get errors or old data";
     let cause = OBSTACLES.into_iter().find(|name| alarms.iter().any(|it| it.name() == *name));
     let next = match own.certificate_left {

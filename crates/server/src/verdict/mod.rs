@@ -20,7 +20,8 @@ pub fn judge(facts: &Facts) -> Verdict {
     found.push(gossip::space(own));
     // What an agent outside the cluster knows about it is out of date.
     if own.outside.is_none() {
-        let (cut_off, mut losses) = (gossip::cut_off(facts), quorums::problems(&facts.quorums));
+        let (cut_off, mut losses) =
+            (gossip::cut_off(facts), quorums::problems(&facts.quorums, facts.members));
         losses.push(gossip::failed(facts));
         // To give up members would harm a cluster that is healthy beyond the cut.
         for loss in losses.iter_mut().flatten().filter(|_| cut_off.is_some()) {
@@ -31,7 +32,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.extend(gossip::services(&facts.services));
     }
     let mut problems = Vec::from_iter(found.into_iter().flatten());
-    for alarm in facts.alarms.iter().rev() {
+    for alarm in facts.alarms.iter().rev().filter(|it| gossip::cause_of(it, facts).is_none()) {
         if problems.iter().all(|known| known.name != alarm.name()) {
             problems.extend(alarms::problem_of(alarm));
         }

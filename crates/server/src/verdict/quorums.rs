@@ -8,20 +8,23 @@ use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
 
-pub(super) fn problems(quorums: &Quorums) -> Vec<Option<Problem>> {
+pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>> {
     let mut found = match &quorums.log {
-        Some(log) => vec![voters(log), stuck(log), withheld(log)],
+        Some(log) => vec![voters(log), stuck(log), withheld(log), closed(log), few_voters(log)],
         None => vec![quorums.wants_log.then(not_founded)],
     };
     match &quorums.ring {
-        Some(ring) => found.extend([copies(ring), disks(ring), full(ring)]),
+        Some(ring) => {
+            found.extend([copies(ring), disks(ring), full(ring), few_owners(ring, members)])
+        }
         None => found.push(quorums.wants_ring.then(no_layout)),
     }
     found
 }
 
 fn not_founded() -> Problem {
-    let next = "run `tidings consensus init VOTER...`";
+    let next = "run `tidings consensus init VOTER...`, or instead `tidings restore FOLDER` to \
+                begin with a backup";
     problem("consensus_not_founded", Warning, "there is no Raft log yet", LOCKS_FAIL, next)
 }
 
@@ -32,6 +35,10 @@ fn voters(log: &Log) -> Option<Problem> {
     if !log.has_quorum {
         let next = match link(&log.absent).or_else(|| log.remedy.clone()) {
             _ if 2 * down.len() >= log.voters.len() => start(&recovery(log)),
+            // A voter that is only down may have writes that a recovery would lose.
+            _ if !down.is_empty() => {
+                start(&format!("If that is impossible or does not help, {SEE_LOG}"))
+            }
             Some(remedy) => remedy,
             None => SEE_LOG.to_owned(),
         };
@@ -70,6 +77,39 @@ fn withheld(log: &Log) -> Option<Problem> {
     let next = "wait, or run `tidings consensus allow-locks` if all former holders have stopped";
     log.withholds_locks
         .then(|| problem("consensus_locks_withheld", Warning, what, "no lock is granted", next))
+}
+
+fn closed(log: &Log) -> Option<Problem> {
+    let first = word(log.closed_prefixes.first().filter(|_| log.has_quorum)?);
+    let what = format!("a strong prefix is not open: {}", listed(&log.closed_prefixes));
+    let cost = "its keys and locks fail, and so do backups";
+    let next =
+        format!("run `tidings consensus prefix add {first}`, or correct the setting `strong`");
+    Some(problem("consensus_prefix_not_open", Warning, &what, cost, &next))
+}
+
+fn few_voters(log: &Log) -> Option<Problem> {
+    let three = Vec::from_iter(log.voters.iter().chain(&log.spares).take(3).map(|it| word(it)));
+    if !log.has_quorum || log.voters.len() >= 3 || three.len() < 3 {
+        return None;
+    }
+    let what = "the Raft log has fewer than three voters, although it has enough spares";
+    let cost = "nothing fails yet, but locks and strong keys stop if one voter fails";
+    let next = format!("run `tidings consensus voters set {}`", three.join(" "));
+    Some(problem("consensus_few_voters", Warning, what, cost, &next))
+}
+
+/// A cluster of one agent is taken to be deliberate.
+fn few_owners(Ring { copies, copies_wanted, .. }: &Ring, members: usize) -> Option<Problem> {
+    (copies < copies_wanted && members > 1).then(|| {
+        let what = format!("the store has owners for only {copies} of {copies_wanted} copies");
+        let cost = "nothing fails yet, but its keys survive fewer failures";
+        let next = format!(
+            "start more agents with `--store` and run `tidings ring commit`, or accept this with \
+             `tidings ring commit --copies {copies}`"
+        );
+        problem("store_few_owners", Warning, &what, cost, &next)
+    })
 }
 
 fn no_layout() -> Problem {

@@ -69,6 +69,7 @@ fn a_leader_does_not_make_a_log_healthy() {
         absent,
         remedy,
         withholds_locks: true,
+        ..Log::default()
     });
     let expected = [
         "critical consensus_stuck",

@@ -28,9 +28,12 @@ fn an_agent_begins_no_cluster_while_the_program_fails_and_joins_once_it_works() 
     assert_eq!(b.put("/v1/agent/reload", b"").status, 200);
     host.wait_for("runs", &(host.read("runs") + "\n"));
     assert_eq!(b.get("/readyz").status, 503);
+    let verdict = || b.get("/v1/tidings/verdict").text();
+    assert!(!verdict().contains("does not resolve"), "{}", verdict());
     host.write("seeds", &format!("None\t{seed}\r\n"));
     b.wait_until_ready();
     eventually("a sees b", || a.sees("b", "alive").then_some(()));
+    eventually("the alarm ends", || (!verdict().contains("join_command_failed")).then_some(()));
 }
 
 #[test]

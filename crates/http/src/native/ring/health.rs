@@ -37,6 +37,8 @@ pub(in crate::native) async fn facts(
     let absent = BTreeMap::from_iter(absent.map(|it| (it.name.clone(), it)));
     let mut facts = facts::Ring {
         partitions: PARTITIONS,
+        copies: survey.ring.layout.copies(),
+        copies_wanted: survey.ring.layout.copies_wanted(),
         absent: absent.into_values().collect(),
         full: names(|it| condition(it).is_some_and(|it| it.room.is_low)),
         failed_disks: names(|it| it.1 == Err(Refusal::Disk)),

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tidings_consensus::model::{Status, Voter, VoterStatus};
+use tidings_consensus::model::{Role, Status, Voter, VoterStatus};
 use tidings_server::verdict::facts::{Absent, Log, Need};
 
-use crate::native::consensus::summary;
+use crate::native::consensus::{closed_prefixes, summary};
 use crate::native::ready::why_down;
 use crate::server::App;
 
@@ -36,7 +36,12 @@ pub(super) fn facts(app: &App, asked: Option<&Status>) -> Option<Log> {
     let has_quorum = 2 * down < voters.len()
         && asked.is_none_or(|it| it.leader.is_some())
         && summary(app)?.has_leader != Some(false);
+    let spares = asked.iter().flat_map(|it| &it.voters).filter(|it| {
+        matches!(it.role, Role::Spare) && it.trouble.is_none() && !voters.contains(&it.voter.name)
+    });
     Some(Log {
+        spares: spares.map(|it| it.voter.name.clone()).collect(),
+        closed_prefixes: closed_prefixes(app),
         voters,
         has_quorum,
         absent,

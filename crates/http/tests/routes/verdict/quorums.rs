@@ -67,6 +67,10 @@ fn the_advice_for_two_lost_owners_ends_the_outage() {
     let commit = "/v1/tidings/ring/commit?remove=y&remove=z";
     assert_ne!(x.put(commit, b"").status, 200);
     assert_eq!(x.put(&format!("{commit}&force"), b"").status, 200);
+    let next = expect(&x, "warning", "store_few_owners", "only 1 of 3 copies");
+    assert!(next.ends_with("`tidings ring commit --copies 1`."), "{next}");
+    sleep(Duration::from_secs(30));
+    assert_eq!(x.put("/v1/tidings/ring/commit?copies=1", b"").status, 200);
     [&x, &cluster.plain].into_iter().for_each(expect_calm);
 }
 
@@ -154,4 +158,50 @@ fn the_traffic_of_a_voter_includes_its_heartbeats() {
     sleep(Duration::from_secs(10));
     assert!(bytes(&voters.agents[1]) > before.0 + 1000);
     assert_eq!(bytes(&plain), before.1, "the verdict of other agents sends nothing");
+}
+
+#[test]
+fn a_single_agent_needs_neither_more_voters_nor_more_owners() {
+    let voters = Voters::found(1, &["--store", "--strong", "s/"]);
+    sleep(Duration::from_secs(2));
+    assert_eq!(voters.agents[0].put("/v1/tidings/ring/commit", b"").status, 200);
+    expect_calm(&voters.agents[0]);
+}
+
+#[test]
+fn spares_that_would_make_three_voters_are_named() {
+    let (voters, dir) = (Voters::found(1, &[]), tempfile::tempdir().unwrap());
+    let spare = |name| {
+        voters.join(name, &["--voter", "--data-dir", dir.path().join(name).to_str().unwrap()])
+    };
+    let (a, _b) = (&voters.agents[0], spare("b"));
+    sleep(Duration::from_secs(10));
+    expect_calm(a);
+    let _c = spare("c");
+    let next = expect(a, "warning", "consensus_few_voters", "");
+    assert_eq!(next, "Run `tidings consensus voters set a b c`.");
+    assert_eq!(a.put("/v1/tidings/consensus/voters", br#"{"voters":["a","b","c"]}"#).status, 200);
+    expect_calm(a);
+}
+
+#[test]
+fn a_strong_prefix_of_the_settings_must_be_open_in_the_log() {
+    let voters = Voters::found(1, &["--strong", "s/"]);
+    expect_calm(&voters.join("x", &["--strong", "s/inner/"]));
+    let y = voters.join("y", &["--strong", "locks/"]);
+    let next = expect(&y, "warning", "consensus_prefix_not_open", ": locks/.");
+    assert!(next.contains("`tidings consensus prefix add 'locks/'`"), "{next}");
+}
+
+#[test]
+fn a_voter_that_is_only_down_is_started_before_anything_is_recovered() {
+    let mut voters = Voters::found(3, &[]);
+    voters.agents[1..].iter_mut().for_each(|it| {
+        it.kill();
+    });
+    voters.agents[0].network().erase_disk("b");
+    voters.restart(1);
+    sleep(Duration::from_secs(20));
+    let next = expect(&voters.agents[0], "critical", "consensus_no_quorum", "b has lost");
+    assert!(next.starts_with("Start c ") && !next.contains("recover"), "{next}");
 }
