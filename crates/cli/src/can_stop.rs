@@ -15,7 +15,8 @@ use super::{block_on, plain, print_json, print_line, read_json, to_json};
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "Exits with 0 for yes, and with 1 for no or if the agent cannot know.")]
+#[command(after_help = "Exits with 0 for yes, with 1 for no or if the agent cannot know, and \
+    with 2 for a wrong argument or a name that is not in the cluster.")]
 pub(crate) struct Flags {
     /// The member [default: the agent that is asked].
     name: Option<String>,

@@ -48,10 +48,16 @@ pub(crate) fn run(agent: &Client, command: &Maintenance) -> Result<(), Failure> 
 
 /// A node and its services are in maintenance independently, which is easy to forget.
 fn disable(agent: &Client, subject: &Subject) -> Result<(), Failure> {
-    block_on(agent.put(&format!("{}?enable=false", subject.path()), ""))?;
-    confirm(&format!("the maintenance of {} has ended", named(subject.service.as_deref())))?;
     let own: BTreeMap<String, Check> = read_json(&block_on(agent.get("/v1/agent/checks"))?)?;
-    for Row { service, .. } in own.into_values().filter_map(Row::of) {
+    let (ended, others): (Vec<_>, Vec<_>) =
+        own.into_values().filter_map(Row::of).partition(|it| it.service == subject.service);
+    block_on(agent.put(&format!("{}?enable=false", subject.path()), ""))?;
+    let name = named(subject.service.as_deref());
+    match ended.is_empty() {
+        true => warn(&format!("{name} was not in maintenance")),
+        false => confirm(&format!("the maintenance of {name} has ended"))?,
+    }
+    for Row { service, .. } in others {
         if service.is_none() || subject.service.is_none() {
             warn(&format!("{} is still in maintenance", named(service.as_deref())));
         }

@@ -32,8 +32,9 @@ pub(crate) fn run(Token::Add { file, access }: &Token) -> Result<(), Failure> {
         _ => Failure::Failed(format!("{file:?}: {error}")),
     })?;
     print_error(&format!(
-        "added a {access} token to {file:?}. Start the agent with --http-tokens, or run \
-         `tidings reload` if it has this file. Commands read the token from TIDINGS_TOKEN"
+        "added a {access} token to {file:?}. Start the agent with --http-tokens, or send it \
+         SIGHUP if it has this file; `tidings reload` needs a write token that it knows already. \
+         Commands read the token from TIDINGS_TOKEN"
     ));
     print_line(&token)
 }

@@ -99,6 +99,34 @@ fn a_cluster_with_only_gossip_is_asked_about_once_it_has_keys() {
     new.fails("restore all", 2, "--yes");
 }
 
+#[test]
+fn a_failed_backup_can_be_repeated_in_the_same_folder() {
+    let dir = TempDir::new().unwrap();
+    let voter = Site::member("a", dir.path());
+    voter.ok("consensus init a");
+    let site = Site::start("b", dir.path(), &["--join", &voter.agent.gossip, "--strong", "t/"]);
+    eventually("b knows the log", || site.run("consensus status").status.success().then_some(()));
+    site.agent.wait_until_ready();
+    let failed = site.run("backup all");
+    assert!(!failed.status.success() && failed.stdout.starts_with(b"saved the Raft"), "{failed:?}");
+    assert_eq!(fs::read_dir(dir.path().join("all")).unwrap().count(), 0);
+    voter.ok("backup all");
+}
+
+#[test]
+fn the_advice_for_a_copied_log_names_its_files_and_protects_fencing_tokens() {
+    let (old, new) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    drop(Site::saved(old.path()));
+    let mut copy = std::process::Command::new("cp");
+    assert!(copy.arg("-a").arg(old.path().join("a")).arg(new.path()).status().unwrap().success());
+    let site = Site::start("a", new.path(), &["--voter"]);
+    let said = eventually("the files are named", || {
+        let said = String::from_utf8(site.run("consensus recover --yes a").stderr).unwrap();
+        said.contains("set aside as *.old-").then_some(said)
+    });
+    assert!(said.contains("recover --force") && !said.contains("--empty"), "{said}");
+}
+
 /// A cluster of one agent, and the folder in which its commands run.
 struct Site<'a> {
     agent: Agent,

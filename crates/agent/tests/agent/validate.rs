@@ -202,7 +202,15 @@ watches = [
 ]"#;
     let dir = folder(&[("consul.hcl", consul)]);
     let (_, out, problems) = within(&dir, "validate consul.hcl");
-    expect_all(&problems, &["another datacenter", "may hold secrets", "0 errors and 2 warnings"]);
+    expect_all(
+        &problems,
+        &[
+            "another datacenter",
+            "(the watch with type = ",
+            "may hold secrets",
+            "0 errors and 2 warnings",
+        ],
+    );
     assert!(!out.contains("SECRET"), "{out}");
     let watch = json!({ "type": "key", "key": "a" });
     let expected = json!({

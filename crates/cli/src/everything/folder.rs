@@ -9,8 +9,8 @@ use tidings_server::backup::kind::Kind;
 use tidings_server::backup::manifest::{self, Checksum, Manifest};
 use tidings_server::failure::Failure;
 
-use crate::plain;
 use crate::progress::Progress;
+use crate::{plain, warn};
 
 pub(super) fn create(folder: &Path) -> Result<(), Failure> {
     if folder == "-" || folder.is_file() {
@@ -26,6 +26,19 @@ pub(super) fn create(folder: &Path) -> Result<(), Failure> {
 pub(super) fn finish(folder: &Path, manifest: &Manifest) -> Result<(), Failure> {
     let path = folder.join(manifest::FILE);
     tidings_files::replace(&path, manifest.encode().as_bytes()).map_err(|it| failed(&path, &it))
+}
+
+/// Removes the files of a backup without a manifest, so that the folder can be used again.
+pub(super) fn discard(folder: &Path) {
+    if folder.join(manifest::FILE).exists() {
+        return;
+    }
+    for name in [manifest::CONSENSUS_FILE, manifest::STORE_FILE, manifest::SNAPSHOT_FILE] {
+        let path = folder.join(name);
+        if let Err(error) = if_present(std::fs::remove_file(&path)) {
+            warn(&format!("cannot remove {path:?}: {error}"));
+        }
+    }
 }
 
 /// Reads every byte of the backup.

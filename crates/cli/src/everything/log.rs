@@ -43,7 +43,7 @@ pub(super) fn plan<'a>(
         }
         other => other,
     };
-    let title = format!("found the Raft log with the voters {}", voters.join(", "));
+    let title = format!("create the Raft log with the voters {}", voters.join(", "));
     Ok(vec![Step::new(&title, move || recovery::restore(agent, &path, voters).map_err(advise))])
 }
 

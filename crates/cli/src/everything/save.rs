@@ -15,8 +15,9 @@ pub(crate) fn save(agent: &Client, Backup { folder }: &Backup) -> Result<(), Fai
     check_build(cluster.has_log, cluster.has_ring)?;
     folder::create(folder)?;
     let saved = save_files(agent, &cluster, folder).and_then(|it| folder::finish(folder, &it));
-    saved
-        .map_err(|failure| unfinished(failure, &format!("the backup {folder:?} is unfinished")))?;
+    saved.inspect_err(|_| folder::discard(folder)).map_err(|failure| {
+        unfinished(failure, &format!("the backup {folder:?} is unfinished and was discarded"))
+    })?;
     print_line(&format!("The backup of the cluster {:?} is complete.", cluster.name))
 }
 

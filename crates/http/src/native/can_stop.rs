@@ -21,11 +21,32 @@ pub(super) async fn can_stop(
             vec![Obstacle::passing(format!("this agent cannot know, as it is not ready: {why}"))]
         }
         None if app.node.members().get(&name).is_none() => {
-            return Err(ApiError::bad(format!("{name:?} is no member: see `tidings members`")));
+            let roles: &[(bool, &str)] = &[
+                #[cfg(feature = "consensus")]
+                (is_voter(&app, &name), "a voter"),
+                #[cfg(feature = "store")]
+                (is_owner(&app, &name), "an owner in the store"),
+            ];
+            return Err(ApiError::bad(match roles.iter().find(|(has, _)| *has) {
+                Some((_, role)) => {
+                    format!("{name:?} is {role}, but is down or cut off: see `tidings status`")
+                }
+                None => format!("{name:?} is no member: see `tidings members`"),
+            }));
         }
         None => obstacles(&app.node, &name).await,
     };
     let (can_stop, lasting) = (found.is_empty(), found.iter().any(|it| it.is_lasting));
     let reasons = found.into_iter().map(|it| it.reason).collect();
     json(&CanStop { name, can_stop, reasons, lasting }, query.pretty())
+}
+
+#[cfg(feature = "consensus")]
+fn is_voter(app: &App, name: &str) -> bool {
+    app.node.consensus().directory().is_some_and(|log| log.voters.iter().any(|it| it.name == name))
+}
+
+#[cfg(feature = "store")]
+fn is_owner(app: &App, name: &str) -> bool {
+    app.node.ring().current().is_some_and(|ring| ring.members().any(|it| *it.name == *name))
 }

@@ -82,7 +82,10 @@ pub(super) async fn restore(
 
 #[cfg(feature = "consensus")]
 fn without_strong_keys(error: tidings_consensus::Error) -> ApiError {
-    let text = format!("cannot read the strong keys, which --gossip-only leaves out: {error}");
+    let text = format!(
+        "cannot read the strong keys: {error}; `snapshot save` and `kv export` leave them out \
+         with --gossip-only"
+    );
     ApiError { text, ..error.into() }
 }
 

@@ -51,7 +51,11 @@ fn a_member_that_has_just_died_counts_in_no_quorum_until_it_is_back() {
     wait_for_yes(&x, "a");
     voters.agents[1].kill();
     assert!(x.sees("b", "alive"));
-    refuses(&x, "a", "1024 of the store's partitions have no quorum without a: b does not answer");
+    refuses(
+        &x,
+        "a",
+        "1024 of the store's partitions would have no quorum without a: b does not answer",
+    );
     wait_for_yes(&x, "b");
     refuses(&x, "a", "no quorum with 1 of 3 voters: b does not answer");
     assert_eq!(x.get("/v1/tidings/can-stop").json()["can_stop"], true);

@@ -142,7 +142,9 @@ impl Status {
         let why = |it: &Member| match (&it.silent, &it.report) {
             (Some(why), _) => Some(format!("{} {why}", it.name)),
             (_, Some(Report { damaged: true, .. })) => Some(format!("{} is damaged", it.name)),
-            (_, Some(Report { lacking: 1.., .. })) => Some(format!("{} has lost writes", it.name)),
+            (_, Some(Report { lacking: 1.., .. })) => {
+                Some(format!("{} may have lost writes", it.name))
+            }
             _ => None,
         };
         let silent: Vec<String> =

@@ -35,6 +35,7 @@ fn a_service_is_registered_maintained_and_deregistered() {
     shell.ok("maintenance enable");
     has(&shell.warnings("maintenance disable --service w/1?"), "this node is still in");
     assert_eq!(shell.warnings("maintenance disable"), "");
+    has(&shell.warnings("maintenance disable"), "this node was not in maintenance");
     passing(1);
 
     shell.refuses("maintenance enable --service=", 2, "--service");

@@ -71,7 +71,7 @@ pub(super) fn trouble(condition: &Condition) -> Option<&'static str> {
         (condition.has_disk_failed, "cannot use its disk"),
         (condition.is_stranger, "has lost its store"),
         (!condition.damaged.is_empty(), "is damaged"),
-        (!condition.lacking.is_empty(), "has lost writes"),
+        (!condition.lacking.is_empty(), "may have lost writes"),
         (condition.room.is_low, "refuses additions"),
     ];
     all.into_iter().find_map(|(holds, text)| holds.then_some(text))

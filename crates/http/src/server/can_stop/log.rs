@@ -38,6 +38,6 @@ fn judge(Readiness { status, is_changing }: Readiness, name: &str) -> Option<Obs
         true => "it needs three voters to spare one".to_owned(),
         false => Vec::from_iter(troubles).join(", "),
     };
-    let reason = format!("the Raft log has no quorum with {working} of {all} voters: {why}");
+    let reason = format!("the Raft log would have no quorum with {working} of {all} voters: {why}");
     Some(Obstacle { reason, is_lasting })
 }

@@ -47,7 +47,7 @@ fn lost_quorums(survey: &Survey, member: &Member) -> Option<Obstacle> {
         for partition in Partition::all().filter(|&it| layout.owns(member.id, it)) {
             let others = layout.owners(partition).filter(|it| it.id != member.id);
             let unfit = Vec::from_iter(others.filter_map(|it| {
-                let lacks = survey.lacks(it.id, partition).then_some("has lost writes");
+                let lacks = survey.lacks(it.id, partition).then_some("may have lost writes");
                 Some((&it.name, troubles.get(&it.id).map(String::as_str).or(lacks)?))
             }));
             if layout.copies() - 1 - unfit.len() < layout.majority() {
@@ -64,7 +64,7 @@ fn lost_quorums(survey: &Survey, member: &Member) -> Option<Obstacle> {
         }
     };
     let reason = format!(
-        "{} of the store's partitions have no quorum without {:?}: {why}",
+        "{} of the store's partitions would have no quorum without {:?}: {why}",
         lost.len(),
         member.name
     );

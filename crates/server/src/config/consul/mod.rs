@@ -343,9 +343,9 @@ fn texts(value: &Value) -> Result<Vec<String>, Judged> {
 
 fn single(value: &Value) -> Result<String, Judged> {
     match value {
-        Value::String(text) if text.contains("{{") => {
-            Err(unsupported("templates are not evaluated; write the address, or leave it out"))
-        }
+        Value::String(text) if text.contains("{{") => Err(unsupported(
+            "only the addresses for gossip can be templates; write the value itself",
+        )),
         Value::String(text) => Ok(text.clone()),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
         _ => Err(invalid("a single value")),

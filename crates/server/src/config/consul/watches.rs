@@ -10,6 +10,19 @@ use crate::text;
 
 /// The `[[handlers]]` table as text, and what it follows.
 pub(super) fn handler(watch: &Value, datacenter: &str) -> Result<(String, String), Judged> {
+    translate(watch, datacenter).map_err(|(outcome, why)| (outcome, why + &which(watch)))
+}
+
+/// Tells a watch from the others, by fields that hold no secrets.
+fn which(watch: &Value) -> String {
+    let fields = watch.as_object().map(lowered).unwrap_or_default();
+    let shown = |name: &str| Some(format!("{name} = {:?}", fields.get(name)?.as_str()?));
+    let names = ["type", "key", "prefix", "service", "state", "name"];
+    let found = Vec::from_iter(names.into_iter().filter_map(shown)).join(", ");
+    if found.is_empty() { found } else { format!(" (the watch with {found})") }
+}
+
+fn translate(watch: &Value, datacenter: &str) -> Result<(String, String), Judged> {
     let mut fields =
         lowered(watch.as_object().ok_or_else(|| invalid("a block with type and args"))?);
     fields.remove("token"); // the agent needs none for its own data

@@ -54,7 +54,7 @@ function member({ id, name, zone, weight, partitions, share, leaving, silent, re
   const [text, tone] = silent ? [silent, "bad"]
     : report.damaged ? ["damaged", "bad"]
     : report.full ? ["full", "bad"]
-    : report.lacking ? ["has lost writes", "bad"]
+    : report.lacking ? ["may have lost writes", "bad"]
     : leaving ? ["leaving", "warn"]
     : report.to_copy ? [`${many(report.to_copy, "partition")} to copy`, "warn"]
     : report.ready ? ["ready", "good"] : ["starting", "warn"];
