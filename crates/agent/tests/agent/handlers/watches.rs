@@ -43,12 +43,16 @@ fn a_new_agent_begins_with_the_keys_of_its_cluster_and_without_its_old_events() 
     let a = first.start("a", &[]);
     assert_eq!(a.put("/v1/kv/a/k", b"1").status, 200);
     fire(&a, "old", "");
-    let host = Host::new(&(watch(KEY, "cat >> key") + &watch("type = 'event'", "cat >> events")));
-    let b = host.start("b", &["--join", &a.gossip]);
+    let host = Host::new(&watch(KEY, "cat >> key"));
+    let _b = host.start("b", &["--join", &a.gossip]);
     assert!(host.wait_for("key", "\n").starts_with("{\"Key\":\"a/k\""));
+    // This one joins later, because an agent does not list the events that arrive as it starts.
+    let host = Host::new(&watch("type = 'event'", "cat >> events"));
+    let c = host.start("c", &[]);
+    assert_eq!(c.put(&format!("/v1/agent/join/{}", a.gossip), b"").status, 200);
     fire(&a, "new", "");
     eventually("the event arrives", || host.read("events").contains("\"new\"").then_some(()));
-    has(&b.get("/v1/event/list").text(), "\"old\"");
+    has(&c.get("/v1/event/list").text(), "\"old\"");
     assert!(!host.read("events").contains("\"old\""));
 }
 
