@@ -98,6 +98,13 @@ fn a_restored_owner_that_discards_before_it_copies_is_found() {
 }
 
 #[test]
+fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
+    let script = &[Disaster::Rollback(Victims::AllServers)];
+    let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Kept | Rule::Deleted, _));
+    find(Fault::TrustsRestored, script, 0, shows);
+}
+
+#[test]
 fn a_lifetime_that_counts_from_an_owners_clock_is_found() {
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Lifetime | Rule::Kept, _));
     find(Fault::TakesSlowestClock, &[Disaster::WrongClock; 2], 0, shows);

@@ -145,7 +145,10 @@ impl Case<'_> {
             && write.copies.iter().any(|copies| !copies.majority_has(least))
             && self.read.copies.iter().any(|copies| copies.any_has(least));
         let needs_to_see = write.outcome == Outcome::Absent || had_wrong_clock;
-        self.excuse_ignorance().filter(|_| was_hidden && needs_to_see)
+        // If no disk had the record, only a later snapshot can have brought it back.
+        let was_destroyed = write.copies.iter().all(|copies| !copies.any_has(least));
+        let excuse = self.excuse_ignorance().or(was_destroyed.then_some(Excuse::CopiesDestroyed));
+        excuse.filter(|_| was_hidden && needs_to_see)
     }
 
     /// Members that assume a restore wait for the other owners, if they still know who those are.
