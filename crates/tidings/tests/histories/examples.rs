@@ -74,6 +74,9 @@ fn a_lock_has_one_holder() {
     refuses(&[(Renew(FIRST), NoSession)]);
     let expiring = (Acquire(EXPIRING), Acquired { token: 5 });
     accepts(&[expiring, second]);
+    accepts(&[expiring, (Acquire(EXPIRING), Refused)]);
+    refuses(&[expiring, (Acquire(EXPIRING), Refused), (Renew(EXPIRING), Done)]);
+    refuses(&[first, (Acquire(FIRST), Refused)]);
     refuses(&[expiring, second, (SetHolding { session: EXPIRING, key: 0, value: 1 }, Done)]);
     refuses(&[expiring, second, (Renew(EXPIRING), Done)]);
 }

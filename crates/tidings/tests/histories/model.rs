@@ -255,9 +255,11 @@ impl Group {
             (_, Answer::Done) => self.perform(call),
             (Call::Cas { key, expected, .. }, Answer::Refused) => self.values[key] != expected,
             (Call::CasBoth { expected, .. }, Answer::Refused) => self.values != expected,
-            (Call::Acquire(session), Answer::Refused) => {
-                self.holder.map_or(self.may_be_delayed, |holder| holder != session)
+            // The lock delay of a session that has just expired refuses that session too.
+            (Call::Acquire(session), Answer::Refused) if self.holder == Some(session) => {
+                self.has_ended(session)
             }
+            (Call::Acquire(_), Answer::Refused) => self.holder.is_some() || self.may_be_delayed,
             (Call::Release(session) | Call::SetHolding { session, .. }, Answer::Refused) => {
                 self.holder != Some(session) || self.has_ended(session)
             }
