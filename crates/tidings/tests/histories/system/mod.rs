@@ -101,7 +101,7 @@ fn a_restored_owner_that_discards_before_it_copies_is_found() {
 fn a_restored_owner_that_counts_before_it_has_caught_up_is_found() {
     let script = &[Disaster::Rollback(Victims::AllServers)];
     let shows = |it: &Failure| matches!(it, Failure::Store(Rule::Kept | Rule::Deleted, _));
-    find(Fault::TrustsRestored, script, 0, shows);
+    find(Fault::TrustsRestored, script, 10, shows);
 }
 
 #[test]
