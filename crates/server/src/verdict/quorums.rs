@@ -15,7 +15,7 @@ pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>
     };
     match &quorums.ring {
         Some(ring) => {
-            found.extend([copies(ring), disks(ring), full(ring), few_owners(ring, members)])
+            found.extend([copies(ring), disks(ring), full(ring), few_owners(ring, members)]);
         }
         None => found.push(quorums.wants_ring.then(no_layout)),
     }
