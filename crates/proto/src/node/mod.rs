@@ -24,6 +24,7 @@
 //! | `trusting` | takes certificates, and dispatches the commands for signed state |
 //! | `view`, `signed_view` | read-only access for the library, HTTP and tests |
 
+mod acl;
 mod aggregates;
 #[cfg(test)]
 mod alone;
@@ -149,7 +150,7 @@ impl Node {
         if let Some(trust) = &trust {
             let mut verifier = Verifier::new(&env.config.cluster, trust.verify);
             verifier.set_authorities(&trust.authorities);
-            signed::recover_revocations(&disk.signed, &mut verifier);
+            signed::recover_verifier(&disk.signed, &mut verifier);
             if checks_trust {
                 let me = (identity.id, identity.name.as_str());
                 trusting::check_trust(trust, &verifier, me, &env.config, now.wall_ms)?;
@@ -179,6 +180,7 @@ impl Node {
         node.swim.restore(&disk.members, recovered.members.as_deref(), now.mono);
         if let Some((mut signed, trust)) = node.signed().zip(trust) {
             trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
+            trust.delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
             signed.recover(&disk.signed);
             node.env.out.clear(); // what the disk held is no change
         }

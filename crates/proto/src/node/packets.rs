@@ -304,7 +304,7 @@ impl Node {
             }
             kind::INTEREST => self.replica().on_interest(&Interest::decode(body)?, sender),
             kind::PULL => self.replica().on_pull(Pull::decode(body)?, from),
-            kind::SIGNED_ROOT | kind::REVOCATION | kind::SIGNED_SUM => {
+            kind::SIGNED_ROOT | kind::REVOCATION | kind::DELEGATION | kind::SIGNED_SUM => {
                 handled = self.on_signed_frame(kind, body, sender)?;
             }
             kind::NAME_CLAIM => self.swim().on_name_claim(Record::decode(body)?),
@@ -324,7 +324,8 @@ impl Node {
         Ok(match kind {
             kind::SIGNED_ROOT => signed.on_pushed_root(body, sender)?,
             kind::REVOCATION if signed.on_revocation(body)? => Handled::Fresh,
-            kind::REVOCATION => Handled::Duplicate,
+            kind::DELEGATION if signed.on_delegation(body)? => Handled::Fresh,
+            kind::REVOCATION | kind::DELEGATION => Handled::Duplicate,
             _ => signed.on_sum(body, sender).map(|()| Handled::Fresh)?,
         })
     }

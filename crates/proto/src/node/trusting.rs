@@ -8,7 +8,7 @@ use super::Node;
 use super::env::Phase;
 use super::env::requests::RequestKind;
 use crate::base::id::NodeId;
-use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
+use crate::base::policy::{ACL, BOOTSTRAPPED, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
 use crate::base::time::Now;
 use crate::config::{Config, ConfigError, Detector};
 use crate::io::{Command, CommandError, CommandId, Input, JoinFailure, Outbox, RequestId};
@@ -104,7 +104,7 @@ impl Node {
         self.swim().on_acceptance_changed();
     }
 
-    fn between_inputs<R>(
+    pub(super) fn between_inputs<R>(
         &mut self,
         now: Now,
         out: &mut Outbox,
@@ -133,6 +133,7 @@ impl Node {
         check_trust(&trust, &verifier, (me.id, &me.name), &self.env.config, self.env.now.wall_ms)?;
         let (revocations, goes_back) =
             (trust.revocations.clone(), guard.trust.requires && !trust.requires);
+        let delegations = trust.delegations.clone();
         let is_renewed = guard.trust.certificate != trust.certificate;
         self.swim().change_trust(trust)?;
         if let Some(guard) = &mut self.env.guard {
@@ -142,6 +143,7 @@ impl Node {
         }
         let Some(mut signed) = self.signed() else { return Ok(()) };
         revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
+        delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
         let after = signed.signed_keyspaces();
         before.symmetric_difference(&after).for_each(|name| signed.on_keyspace_switched(name));
         if goes_back {
@@ -158,7 +160,12 @@ impl Node {
         let (keyspace, writes) = match command {
             Command::Offer { writes } if is_signed(SERVICES) => (SERVICES.to_owned(), writes),
             Command::Write { keyspace, writes }
-                if is_signed(&keyspace) && matches!(&*keyspace, EXTERNALS | LOGS | RINGS) =>
+                if keyspace == ACL && writes.iter().all(|(key, _)| key == BOOTSTRAPPED) =>
+            {
+                return Some(Command::Write { keyspace, writes });
+            }
+            Command::Write { keyspace, writes }
+                if is_signed(&keyspace) && matches!(&*keyspace, EXTERNALS | LOGS | RINGS | ACL) =>
             {
                 (keyspace, writes)
             }
@@ -222,6 +229,13 @@ pub(super) fn check_trust(
             refused(format!("the revocation of {:?} is {why}: remove its line", revocation.name))
         })?;
         verifier.revoke(revocation.clone());
+    }
+    for delegation in &trust.delegations {
+        verifier.check_delegation(delegation).map_err(|_| {
+            let name = &delegation.scope.issuer;
+            refused(format!("the line of the issuer {name:?} is damaged: copy its file again"))
+        })?;
+        verifier.delegate(delegation.clone());
     }
     verifier.check(certificate, wall_ms).map_err(refused)?;
     if trust.protected.len() > PROTECTED_MAX {

@@ -2,6 +2,7 @@
 //! its own: the caller lends it a [`Signer`] and a [`Verify`].
 
 pub mod certificate;
+pub mod delegation;
 pub mod proof;
 pub mod revocation;
 pub mod verifier;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use crate::base::id::NodeId;
 use crate::wire::codec::put_bytes;
 use certificate::NodeCertificate;
+use delegation::Delegation;
 use revocation::Revocation;
 
 pub type PublicKey = [u8; 32];
@@ -57,6 +59,8 @@ pub struct Trust {
     pub authorities: Vec<PublicKey>,
     /// They are added to those that the node has.
     pub revocations: Vec<Revocation>,
+    /// So are these.
+    pub delegations: Vec<Delegation>,
     /// The keyspaces in which this node shows only what a publisher has signed.
     pub protected: Vec<String>,
 }

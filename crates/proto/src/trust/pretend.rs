@@ -26,6 +26,7 @@ impl PretendKey {
             exchange: signer.0,
             authorities: vec![self.0],
             revocations: Vec::new(),
+            delegations: Vec::new(),
             protected: Vec::new(),
         }
     }

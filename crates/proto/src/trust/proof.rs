@@ -14,6 +14,8 @@ pub struct RecordProof {
     pub exchange: PublicKey,
     /// Whether the member requires signatures.
     pub requires: bool,
+    /// Whether its release accepts the certificates of issuers.
+    pub knows_issuers: bool,
     pub incarnation: u64,
     /// The number of the standing.
     pub standing: u8,
@@ -35,7 +37,7 @@ impl RecordProof {
         put_bytes(facts, trust.certificate.bytes());
         facts.extend_from_slice(&trust.exchange);
         put_u64(facts, incarnation);
-        facts.extend_from_slice(&[standing, u8::from(trust.requires)]);
+        facts.extend_from_slice(&[standing, u8::from(trust.requires) | KNOWS_ISSUERS]);
         let signature = trust.signer.sign(&message(PURPOSE, &[cluster.as_bytes(), facts]));
         facts.extend_from_slice(&signature);
     }
@@ -49,12 +51,15 @@ impl RecordProof {
     fn read(bytes: &[u8], begins: usize) -> Decoded<RecordProof> {
         let mut r = Reader::new(split_signed(bytes)?.0);
         let certificate = NodeCertificate::decode(r.bytes(CERTIFICATE_BYTES_MAX, "certificate")?)?;
+        let (exchange, incarnation) = (r.array("exchange key")?, r.u64("incarnation")?);
+        let (standing, mode) = (r.u8("standing")?, r.u8("mode")?);
         Ok(RecordProof {
             certificate: Arc::new(certificate),
-            exchange: r.array("exchange key")?,
-            incarnation: r.u64("incarnation")?,
-            standing: r.u8("standing")?,
-            requires: r.u8("mode")? & 1 == 1,
+            exchange,
+            incarnation,
+            standing,
+            requires: mode & 1 == 1,
+            knows_issuers: mode & KNOWS_ISSUERS != 0,
             begins,
             is_sound: OnceLock::new(),
         })
@@ -85,4 +90,6 @@ impl PartialEq for RecordProof {
 }
 
 const FIELD: u8 = 1;
+/// A bit of the mode, which earlier releases ignore.
+const KNOWS_ISSUERS: u8 = 2;
 const PURPOSE: &str = "member record";

@@ -1,8 +1,9 @@
-//! Decides whether a certificate counts: it knows the trusted authorities and all revocations.
+//! Decides whether a certificate counts: it knows the authorities, their issuers and revocations.
 
 use std::collections::BTreeMap;
 
 use super::certificate::{AuthorityId, NodeCertificate};
+use super::delegation::Delegation;
 use super::proof::RecordProof;
 use super::revocation::Revocation;
 use super::{Flaw, PublicKey, Signature, Verify, message};
@@ -14,12 +15,14 @@ pub struct Verifier {
     authorities: BTreeMap<AuthorityId, PublicKey>,
     /// The latest of each name. Those of an authority stay when it is no longer trusted.
     revoked: BTreeMap<AuthorityId, BTreeMap<String, Revocation>>,
+    /// By the id of the issuer. They stay too.
+    issuers: BTreeMap<AuthorityId, Delegation>,
 }
 
 impl Verifier {
     pub fn new(cluster: &str, verify: Verify) -> Verifier {
-        let (authorities, revoked) = Default::default();
-        Verifier { cluster: cluster.to_owned(), verify, authorities, revoked }
+        let (authorities, revoked, issuers) = Default::default();
+        Verifier { cluster: cluster.to_owned(), verify, authorities, revoked, issuers }
     }
 
     pub fn set_authorities(&mut self, keys: &[PublicKey]) {
@@ -94,6 +97,49 @@ impl Verifier {
         self.revoked.values().flat_map(BTreeMap::values)
     }
 
+    pub fn has_delegation(&self, delegation: &Delegation) -> bool {
+        self.issuers.contains_key(&delegation.id)
+    }
+
+    /// Only an authority can delegate, so there are no chains of issuers.
+    pub fn check_delegation(&self, delegation: &Delegation) -> Result<(), Flaw> {
+        let authority = self.authorities.get(&delegation.authority).ok_or(Flaw::Foreign)?;
+        if delegation.is_signed_by(authority, self.verify) { Ok(()) } else { Err(Flaw::Forged) }
+    }
+
+    /// Adds a delegation that was checked. The scope of a key never changes.
+    pub fn delegate(&mut self, delegation: Delegation) {
+        self.issuers.entry(delegation.id).or_insert(delegation);
+    }
+
+    /// The delegations of the trusted authorities, including those that are revoked.
+    pub fn delegations(&self) -> impl Iterator<Item = &Delegation> {
+        self.issuers.values().filter(|it| self.authorities.contains_key(&it.authority))
+    }
+
+    /// The delegation of an issuer that counts now.
+    pub fn issuer(&self, id: AuthorityId) -> Result<&Delegation, Flaw> {
+        let known = self.issuers.get(&id).filter(|it| self.authorities.contains_key(&it.authority));
+        let delegation = known.ok_or(Flaw::Foreign)?;
+        match self.revocation(delegation.authority, &delegation.revoked_as) {
+            Some(_) => Err(Flaw::Revoked),
+            None => Ok(delegation),
+        }
+    }
+
+    /// An issuer chooses the time in its certificates, so for issuers a revocation has no end.
+    pub fn is_revoked_for_issuers(&self, name: &str) -> bool {
+        self.authorities().any(|id| self.revocation(id, name).is_some())
+    }
+
+    fn issuer_of(&self, certificate: &NodeCertificate) -> Result<&PublicKey, Flaw> {
+        let issuer = self.issuer(certificate.authority)?;
+        if self.is_revoked_for_issuers(certificate.name()) {
+            return Err(Flaw::Revoked);
+        }
+        if issuer.scope.allows(&certificate.grant) { Ok(&issuer.key) } else { Err(Flaw::Forged) }
+    }
+
     fn revocation(&self, authority: AuthorityId, name: &str) -> Option<&Revocation> {
         self.revoked.get(&authority)?.get(name)
     }
@@ -103,7 +149,10 @@ impl Verifier {
         certificate: &NodeCertificate,
         wall_ms: u64,
     ) -> Result<&PublicKey, Flaw> {
-        let authority = self.authorities.get(&certificate.authority).ok_or(Flaw::Foreign)?;
+        let authority = match self.authorities.get(&certificate.authority) {
+            Some(key) => key,
+            None => self.issuer_of(certificate)?,
+        };
         let revocation = self.revocation(certificate.authority, certificate.name());
         if revocation.is_some_and(|it| certificate.grant.issued_ms <= it.until_ms) {
             return Err(Flaw::Revoked);
@@ -117,6 +166,7 @@ mod tests {
     use super::*;
     use crate::base::id::NodeId;
     use crate::trust::certificate::{Grant, Role};
+    use crate::trust::delegation::Scope;
     use crate::trust::pretend::{self, PretendKey};
     use crate::trust::{Signer, bound_id, is_bound};
 
@@ -156,8 +206,9 @@ mod tests {
         let counts = |bytes: &[u8]| {
             NodeCertificate::decode(bytes).is_ok_and(|it| verifier.check(&it, 0).is_ok())
                 || Revocation::decode(bytes).is_ok_and(|it| verifier.check_revocation(&it).is_ok())
+                || Delegation::decode(bytes).is_ok_and(|it| verifier.check_delegation(&it).is_ok())
         };
-        for whole in [certificate.bytes(), revocation.bytes()] {
+        for whole in [certificate.bytes(), revocation.bytes(), delegation("ca").bytes()] {
             assert!(counts(whole));
             assert!((0..whole.len()).all(|len| !counts(&whole[..len])));
             for bit in 0..whole.len() * 8 {
@@ -180,6 +231,61 @@ mod tests {
         assert_eq!(verifier.check(&issue("ca", "a", 10), 20), Err(Flaw::Revoked));
         for valid in [issue("ca", "a", 11), issue("ca", "b", 10), issue("other", "a", 10)] {
             assert_eq!(verifier.check(&valid, 20), Ok(()));
+        }
+    }
+
+    fn delegation(authority: &str) -> Delegation {
+        let scope = Scope {
+            issuer: "i".into(),
+            names: vec!["web-*".into()],
+            except: vec!["web-db".into()],
+            services: vec!["web".into(), "api-*".into()],
+            lifetime_ms: 900,
+        };
+        Delegation::issue(&PretendKey::of(authority), PretendKey::of("i").public_key(), &scope)
+            .unwrap()
+    }
+
+    fn enrolled(change: fn(&mut Grant)) -> NodeCertificate {
+        let mut grant = Grant { roles: Vec::new(), ..grant("web-1", 100) };
+        change(&mut grant);
+        NodeCertificate::issue(&PretendKey::of("i"), [1; 32], grant).unwrap()
+    }
+
+    #[test]
+    fn nothing_counts_that_an_issuer_signs_beyond_its_scope() {
+        let mut verifier = trusting(&["ca"]);
+        assert_eq!(verifier.check(&enrolled(|_| ()), 0), Err(Flaw::Foreign));
+        verifier.delegate(delegation("ca"));
+        assert_eq!(verifier.check(&enrolled(|it| it.services.push("api-a*".into())), 0), Ok(()));
+        assert_eq!(verifier.check(&enrolled(|_| ()), 1000), Err(Flaw::Expired));
+        let beyond: [fn(&mut Grant); 8] = [
+            |it| it.roles.push(Role::Store),
+            |it| it.name = "db-1".into(),
+            |it| it.name = "web-db".into(),
+            |it| it.name = "web-DB".into(),
+            |it| it.name = "web-db.".into(),
+            |it| it.services.push("web*".into()),
+            |it| it.services.push("api*".into()),
+            |it| it.expires_ms += 1,
+        ];
+        for certificate in beyond.map(enrolled) {
+            assert_eq!(verifier.check(&certificate, 0), Err(Flaw::Forged), "{certificate:?}");
+        }
+        let revocation = Revocation::issue(&PretendKey::of("i"), "web-1", 5).unwrap();
+        assert_eq!(verifier.check_revocation(&revocation), Err(Flaw::Foreign));
+        assert_eq!(verifier.check_delegation(&delegation("i")), Err(Flaw::Foreign));
+        verifier.set_authorities(&[]);
+        assert_eq!(verifier.check(&enrolled(|_| ()), 0), Err(Flaw::Foreign));
+    }
+
+    #[test]
+    fn a_revocation_of_a_name_or_an_issuer_also_covers_what_the_issuer_signs_later() {
+        for (authority, name) in [("ca", "web-1"), ("other", "web-1"), ("ca", "issuer*i")] {
+            let mut verifier = trusting(&["ca", "other"]);
+            verifier.revoke(Revocation::issue(&PretendKey::of(authority), name, 5).unwrap());
+            verifier.delegate(delegation("ca"));
+            assert_eq!(verifier.check(&enrolled(|_| ()), 200), Err(Flaw::Revoked));
         }
     }
 

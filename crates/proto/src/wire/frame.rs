@@ -79,6 +79,7 @@ pub mod kind {
     pub const SIGNED_END: u8 = 55;
     pub const BLOB_REQUEST: u8 = 56;
     pub const BLOB: u8 = 57;
+    pub const DELEGATION: u8 = 64;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

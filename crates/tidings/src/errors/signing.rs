@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use tidings_proto::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
+use tidings_proto::base::policy::{ACL, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
 use tidings_proto::trust::Flaw;
 use tidings_proto::trust::certificate::Role;
 
@@ -78,6 +78,12 @@ pub enum SigningError {
          role in warn first, or force the reload"
     )]
     HidesExternals,
+    /// Readers would lose changes of the agents' policies and tokens, or a delete of one.
+    #[error(
+        "this would hide changes of policies and tokens that no administrator has signed: upgrade \
+         all members and run a node with that role in warn first, or force the reload"
+    )]
+    HidesPolicies,
     /// The node has stopped.
     #[error("{0}")]
     Stopped(#[from] Stopped),
@@ -198,6 +204,7 @@ fn listed_documents(documents: &[Document]) -> String {
     let name = |Document { keyspace, author, .. }: &Document| match keyspace.as_str() {
         SERVICES => format!("the services of {author:?}"),
         EXTERNALS => format!("the external services of {author:?}"),
+        ACL => format!("the policies and tokens that {author:?} has signed"),
         REMOVALS => format!("the removals of members by {author:?}"),
         LOGS => format!("the Raft log that {author:?} has announced"),
         RINGS => format!("the ring that {author:?} has announced"),

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::errors::Stopped;
+use crate::signatures::enrolment::Running;
 use crate::signatures::{SignatureStatus, Signing, SigningError, missed_by_revocations};
 
 impl Node {
@@ -32,6 +33,11 @@ impl Node {
 
 #[doc(hidden)]
 impl Node {
+    /// This node, as enrolment needs it.
+    pub fn for_enrolment(&self) -> Running<'_> {
+        Running(&self.handle)
+    }
+
     /// Takes only the revocations from the file of authorities, and only those of the authorities
     /// that this node trusts already. So a reload that is refused holds up no revocation.
     pub async fn reload_revocations(&self, signing: &Signing) -> Result<(), SigningError> {

@@ -24,9 +24,9 @@ use crate::transport::secure::curve::SigningKey;
 /// issued beside the key, in a file whose name has `.issued` added.
 #[derive(Debug)]
 pub struct Authority {
-    key: SigningKey,
-    authorities: PathBuf,
-    list: List,
+    pub(super) key: SigningKey,
+    pub(super) authorities: PathBuf,
+    pub(super) list: List,
 }
 
 /// The result of [`Authority::issued`].
@@ -80,7 +80,7 @@ impl Terms {
         Terms { from: Some(time), ..self }
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), String> {
         check_name(&self.name)?;
         if self.name.contains('*') {
             return Err("the name of one node, not a pattern: each host needs its own".to_owned());
@@ -173,9 +173,12 @@ impl Authority {
     /// same name, which stays valid until it expires or is revoked.
     pub fn issue(&self, terms: &Terms, file: &Path) -> Result<CertificateStatus, FileError> {
         terms.check().map_err(|what| expected(file, what))?;
+        if !terms.roles.is_empty() {
+            self.check_beyond_issuers(&terms.name)?;
+        }
         if file.try_exists().map_err(unwritable(file))? {
             let before = files::read_holder(file).ok();
-            if before.is_none_or(|(_, certificate)| certificate.name() != terms.name) {
+            if before.is_none_or(|holder| holder.certificate.name() != terms.name) {
                 let name = &terms.name;
                 return Err(expected(
                     file,
@@ -193,7 +196,7 @@ impl Authority {
         let certificate = NodeCertificate::issue(&self.key, key, grant)
             .map_err(|e| expected(file, format!("a certificate within its limits: {e}")))?;
         // The list comes first, so that no certificate exists without its entry.
-        self.list.add(&certificate)?;
+        self.list.add(&line(files::CERTIFICATE, certificate.bytes(), &terms.name))?;
         let head = format!("# The key and the certificate of the node {:?}.\n", terms.name);
         let lines =
             [line(files::NODE_KEY, &*seed, ""), line(files::CERTIFICATE, certificate.bytes(), "")];
@@ -205,16 +208,20 @@ impl Authority {
 
     /// Revokes all certificates that this authority has issued for a name, whatever its clock showed,
     /// by a line in the file of authorities. It takes effect in the whole cluster once any member has
-    /// read that file.
+    /// read that file. No issuer can give the name a valid certificate any more.
     ///
     /// # Errors
     ///
-    /// Fails for a name that the list of the authority does not have, if that list is complete.
+    /// Fails for a name that the list of the authority does not have, if that list is complete and
+    /// no issuer covers the name.
     pub fn revoke(&self, name: &str) -> Result<(), FileError> {
         let entries = self.list.read()?;
         match entries.latest_ms(name) {
             latest_ms if !entries.is_complete => self.revoke_beyond_clocks(name, latest_ms),
             Some(latest_ms) => self.write_revocation(name, SystemTime::now(), latest_ms),
+            None if self.issuers()?.iter().any(|issuer| issuer.covers(name)) => {
+                self.revoke_until(name, SystemTime::now())
+            }
             None => Err(expected(
                 &self.list.path,
                 format!("a name that this authority has issued, not {name:?}"),
@@ -279,7 +286,7 @@ fn check_name(name: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err("the name of a node, of 1 to 128 bytes".to_owned()) }
 }
 
-fn random_seed() -> io::Result<Zeroizing<[u8; 32]>> {
+pub(super) fn random_seed() -> io::Result<Zeroizing<[u8; 32]>> {
     let mut seed = Zeroizing::new([0; 32]);
     getrandom::fill(&mut *seed).map_err(|e| io::Error::other(e.to_string()))?;
     Ok(seed)

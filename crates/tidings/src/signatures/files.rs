@@ -1,10 +1,11 @@
-//! Reads and writes the three kinds of files. Each line has a word, hexadecimal digits and any note.
+//! Reads and writes the four kinds of files. Each line has a word, hexadecimal digits and any note.
 //!
 //! | file | lines | who may read it |
 //! |---|---|---|
 //! | the key of an authority | `authority-key` | its owner |
-//! | the authorities | `authority`, `revocation` | everybody |
-//! | the certificate of a node | `node-key`, `certificate` | its owner and group |
+//! | the authorities | `authority`, `issuer`, `revocation` | everybody |
+//! | the certificate of a node | `node-key`, `certificate`, and `issuer` if it has enrolled | its owner and group |
+//! | the key of an issuer | `issuer-key` | its owner and group |
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -14,6 +15,7 @@ use std::path::Path;
 use tidings_files::{private, sync_name};
 use tidings_proto::trust::PublicKey;
 use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
+use tidings_proto::trust::delegation::Delegation;
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
@@ -27,12 +29,23 @@ pub(super) const AUTHORITY: &str = "authority";
 pub(super) const REVOCATION: &str = "revocation";
 pub(super) const NODE_KEY: &str = "node-key";
 pub(super) const CERTIFICATE: &str = "certificate";
+pub(super) const ISSUER: &str = "issuer";
+pub(super) const ISSUER_KEY: &str = "issuer-key";
+
+/// What the file of a node has.
+pub(super) struct Holder {
+    pub(super) seed: Zeroizing<[u8; 32]>,
+    pub(super) certificate: NodeCertificate,
+    /// That of its issuer, which the node's file of authorities may lack.
+    pub(super) delegation: Option<Delegation>,
+}
 
 /// What the file of authorities lists.
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
     pub(super) keys: Vec<PublicKey>,
     pub(super) revocations: Vec<Revocation>,
+    pub(super) delegations: Vec<Delegation>,
     /// What an operator should correct in the file.
     pub(super) warnings: Vec<String>,
 }
@@ -42,6 +55,22 @@ impl Authorities {
     pub(super) fn trusted_revocations(&self) -> Vec<Revocation> {
         let trusted: Vec<AuthorityId> = self.keys.iter().map(AuthorityId::of).collect();
         self.revocations.iter().filter(|it| trusted.contains(&it.authority)).cloned().collect()
+    }
+
+    pub(super) fn trusted_delegations(&self) -> Vec<Delegation> {
+        let trusted: Vec<AuthorityId> = self.keys.iter().map(AuthorityId::of).collect();
+        self.delegations.iter().filter(|it| trusted.contains(&it.authority)).cloned().collect()
+    }
+
+    /// `None` if the line is damaged or of another kind.
+    pub(super) fn add_line(&mut self, word: &str, bytes: &[u8]) -> Option<()> {
+        match word {
+            AUTHORITY => self.keys.push(bytes.try_into().ok()?),
+            REVOCATION => self.revocations.push(Revocation::decode(bytes).ok()?),
+            ISSUER => self.delegations.push(Delegation::decode(bytes).ok()?),
+            _ => return None,
+        }
+        Some(())
     }
 
     fn add_joined(&mut self, text: &str) {
@@ -55,6 +84,7 @@ impl Authorities {
             let mut advice = "a second record, which earlier releases ignore: give it its own line";
             match record {
                 Joined::Authority(key) => self.keys.push(key),
+                Joined::Issuer(it) => self.delegations.push(it),
                 Joined::Revocation(it) if !is_forged(&it) => self.revocations.push(it),
                 _ => advice = "a second record that is damaged: copy the file again",
             }
@@ -66,43 +96,44 @@ impl Authorities {
 
 /// Reads the file of a node, and says what its certificate states. It does not check the signature.
 pub fn read_certificate(path: &Path) -> Result<CertificateStatus, FileError> {
-    read_holder(path).map(|(_, certificate)| CertificateStatus::of(&certificate))
+    read_holder(path).map(|holder| CertificateStatus::of(&holder.certificate))
 }
 
-pub(super) fn read_holder(path: &Path) -> Result<(SigningKey, NodeCertificate), FileError> {
+pub(super) fn read_holder(path: &Path) -> Result<Holder, FileError> {
     const EXPECTED: &str = "a certificate that `tidings authority issue NAME` makes";
-    let (mut key, mut certificate) = (None, None);
+    let (mut key, mut certificate, mut delegation) = (None, None, None);
     read_lines(path, EXPECTED, true, |word, bytes| match word {
         NODE_KEY => key.replace(read_seed(bytes)?).is_none().then_some(()),
+        ISSUER => delegation.replace(Delegation::decode(bytes).ok()?).is_none().then_some(()),
         CERTIFICATE => {
             certificate.replace(NodeCertificate::decode(bytes).ok()?).is_none().then_some(())
         }
         _ => None,
     })?;
     let (seed, certificate) = key.zip(certificate).ok_or_else(|| expected(path, EXPECTED))?;
-    Ok((signing_key(path, &seed)?, certificate))
+    Ok(Holder { seed, certificate, delegation })
 }
 
 pub(super) fn read_authority_key(path: &Path) -> Result<SigningKey, FileError> {
-    const EXPECTED: &str = "the key that `tidings authority init` makes";
+    read_key(path, AUTHORITY_KEY, "the key that `tidings authority init` makes")
+}
+
+pub(super) fn read_issuer_key(path: &Path) -> Result<SigningKey, FileError> {
+    read_key(path, ISSUER_KEY, "the key that `tidings authority delegate` makes")
+}
+
+fn read_key(path: &Path, kind: &str, what: &'static str) -> Result<SigningKey, FileError> {
     let mut key = None;
-    read_lines(path, EXPECTED, true, |word, bytes| {
-        (word == AUTHORITY_KEY && key.replace(read_seed(bytes)?).is_none()).then_some(())
+    read_lines(path, what, true, |word, bytes| {
+        (word == kind && key.replace(read_seed(bytes)?).is_none()).then_some(())
     })?;
-    signing_key(path, &*key.ok_or_else(|| expected(path, EXPECTED))?)
+    signing_key(path, &*key.ok_or_else(|| expected(path, what))?)
 }
 
 pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
     const EXPECTED: &str = "the file of authorities that `tidings authority init` makes";
     let mut listed = Authorities::default();
-    let text = read_lines(path, EXPECTED, false, |word, bytes| {
-        match word {
-            AUTHORITY => listed.keys.push(bytes.try_into().ok()?),
-            REVOCATION => listed.revocations.push(Revocation::decode(bytes).ok()?),
-            _ => return None,
-        }
-        Some(())
-    })?;
+    let text = read_lines(path, EXPECTED, false, |word, bytes| listed.add_line(word, bytes))?;
     listed.add_joined(&text);
     if let Some(mode) = mode_with(path, 0o002) {
         let risk = "lets every user of this host add an authority";

@@ -1,14 +1,15 @@
 //! The list of the certificates that an authority has issued. It lies beside the key.
 //!
-//! Its lines are those of [`files`]: one `list`, and a `certificate` for each issue. The bytes of `list`
+//! Its lines are those of [`files`]: one `list`, and a `certificate` or `issuer` for each issue. The bytes of `list`
 //! are the version of the format, the id of the authority, and whether the list began with the key.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use tidings_proto::trust::certificate::{AuthorityId, NodeCertificate};
+use tidings_proto::trust::delegation::Delegation;
 
-use super::files::{self, CERTIFICATE, line, unwritable};
+use super::files::{self, CERTIFICATE, ISSUER, line, unwritable};
 use super::{FileError, FileFault};
 
 #[derive(Debug)]
@@ -21,6 +22,7 @@ pub(super) struct List {
 pub(super) struct Entries {
     /// In the order of their issue.
     pub(super) certificates: Vec<NodeCertificate>,
+    pub(super) delegations: Vec<Delegation>,
     /// The list began with the key, and no line of it is damaged.
     pub(super) is_complete: bool,
 }
@@ -37,10 +39,10 @@ impl List {
         files::append_plain(&self.path, &self.head(true)).map_err(unwritable(&self.path))
     }
 
-    pub(super) fn add(&self, certificate: &NodeCertificate) -> Result<(), FileError> {
+    pub(super) fn add(&self, line: &str) -> Result<(), FileError> {
         let exists = self.path.try_exists().map_err(unwritable(&self.path))?;
         let head = if exists { String::new() } else { self.head(false) };
-        let text = head + line(CERTIFICATE, certificate.bytes(), certificate.name()).as_str();
+        let text = head + line;
         match files::append_plain(&self.path, &text) {
             // A key on a read-only medium stays without a list, and its revocations need none.
             Err(e) if !exists && is_read_only(&e) => Ok(()),
@@ -77,6 +79,10 @@ impl Entries {
                 CERTIFICATE => {
                     let certificate = Some(NodeCertificate::decode(bytes).ok()?);
                     entries.certificates.extend(certificate.filter(|it| it.authority == authority));
+                }
+                ISSUER => {
+                    let delegation = Some(Delegation::decode(bytes).ok()?);
+                    entries.delegations.extend(delegation.filter(|it| it.authority == authority));
                 }
                 _ => return None,
             }

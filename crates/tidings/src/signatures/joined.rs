@@ -2,14 +2,16 @@
 //! joins two parts. They stand where a note is expected.
 
 use tidings_proto::trust::PublicKey;
+use tidings_proto::trust::delegation::Delegation;
 use tidings_proto::trust::revocation::Revocation;
 
-use super::files::{AUTHORITY, REVOCATION, from_hex, lines};
+use super::files::{AUTHORITY, ISSUER, REVOCATION, from_hex, lines};
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Joined {
     Authority(PublicKey),
     Revocation(Revocation),
+    Issuer(Delegation),
     Damaged,
 }
 
@@ -44,9 +46,11 @@ pub(super) fn records(text: &str) -> Vec<(usize, Joined)> {
 fn record(word: &str, digits: &str) -> Option<Joined> {
     let word = word.to_ascii_lowercase();
     let is_long = digits.bytes().take_while(u8::is_ascii_hexdigit).count() >= DIGITS_MIN;
-    let kind = [AUTHORITY, REVOCATION].into_iter().find(|kind| is_long && word.ends_with(kind))?;
+    let kind =
+        [AUTHORITY, ISSUER, REVOCATION].into_iter().find(|kind| is_long && word.ends_with(kind))?;
     let record = from_hex(digits).and_then(|bytes| match kind {
         AUTHORITY => PublicKey::try_from(&bytes[..]).ok().map(Joined::Authority),
+        ISSUER => Delegation::decode(&bytes).ok().map(Joined::Issuer),
         _ => Revocation::decode(&bytes).ok().map(Joined::Revocation),
     });
     Some(record.unwrap_or(Joined::Damaged))

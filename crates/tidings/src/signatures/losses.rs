@@ -1,6 +1,7 @@
 //! Finds what a node would lose by a reload of its certificate or its authorities.
 
 use tidings_proto::View;
+use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
 use tidings_proto::trust::verifier::Verifier;
 use tidings_proto::trust::{Flaw, Trust};
 
@@ -21,6 +22,7 @@ impl Signing {
         };
         verifier.set_authorities(&trust.authorities);
         trust.revocations.iter().for_each(|revocation| verifier.revoke(revocation.clone()));
+        trust.delegations.iter().for_each(|delegation| verifier.delegate(delegation.clone()));
         let members =
             if trust.requires { cut_off_by(view, &verifier, wall_ms) } else { Vec::new() };
         if !members.is_empty() {
@@ -29,12 +31,21 @@ impl Signing {
         if trust.requires && has_unsigned_externals(view) {
             return Err(SigningError::HidesExternals);
         }
+        if trust.requires && has_unsigned_policies(view) {
+            return Err(SigningError::HidesPolicies);
+        }
         let documents = dropped_by(view, &verifier, wall_ms);
         if !documents.is_empty() {
             return Err(SigningError::DropsDocuments { documents });
         }
         self.check_offers(view, trust)
     }
+}
+
+fn has_unsigned_policies(view: &View<'_>) -> bool {
+    let mut records = view.entries(ACL, b"").filter(|it| *it.key != *BOOTSTRAPPED);
+    !view.is_signed(ACL)
+        && records.any(|it| view.signed_entry(ACL, &it.key).and_then(|it| it.value) != it.value)
 }
 
 /// The other live members that this verifier would refuse, unless they are revoked. Those that are

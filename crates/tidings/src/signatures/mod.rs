@@ -26,9 +26,12 @@
 
 mod authority;
 mod documents;
+#[doc(hidden)]
+pub mod enrolment;
 mod files;
 mod for_agent;
 mod issued;
+mod issuers;
 mod joined;
 mod losses;
 mod offers;
@@ -54,6 +57,7 @@ use tokio::sync::oneshot;
 pub use self::authority::{Authority, Issued, Terms};
 pub use self::files::read_certificate;
 pub(crate) use self::for_agent::missed_by_revocations;
+pub use self::issuers::{IssuerStatus, IssuerTerms};
 pub use self::status::{CertificateStatus, Published, SignatureStatus};
 use crate::driver::DriverRequest;
 use crate::driver::signing::SigningRequest;
@@ -95,8 +99,11 @@ impl Signing {
     }
 
     pub(crate) fn read(&self, exchange: PublicKey) -> Result<Trust, SigningError> {
-        let (key, certificate) = files::read_holder(&self.certificate)?;
-        let listed = files::read_authorities(&self.authorities)?;
+        let files::Holder { seed, certificate, delegation } =
+            files::read_holder(&self.certificate)?;
+        let key = files::signing_key(&self.certificate, &seed)?;
+        let mut listed = files::read_authorities(&self.authorities)?;
+        listed.delegations.extend(delegation);
         Ok(Trust {
             requires: self.mode == Signatures::Require,
             verify: curve::verify,
@@ -104,6 +111,7 @@ impl Signing {
             certificate: Arc::new(certificate),
             exchange,
             revocations: listed.trusted_revocations(),
+            delegations: listed.trusted_delegations(),
             authorities: listed.keys,
             protected: self.protected.clone(),
         })

@@ -7,8 +7,9 @@ use tidings_proto::base::policy::EXTERNALS;
 use tidings_proto::node::EntryView;
 use tidings_proto::trust::Signatures;
 use tidings_proto::trust::certificate::{NodeCertificate, Role, lists_service};
+use tidings_proto::trust::delegation::REVOKED_ISSUER;
 
-use super::{Document, Refused, documents};
+use super::{Document, IssuerStatus, Refused, documents};
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub struct SignatureStatus {
     /// What the cluster would lose with the authority that has signed it. This leaves out the services
     /// of live members, which they sign again by themselves.
     pub documents: Vec<Document>,
+    /// The issuers of the trusted authorities.
+    pub issuers: Vec<IssuerStatus>,
 }
 
 /// What a certificate states.
@@ -47,7 +50,7 @@ pub struct SignatureStatus {
 pub struct CertificateStatus {
     /// The name of its node.
     pub name: String,
-    /// The id of its authority.
+    /// The id of its authority, or of its issuer.
     pub authority: String,
     /// When it was issued.
     pub issued: SystemTime,
@@ -103,11 +106,15 @@ impl SignatureStatus {
             });
             (name.clone(), version)
         };
+        let revoked = verifier.revocations().map(|revocation| revocation.name.clone());
+        let issuers =
+            verifier.delegations().map(|it| IssuerStatus::of(it, verifier.issuer(it.id).is_err()));
         SignatureStatus {
             mode: mode(trust.requires),
             certificate: Some(CertificateStatus::of(&trust.certificate)),
             authorities: verifier.authorities().map(|id| id.to_string()).collect(),
-            revoked: verifier.revocations().map(|revocation| revocation.name.clone()).collect(),
+            revoked: revoked.filter(|name| !name.starts_with(REVOKED_ISSUER)).collect(),
+            issuers: issuers.collect(),
             refused,
             lacking_roles: super::offers::lacking_roles(view),
             members,

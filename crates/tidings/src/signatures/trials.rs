@@ -1,10 +1,12 @@
-//! The fuzz target for the file of authorities and the list of issued certificates.
+//! The fuzz target for the files of an authority and the messages of enrolment.
 
 use tidings_proto::trust::Signer;
 use tidings_proto::trust::certificate::{AuthorityId, Grant, NodeCertificate};
+use tidings_proto::trust::delegation::{Delegation, Scope};
 use tidings_proto::trust::revocation::Revocation;
 
-use super::files::{AUTHORITY, CERTIFICATE, REVOCATION, line, lines};
+use super::enrolment::messages::{Answer, Application};
+use super::files::{AUTHORITY, CERTIFICATE, ISSUER, REVOCATION, line, lines};
 use super::issued::Entries;
 use super::joined::{Joined, records};
 use crate::transport::secure::curve::SigningKey;
@@ -16,11 +18,23 @@ pub(crate) fn authority_files(data: &[u8]) {
         let written = match &record {
             Joined::Authority(key) => line(AUTHORITY, key, ""),
             Joined::Revocation(revocation) => line(REVOCATION, revocation.bytes(), ""),
+            Joined::Issuer(delegation) => line(ISSUER, delegation.bytes(), ""),
             Joined::Damaged => continue,
         };
         let digits = written.split_whitespace().nth(1).expect("a line has digits");
         let (_, found) = lines(&text).nth(number - 1).expect("the number of a line");
         assert!(found.to_ascii_lowercase().contains(digits));
+    }
+    if let Some(read) = Application::read(&text) {
+        let is_ours = read.key == authority().public_key();
+        assert!(!is_ours || read.text(&authority()) == application(), "a forgery counts");
+    }
+    if let Some(read) = Answer::read(&text) {
+        assert_eq!(Answer::read(&read.text()).map(|again| again.text()), Some(read.text()));
+        for it in &read.listed.delegations {
+            let again = Delegation::issue(&authority(), it.key, &it.scope);
+            assert_eq!(again.expect("an accepted scope").scope, it.scope);
+        }
     }
     let entries = Entries::parse(&text, LISTED);
     assert!(entries.certificates.iter().all(|it| it.authority == LISTED));
@@ -35,6 +49,8 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         [authority.trim_end(), revoked.trim_end(), &authority].concat(),
         format!("# end{}", *revoked),
         format!("list 01{LISTED}01\n{}", *listed),
+        application(),
+        [listed.as_str(), &authority, &issuer(), &revoked].concat(),
     ];
     texts.map(String::into_bytes).into()
 }
@@ -48,6 +64,18 @@ pub(super) fn certificate() -> NodeCertificate {
     let (roles, services) = Default::default();
     let grant = Grant { name: "a".to_owned(), issued_ms: 7, expires_ms: 9, roles, services };
     NodeCertificate::issue(&authority(), [1; 32], grant).expect("a grant within the limits")
+}
+
+fn application() -> String {
+    let (cluster, name, key) = ("c".to_owned(), "a".to_owned(), authority().public_key());
+    let certificate = certificate().bytes().to_vec();
+    Application { cluster, name, key, wall_ms: 8, certificate }.text(&authority())
+}
+
+fn issuer() -> String {
+    let scope = Scope { issuer: "i".to_owned(), names: vec!["a*".to_owned()], ..Scope::default() };
+    let delegation = Delegation::issue(&authority(), [2; 32], &scope).expect("a small scope");
+    line(ISSUER, delegation.bytes(), "i").to_string()
 }
 
 fn authority() -> SigningKey {

@@ -6,6 +6,7 @@ mod expiry;
 #[cfg(unix)]
 mod files;
 mod fixture;
+mod issuers;
 mod publishers;
 mod roles;
 mod state;

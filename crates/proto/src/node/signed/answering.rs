@@ -5,11 +5,10 @@ use std::sync::Arc;
 use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES, SIGNED_PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
-use crate::node::signed::holding::print_of;
+use crate::node::signed::holding::Statement;
 use crate::signed::content::{Blob, BlobHash};
 use crate::signed::root::{ROOT_BYTES_MAX, SignedRoot};
 use crate::signed::{SignedDocument, Subject};
-use crate::trust::revocation::Revocation;
 use crate::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u64, put_varint};
 use crate::wire::frame::{Frames, kind, put_frame};
 
@@ -41,10 +40,6 @@ pub(super) fn read_root(body: &[u8]) -> Decoded<(Arc<SignedRoot>, Option<&[u8]>)
     Ok((Arc::new(root), Some(r.rest()).filter(|top| !top.is_empty())))
 }
 
-pub(super) fn put_revocation(out: &mut Vec<u8>, revocation: &Revocation) {
-    put_frame(out, kind::REVOCATION, |out| out.extend_from_slice(revocation.bytes()));
-}
-
 pub(super) fn put_blob_request(out: &mut Vec<u8>, subject: &Subject, hashes: &[BlobHash]) {
     put_frame(out, kind::BLOB_REQUEST, |out| {
         put_bytes(out, subject.keyspace.as_bytes());
@@ -66,10 +61,10 @@ impl SignedCx<'_> {
 
     fn bucket_sums(&self, count: usize) -> Vec<u64> {
         let mut sums = vec![0u64; count];
-        let revocations = self.guard().verifier.revocations().map(|it| (&*it.name, print_of(it)));
+        let statements = Statement::all(&self.guard().verifier).map(|it| (it.name, it.print()));
         let roots =
             self.signed.offered().map(|it| (&*it.root.subject.author, it.root.print as u64));
-        for (name, print) in revocations.chain(roots) {
+        for (name, print) in statements.chain(roots) {
             let sum = &mut sums[bucket_of(name, count)];
             *sum = sum.wrapping_add(print);
         }
@@ -99,17 +94,17 @@ impl SignedCx<'_> {
             let bucket = bucket_of(name, ours.len());
             ours[bucket] != u64::from_le_bytes(theirs[bucket])
         };
-        // Revocations come first, so that the peer takes no document that one of them ends.
-        let revocations = self.guard().verifier.revocations().map(|it| (Some(it), None));
-        let all = revocations.chain(self.signed.offered().map(|it| (None, Some(it))));
+        // Statements come first, because they decide which documents the peer takes.
+        let statements = Statement::all(&self.guard().verifier).map(|it| (Some(it), None));
+        let all = statements.chain(self.signed.offered().map(|it| (None, Some(it))));
         let (mut next, mut sent) = (0, 0);
-        for (at, (revocation, document)) in (0..).zip(all).filter(|(at, _)| *at >= cursor) {
+        for (at, (statement, document)) in (0..).zip(all).filter(|(at, _)| *at >= cursor) {
             if out.len() >= SIGNED_PAGE_BYTES || sent == PAGE_ITEMS_MAX {
                 next = at;
                 break;
             }
             let before = out.len();
-            revocation.filter(|it| differs(&it.name)).inspect(|it| put_revocation(out, it));
+            statement.filter(|it| differs(it.name)).inspect(|it| it.put(out));
             let document = document.filter(|it| differs(&it.root.subject.author));
             document.inspect(|document| put_root(out, document, INLINE_BYTES_MAX));
             sent += usize::from(out.len() > before);

@@ -12,12 +12,42 @@ use crate::node::signed::{Held, Signed, SignedCx};
 use crate::signed::content::Content;
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
+use crate::trust::delegation::Delegation;
 use crate::trust::revocation::Revocation;
+use crate::trust::verifier::Verifier;
 use crate::trust::{Flaw, is_bound};
 use crate::wire::codec::Decoded;
+use crate::wire::frame::{kind, put_frame};
 
 pub(super) const ROOT: &str = "a signed root";
 const REVOCATION: &str = "a revocation";
+
+/// A revocation or a delegation, as it travels.
+#[derive(Clone, Copy)]
+pub(super) struct Statement<'a> {
+    kind: u8,
+    pub name: &'a str,
+    bytes: &'a [u8],
+}
+
+impl Statement<'_> {
+    /// Those of the trusted authorities. Revocations come first, because they can end the others.
+    pub(super) fn all(verifier: &Verifier) -> impl Iterator<Item = Statement<'_>> {
+        let revocations = verifier.revocations().map(|it| (kind::REVOCATION, &it.name, it.bytes()));
+        let delegations =
+            verifier.delegations().map(|it| (kind::DELEGATION, &it.scope.issuer, it.bytes()));
+        revocations.chain(delegations).map(|(kind, name, bytes)| Statement { kind, name, bytes })
+    }
+
+    /// Its part in fingerprints.
+    pub(super) fn print(self) -> u64 {
+        content_address(self.bytes) as u64
+    }
+
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        put_frame(out, self.kind, |out| out.extend_from_slice(self.bytes));
+    }
+}
 
 impl Signed {
     pub(super) fn lacks(&self, root: &SignedRoot) -> bool {
@@ -132,8 +162,36 @@ impl SignedCx<'_> {
             self.show_when_stored(old.root, Some(old.content), None);
         }
         let documents = self.signed.offered().map(|document| document.root.print as u64);
-        let prints = documents.chain(verifier.revocations().map(print_of));
+        let prints = documents.chain(Statement::all(&verifier).map(Statement::print));
         self.guard_mut().sum = prints.fold(0, u64::wrapping_add);
+    }
+
+    /// Handles a delegation from a peer. Returns whether it is new.
+    pub(crate) fn on_delegation(&mut self, body: &[u8]) -> Decoded<bool> {
+        let delegation = Delegation::decode(body)?;
+        if self.guard().verifier.has_delegation(&delegation) || !self.env.may_check() {
+            return Ok(false);
+        }
+        let checked = self.guard().verifier.check_delegation(&delegation);
+        match checked {
+            Ok(()) => self.delegate(delegation),
+            Err(Flaw::Forged) => self.env.reject_forgery("a delegation"),
+            Err(_) => self.env.report_foreign(&delegation.scope.issuer),
+        }
+        Ok(checked.is_ok())
+    }
+
+    /// Adds a delegation that was checked.
+    pub(crate) fn delegate(&mut self, delegation: Delegation) {
+        if self.guard().verifier.has_delegation(&delegation) {
+            return;
+        }
+        if self.signed.pulls.is_synced() {
+            self.signed.fresh.add_statement(kind::DELEGATION, delegation.bytes());
+        }
+        self.store_delegation(&delegation);
+        Arc::make_mut(&mut self.guard_mut().verifier).delegate(delegation);
+        self.signed.review_soon();
     }
 
     /// Handles a revocation from a peer. Returns whether it is new.
@@ -161,7 +219,7 @@ impl SignedCx<'_> {
         if is_recent {
             let alarm = Alarm::Revoked { name: revocation.name.clone() };
             self.env.out.event(Event::Alarm(alarm));
-            self.signed.fresh.add_revocation(revocation.clone());
+            self.signed.fresh.add_statement(kind::REVOCATION, revocation.bytes());
         }
         self.store_revocation(&revocation);
         Arc::make_mut(&mut self.guard_mut().verifier).revoke(revocation);
@@ -177,11 +235,6 @@ pub(super) fn has_own_keys(root: &SignedRoot, content: &Content) -> bool {
             let Some(owner) = key.first_chunk().map(|id| NodeId(*id)) else { return false };
             checked.replace(owner) == Some(owner) || is_bound(owner, root.certificate.name())
         })
-}
-
-/// The part of a revocation in fingerprints.
-pub(super) fn print_of(revocation: &Revocation) -> u64 {
-    content_address(revocation.bytes()) as u64
 }
 
 /// Each further byte of a change delays the next fetch of its document by a microsecond. So no

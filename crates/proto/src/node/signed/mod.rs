@@ -3,7 +3,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `holding` | takes in documents and revocations, and drops documents that no longer count |
+//! | `holding` | takes in documents, revocations and delegations, and drops what no longer counts |
 //! | `ahead`, `lineage` | finds published versions that have a wrong time, or that have lost |
 //! | `shown` | makes one set of keys of the documents, for readers |
 //! | `writing` | signs this node's own documents |
@@ -11,7 +11,9 @@
 //! | `pulling`, `answering` | compares with a peer, and fetches blobs |
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
+//! | `acl` | signs the records of access control that other administrators have written |
 
+mod acl;
 mod ahead;
 mod answering;
 mod holding;
@@ -34,6 +36,7 @@ use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Swim, SwimCx};
 use crate::signed::{SignedDocument, Subject};
+use acl::AclProgress;
 use ahead::Ahead;
 pub(crate) use answering::is_for_signed;
 use pulling::Pulls;
@@ -41,7 +44,7 @@ use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
 use spreading::Fresh;
 use storing::Unstored;
-pub(crate) use storing::recover_revocations;
+pub(crate) use storing::recover_verifier;
 use writing::OwnWrites;
 
 /// The state of the component.
@@ -52,6 +55,7 @@ pub(crate) struct Signed {
     fresh: Fresh,
     pulls: Pulls,
     unstored: Unstored,
+    acl: AclProgress,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
     /// The wall clock at the last review.
@@ -100,6 +104,7 @@ impl Signed {
             fresh: Fresh::default(),
             pulls: Pulls::new(now),
             unstored: Unstored::default(),
+            acl: AclProgress::default(),
             review_at: now,
             reviewed_ms: 0,
             agreed_at: Time::ZERO,

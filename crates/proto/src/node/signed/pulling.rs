@@ -131,6 +131,9 @@ impl SignedCx<'_> {
         if let Some(slot) = self.swim.slot_of(sender).filter(|_| differs) {
             self.pull_all(slot);
         }
+        if theirs == ours {
+            self.on_compared();
+        }
         Ok(())
     }
 
@@ -174,6 +177,15 @@ impl SignedCx<'_> {
         pulls.unasked_at = now + self.env.config.probe_period * UNPINGED_PERIODS;
         self.signed.review_soon();
         self.signed.mirror_soon(now);
+        self.on_compared();
+    }
+
+    /// Clients can cause this pull, so it must not make the node leave the peer alone afterwards.
+    pub(crate) fn pull_on_demand(&mut self, slot: Slot) {
+        self.signed.pulls.barren.remove(&name_hash(&self.swim.table().facts(slot).name));
+        let Some((name, pull)) = self.begin_pull(slot) else { return };
+        self.env.stats.signed_syncs += 1;
+        self.go_on(name, SignedPull { cursor: Some(0), is_useful: true, ..pull });
     }
 
     fn pull_all(&mut self, slot: Slot) {
@@ -256,6 +268,7 @@ impl SignedCx<'_> {
             body.len() >= SIGNED_PAGE_BYTES || Frames::new(body).nth(PAGE_ITEMS_MAX).is_some();
         for frame in Frames::new(body) {
             match frame? {
+                (kind::DELEGATION, body) => pull.is_useful |= self.on_delegation(body)?,
                 (kind::REVOCATION, body) => pull.is_useful |= self.on_revocation(body)?,
                 (kind::SIGNED_ROOT, body) => {
                     let (root, top) = read_root(body)?;

@@ -8,18 +8,19 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::node::env::{BytesFor, Handled};
 use crate::node::signed::SignedCx;
-use crate::node::signed::answering::{put_revocation, put_root, read_root};
+use crate::node::signed::answering::{put_root, read_root};
 use crate::peers;
 use crate::signed::Subject;
-use crate::trust::revocation::Revocation;
 use crate::wire::codec::Decoded;
+use crate::wire::frame::put_frame;
 use crate::wire::packet::HEADER_BYTES;
 
 /// What waits to be pushed.
 #[derive(Default)]
 pub(super) struct Fresh {
     subjects: BTreeSet<Subject>,
-    revocations: Vec<Revocation>,
+    /// Revocations and delegations, each with the kind of its frame.
+    statements: Vec<(u8, Vec<u8>)>,
     /// Nothing is pushed before this time, so that a burst shares its packets.
     rest_until: Time,
 }
@@ -29,12 +30,12 @@ impl Fresh {
         self.subjects.insert(subject);
     }
 
-    pub(super) fn add_revocation(&mut self, revocation: Revocation) {
-        self.revocations.push(revocation);
+    pub(super) fn add_statement(&mut self, kind: u8, bytes: &[u8]) {
+        self.statements.push((kind, bytes.to_vec()));
     }
 
     pub(super) fn next_deadline(&self) -> Time {
-        let is_idle = self.subjects.is_empty() && self.revocations.is_empty();
+        let is_idle = self.subjects.is_empty() && self.statements.is_empty();
         if is_idle { Time::NEVER } else { self.rest_until }
     }
 }
@@ -60,7 +61,7 @@ impl SignedCx<'_> {
         // With ln n + 4 peers, one push in fifty misses a node (Kermarrec et al. 2003).
         let fanout = libm::log(self.swim.table().size() as f64) as usize + 5;
         for _ in 0..PACKETS_PER_PUSH {
-            let copies = if self.signed.fresh.revocations.is_empty() { fanout } else { 2 * fanout };
+            let copies = if self.signed.fresh.statements.is_empty() { fanout } else { 2 * fanout };
             let frames = self.next_frames();
             if frames.is_empty() {
                 return;
@@ -69,13 +70,15 @@ impl SignedCx<'_> {
         }
     }
 
-    /// The frames of one packet. Revocations come first.
+    /// The frames of one packet. Statements come first.
     fn next_frames(&mut self) -> Vec<u8> {
         let (room, mut frames) = (self.env.config.datagram_bytes - HEADER_BYTES, Vec::new());
         loop {
             let (fresh, before) = (&self.signed.fresh, frames.len());
-            match (fresh.revocations.last(), fresh.subjects.first()) {
-                (Some(revocation), _) => put_revocation(&mut frames, revocation),
+            match (fresh.statements.last(), fresh.subjects.first()) {
+                (Some((kind, bytes)), _) => {
+                    put_frame(&mut frames, *kind, |out| out.extend_from_slice(bytes));
+                }
                 (None, Some(subject)) => {
                     let document = self.signed.document(subject);
                     document.into_iter().for_each(|it| put_root(&mut frames, it, room));
@@ -86,7 +89,7 @@ impl SignedCx<'_> {
                 frames.truncate(before);
                 return frames;
             }
-            if self.signed.fresh.revocations.pop().is_none() {
+            if self.signed.fresh.statements.pop().is_none() {
                 self.signed.fresh.subjects.pop_first();
             }
         }

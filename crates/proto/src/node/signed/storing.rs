@@ -12,6 +12,7 @@ use crate::signed::content::{Blob, BlobHash, Content};
 use crate::signed::root::SignedRoot;
 use crate::signed::{Authorship, SignedDocument, Subject};
 use crate::state::disk::{DiskChange, signed_change};
+use crate::trust::delegation::Delegation;
 use crate::trust::revocation::Revocation;
 use crate::trust::verifier::Verifier;
 use crate::wire::codec::put_bytes;
@@ -47,14 +48,17 @@ impl Signed {
         let documents = self.documents.iter();
         let changes = documents.flat_map(|(of, held)| changes(of, None, Some(&held.document)));
         let all = changes.chain(verifier.all_revocations().map(revocation_change));
+        let all = all.chain(verifier.delegations().map(delegation_change));
         all.filter_map(|(at, value)| Some((at, value?))).collect()
     }
 }
 
-/// Adds the stored revocations. `pairs` are those of signed state.
-pub(crate) fn recover_revocations(pairs: &[(Vec<u8>, Vec<u8>)], verifier: &mut Verifier) {
+/// Adds the stored revocations and delegations. `pairs` are those of signed state.
+pub(crate) fn recover_verifier(pairs: &[(Vec<u8>, Vec<u8>)], verifier: &mut Verifier) {
     let stored = pairs.iter().filter(|(at, _)| at.first() == Some(&REVOCATION));
     stored.flat_map(|(_, value)| Revocation::decode(value)).for_each(|it| verifier.revoke(it));
+    let stored = pairs.iter().filter(|(at, _)| at.first() == Some(&DELEGATION));
+    stored.flat_map(|(_, value)| Delegation::decode(value)).for_each(|it| verifier.delegate(it));
 }
 
 impl SignedCx<'_> {
@@ -97,8 +101,16 @@ impl SignedCx<'_> {
     }
 
     pub(super) fn store_revocation(&mut self, revocation: &Revocation) {
+        self.store_at_once(revocation_change(revocation));
+    }
+
+    pub(super) fn store_delegation(&mut self, delegation: &Delegation) {
+        self.store_at_once(delegation_change(delegation));
+    }
+
+    fn store_at_once(&mut self, change: DiskChange) {
         if self.env.config.durable {
-            self.signed.unstored.changes.extend([revocation_change(revocation)]);
+            self.signed.unstored.changes.extend([change]);
             self.signed.unstored.store_at = Time::ZERO;
         }
     }
@@ -189,10 +201,16 @@ fn revocation_change(revocation: &Revocation) -> DiskChange {
     signed_change(&at, Some(revocation.bytes()))
 }
 
+fn delegation_change(delegation: &Delegation) -> DiskChange {
+    let at = [&[DELEGATION], &delegation.id.0[..]].concat();
+    signed_change(&at, Some(delegation.bytes()))
+}
+
 /// The first byte of a key. Roots and revocations begin with the version of their format, and a
 /// root's format covers its blobs.
 const ROOT: u8 = b'D';
 const BLOB: u8 = b'B';
 const REVOCATION: u8 = b'R';
+const DELEGATION: u8 = b'I';
 /// Documents of other members are stored together. If a crash loses one, a pull brings it again.
 const STORE_DELAY: Duration = Duration::from_millis(500);

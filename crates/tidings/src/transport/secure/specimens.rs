@@ -41,6 +41,7 @@ pub(super) fn process(name: &str, start: u8) -> (Trust, ExchangeKey) {
         exchange: exchange.public(),
         authorities: vec![authority().public_key()],
         revocations: Vec::new(),
+        delegations: Vec::new(),
         protected: Vec::new(),
     };
     (trust, exchange)
