@@ -1,17 +1,19 @@
 //! `tidings authority`: issues and revokes certificates. It works on files alone, and shows no key.
 
+mod issuers;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use tidings::signatures::{Authority, CertificateStatus, FileError, Role, Terms, read_certificate};
 use tidings_proto::limits::NAME_BYTES_MAX;
-use tidings_server::api::signatures::{Certificate, List, Listed};
+use tidings_server::api::signatures::{Certificate, Issuer, List, Listed};
 use tidings_server::config::is_key;
 use tidings_server::failure::Failure;
 use tidings_server::text;
 
-use super::certificates::{expiry, listed};
+use super::certificates::{expiry, listed, print_issuers};
 use super::{plain, print_json, print_line, table, timestamp, to_json, warn};
 
 const INCOMPLETE: &str =
@@ -23,6 +25,8 @@ pub(crate) enum Command {
     Init(Files),
     /// Write a key and a certificate for a node, such as `issue web-1 --service web`.
     Issue(Issue),
+    /// Make the key of an issuer, with which agents enrol hosts and renew their certificates.
+    Delegate(issuers::Delegate),
     /// Revoke all certificates that this authority has issued for a node so far.
     Revoke {
         /// Name of the node.
@@ -31,6 +35,9 @@ pub(crate) enum Command {
         /// Also revoke what the list beside the key lacks, such as the work of a copy of the key.
         #[arg(long)]
         force: bool,
+        /// NAME is an issuer: revoke it, with all that it has signed.
+        #[arg(long, conflicts_with = "force")]
+        issuer: bool,
         #[command(flatten)]
         files: Files,
     },
@@ -98,7 +105,9 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Init(files) => init(files),
         Command::Issue(flags) => issue(flags),
-        Command::Revoke { name, force, files } => revoke(name, *force, files),
+        Command::Delegate(flags) => issuers::delegate(flags),
+        Command::Revoke { name, issuer: true, files, .. } => issuers::revoke(name, files),
+        Command::Revoke { name, force, files, .. } => revoke(name, *force, files),
         Command::List { files, json } => list(files, *json),
         Command::Show { file, json } => {
             let certificate = Certificate::of(&read_certificate(&path(file)?).map_err(refused)?);
@@ -170,13 +179,16 @@ fn earlier(
 }
 
 fn list(files: &Files, json: bool) -> Result<(), Failure> {
-    let issued = files.open()?.issued().map_err(refused)?;
+    let authority = files.open()?;
+    let issued = authority.issued().map_err(refused)?;
+    let issuers: Vec<_> = authority.issuers().map_err(refused)?.iter().map(Issuer::of).collect();
     let all = issued.certificates.iter().map(|(it, revoked)| (Certificate::of(it), *revoked));
     if json {
         let all = all.map(|(certificate, revoked)| Listed { certificate, revoked });
         return print_json(&to_json(&List {
             complete: issued.is_complete,
             certificates: all.collect(),
+            issuers,
         })?);
     }
     let row = |(it, is_revoked): (Certificate, bool)| {
@@ -189,6 +201,7 @@ fn list(files: &Files, json: bool) -> Result<(), Failure> {
         &["NAME", "ISSUED", "EXPIRES", "ROLES", "SERVICES"],
         all.map(row).collect(),
     ))?;
+    print_issuers(&issuers)?;
     if issued.is_complete { Ok(()) } else { print_line(&format!("note: {INCOMPLETE}")) }
 }
 
@@ -199,7 +212,14 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
     } else {
         let issued = authority.issued().map_err(refused)?;
         let is_listed = issued.certificates.iter().any(|(it, _)| it.name == name);
-        if issued.is_complete && !is_listed {
+        let issuers = authority.issuers().map_err(refused)?;
+        if !is_listed && issuers.iter().any(|issuer| issuer.name == name) {
+            return Err(Failure::Misuse(format!(
+                "NAME {name:?} is an issuer: expected --issuer, or --force for a host of that name"
+            )));
+        }
+        let may_enrol = issuers.iter().any(|issuer| issuer.covers(name));
+        if issued.is_complete && !is_listed && !may_enrol {
             return Err(Failure::Misuse(format!(
                 "NAME {name:?}: expected a name that `tidings authority list{}` shows, or --force",
                 files.as_flags()
@@ -207,7 +227,8 @@ fn revoke(name: &str, force: bool, files: &Files) -> Result<(), Failure> {
         }
         authority.revoke(name).map_err(refused)?;
         if !is_listed {
-            print_line(&format!("note: {INCOMPLETE}, so check the spelling of {name:?}"))?;
+            let why = if may_enrol { "the list has no enrolled hosts" } else { INCOMPLETE };
+            print_line(&format!("note: {why}, so check the spelling of {name:?}"))?;
         }
     }
     let (id, file) = (authority.id(), files.authorities.display());

@@ -1,8 +1,11 @@
 //! `tidings certificates`, and the lines about signatures in `tidings status`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use tidings_server::api::signatures::{Certificate, Document, Protected, Signatures, Signer};
+use tidings_server::api::signatures::{
+    Certificate, Document, Issuer, Protected, Signatures, Signer,
+};
 use tidings_server::failure::Failure;
 use tidings_server::os;
 
@@ -25,6 +28,7 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     }
     let header = ["NAME", "MODE", "AUTHORITY", "EXPIRES", "ROLES", "SERVICES"];
     print_line(&table(&header, report.members.iter().flatten().map(member_row).collect()))?;
+    print_issuers(&report.issuers)?;
     if !report.protected.is_empty() {
         let (header, rows) =
             (["KEYSPACE", "VERSION", "PUBLISHER", "ROOT"], report.protected.iter());
@@ -38,6 +42,25 @@ pub(crate) fn run(agent: &Client, flags: &Json) -> Result<(), Failure> {
     let trust = [("authorities", listed(&report.authorities)), ("revoked", revoked(&report))];
     let mut lines = trust.into_iter().chain(faults(&report, usize::MAX));
     lines.try_for_each(|(label, text)| print_line(&format!("{label:<14}{}", plain(&text))))
+}
+
+/// A further table, if there are any.
+pub(super) fn print_issuers(issuers: &[Issuer]) -> Result<(), Failure> {
+    if issuers.is_empty() {
+        return Ok(());
+    }
+    let row = |it: &Issuer| {
+        let lifetime = match it.revoked {
+            true => "revoked".to_owned(),
+            false => tidings_settings::duration::show(Duration::from_millis(it.lifetime_ms)),
+        };
+        let [names, except, services] = [&it.names, &it.except, &it.services].map(|it| listed(it));
+        [&it.name, &it.id, &it.authority, &lifetime, &names, &except, &services]
+            .map(|cell| plain(cell))
+            .to_vec()
+    };
+    let header = ["ISSUER", "ID", "AUTHORITY", "LIFETIME", "NAMES", "EXCEPT", "SERVICES"];
+    print_line(&format!("\n{}", table(&header, issuers.iter().map(row).collect())))
 }
 
 /// Each line with its label.

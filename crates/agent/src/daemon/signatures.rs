@@ -20,7 +20,8 @@ pub(super) async fn reload(
     changed: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let usable = newer.filter(|newer| newer.is_on() == running.is_on());
-    let wanted = usable.unwrap_or(running).clone();
+    let enrolment = running.enrolment.clone();
+    let wanted = SignatureSettings { enrolment, ..usable.unwrap_or(running).clone() };
     let before = InUse::of(&app.node, running).await?;
     let applied = match newer {
         Some(_) => apply(&wanted, app, force).await,
@@ -87,6 +88,7 @@ struct InUse {
     certificate: Vec<u8>,
     authorities: Vec<PublicKey>,
     revocations: BTreeSet<Vec<u8>>,
+    issuers: BTreeSet<PublicKey>,
 }
 
 impl InUse {
@@ -98,7 +100,8 @@ impl InUse {
         };
         let revocations = trust.revocations.iter().map(|it| it.bytes().to_vec()).collect();
         let certificate = trust.certificate.bytes().to_vec();
-        Ok(InUse { settings, certificate, authorities: trust.authorities, revocations })
+        let issuers = trust.delegations.iter().map(|it| it.key).collect();
+        Ok(InUse { settings, certificate, authorities: trust.authorities, revocations, issuers })
     }
 
     fn differences(&self, after: &InUse) -> Vec<String> {
@@ -114,6 +117,7 @@ impl InUse {
                 old.authorities != new.authorities || self.authorities != after.authorities,
             ),
             ("revocations", !after.revocations.is_subset(&self.revocations)),
+            ("issuers", !after.issuers.is_subset(&self.issuers)),
             ("protected_keyspaces", old.protected != new.protected),
         ];
         differ.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| key.to_owned()).collect()

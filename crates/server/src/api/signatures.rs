@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
-use tidings::signatures::{CertificateStatus, Published, SignatureStatus};
+use tidings::signatures::{CertificateStatus, IssuerStatus, Published, SignatureStatus};
 
 /// With the mode `off`, all else is empty.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,6 +30,20 @@ pub struct Signatures {
     /// What would be lost with its authority. `/v1/tidings/status` leaves them out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub documents: Option<Vec<Document>>,
+    pub issuers: Vec<Issuer>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Issuer {
+    pub name: String,
+    /// What its certificates have as their `authority`.
+    pub id: String,
+    pub authority: String,
+    pub names: Vec<String>,
+    pub except: Vec<String>,
+    pub services: Vec<String>,
+    pub lifetime_ms: u64,
+    pub revoked: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -98,6 +112,7 @@ pub struct List {
     /// Whether the authority has issued nothing else.
     pub complete: bool,
     pub certificates: Vec<Listed>,
+    pub issuers: Vec<Issuer>,
 }
 
 #[derive(Serialize)]
@@ -149,6 +164,7 @@ impl Signatures {
             unprotected: status.unprotected.clone(),
             unsigned_externals: status.has_unsigned_externals,
             documents: Some(documents.collect()),
+            issuers: status.issuers.iter().map(Issuer::of).collect(),
         }
     }
 }
@@ -166,6 +182,14 @@ impl Certificate {
             roles: status.roles.iter().map(ToString::to_string).collect(),
             services: status.services.clone(),
         }
+    }
+}
+
+impl Issuer {
+    pub fn of(status: &IssuerStatus) -> Issuer {
+        let IssuerStatus { name, id, authority, names, except, services, .. } = status.clone();
+        let (lifetime_ms, revoked) = (status.lifetime.as_millis() as u64, status.is_revoked);
+        Issuer { name, id, authority, names, except, services, lifetime_ms, revoked }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The settings `signatures`, `certificate`, `authorities` and `protected_keyspaces`.
+//! The settings for signatures, certificates, protected keyspaces and enrolment.
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,16 @@ pub struct SignatureSettings {
     pub authorities: Option<PathBuf>,
     /// In order, and each only once.
     pub protected: Vec<String>,
+    pub enrolment: EnrolmentSettings,
+}
+
+/// A change of these needs a restart, but their files are read at each use.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct EnrolmentSettings {
+    pub issuer_key: Option<PathBuf>,
+    /// `HOST:PORT` of each agent that this one asks for its certificates.
+    pub issuers: Vec<String>,
+    pub token_file: Option<PathBuf>,
 }
 
 impl SignatureSettings {
@@ -38,7 +48,7 @@ impl SignatureSettings {
     }
 }
 
-pub(super) fn rows() -> [Setting; 4] {
+pub(super) fn rows() -> [Setting; 7] {
     [
         setting("signatures", Some("--signatures"), "off, warn or require", read_mode, |s| {
             s.signatures.mode.to_string()
@@ -51,6 +61,20 @@ pub(super) fn rows() -> [Setting; 4] {
         }),
         setting("protected_keyspaces", Some("--protect"), PROTECTED, read_protected, |s| {
             s.signatures.protected.join(",")
+        }),
+        setting("issuer_key", None, ISSUER_KEY, read_issuer_key, |s| {
+            shown(s.signatures.enrolment.issuer_key.as_deref())
+        }),
+        setting("enrol", None, ISSUERS, read_issuers, |s| {
+            let urls = s.signatures.enrolment.issuers.iter().map(|addr| format!("https://{addr}"));
+            urls.collect::<Vec<_>>().join(",")
+        }),
+        setting("enrol_token_file", None, TOKEN_FILE, read_token_file, |s| {
+            match s.signatures.enrolment.token_file.as_deref() {
+                // It may be the token itself.
+                Some(path) if !path.exists() => "(no such file)".to_owned(),
+                path => shown(path),
+            }
         }),
     ]
 }
@@ -74,6 +98,11 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
             "--authorities FILE as well, which `tidings authority init` makes"
         }
         _ if keyring.is_none() => "--keyring FILE as well, which `tidings keygen FILE` makes",
+        _ if signatures.enrolment.issuers.is_empty() => return Ok(()),
+        _ if loaded.settings.tls.ca_file.is_none() => {
+            "tls_ca_file as well, with which `enrol` verifies the issuers"
+        }
+        _ if signatures.enrolment.token_file.is_none() => "enrol_token_file as well, for `enrol`",
         _ => return Ok(()),
     };
     Err(loaded.refuse("signatures", signatures.mode.as_str(), expected))
@@ -120,6 +149,31 @@ fn read_protected(settings: &mut Settings, text: &str) -> Option<()> {
     Some(())
 }
 
+fn read_issuer_key(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.enrolment.issuer_key = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_token_file(settings: &mut Settings, text: &str) -> Option<()> {
+    settings.signatures.enrolment.token_file = Some(secret_file(text)?);
+    Some(())
+}
+
+fn read_issuers(settings: &mut Settings, text: &str) -> Option<()> {
+    let addr = |text: &str| {
+        let url = url::Url::parse(text).ok()?;
+        let addr = format!("{}:{}", url.host_str()?, url.port_or_known_default()?);
+        // This refuses another scheme, and a user, a path or a query.
+        (url::Url::parse(&format!("https://{addr}")).ok()? == url).then_some(addr)
+    };
+    let urls = text.split(',').map(text::trim).filter(|url| !url.is_empty());
+    settings.signatures.enrolment.issuers = urls.map(addr).collect::<Option<_>>()?;
+    Some(())
+}
+
+const ISSUER_KEY: &str = "the path of a file that `tidings authority delegate NAME` makes";
+const ISSUERS: &str = "the addresses of issuers, each as https://HOST:PORT";
+const TOKEN_FILE: &str = "the path of a file that holds one token";
 const CERTIFICATE: &str = "the path of a file that `tidings authority issue NAME` makes";
 const AUTHORITIES: &str = "the path of a file that `tidings authority init` makes";
 const PROTECTED: &str =

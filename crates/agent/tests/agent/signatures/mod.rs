@@ -1,6 +1,8 @@
 //! Certificates and signatures with real agents. This file has what their tests share.
 
 mod cluster;
+#[cfg(feature = "tls")]
+mod enrolment;
 mod files;
 mod publishing;
 mod upkeep;
@@ -92,8 +94,9 @@ impl Site {
     /// Looks for the start of each private key of the folder.
     fn assert_no_secret(&self, shown: &str) {
         let files = fs::read_dir(self.0.path()).unwrap().map(|entry| entry.unwrap().path());
-        for file in files.filter(|it| it.extension().is_some_and(|it| it == "key" || it == "cert"))
-        {
+        for file in files.filter(|it| {
+            it.extension().is_some_and(|it| it == "key" || it == "cert" || it == "issuer")
+        }) {
             let text = fs::read_to_string(&file).unwrap();
             for (_, key) in text.lines().filter_map(|line| line.split_once("-key ")) {
                 assert!(!shown.contains(&key[..16]), "the key of {file:?} is shown");
