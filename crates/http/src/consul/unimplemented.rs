@@ -10,7 +10,12 @@ use crate::server::query::{cleaned, moved};
 use crate::server::{ApiError, App};
 
 /// Paths that have a handler if a name follows.
-const NEED_A_NAME: [&str; 17] = [
+const NEED_A_NAME: [&str; 22] = [
+    "acl/policy/",
+    "acl/policy/name/",
+    "acl/role/",
+    "acl/role/name/",
+    "acl/token/",
     "agent/check/deregister/",
     "agent/check/fail/",
     "agent/check/pass/",
@@ -56,7 +61,9 @@ fn refusal(app: &App, path: &str) -> ApiError {
         ("operator", "keyring") => "use `tidings keys`, or /v1/tidings/keys",
         ("operator", _) => "use `tidings status`, `tidings members` and `tidings consensus`",
         ("snapshot", _) => "use `tidings snapshot`, or /v1/tidings/snapshot",
-        ("acl", _) | ("agent", "token") => "tokens are in the file of --http-tokens",
+        ("acl", "replication") => "every agent has its own copy; `tidings status` shows problems",
+        ("acl", _) => "use policies, roles and tokens; see docs/operating/acl.md",
+        ("agent", "token") => "the agent's own tokens are in the file of --http-tokens",
         ("connect" | "config" | "discovery-chain", _)
         | ("agent" | "catalog" | "health", "connect") => "there is no service mesh",
         ("agent" | "catalog" | "coordinate" | "event" | "health" | "status" | "internal", _)

@@ -71,6 +71,15 @@ pub(super) const ROUTES: &[Route] = &[
     get("coordinate/nodes coordinate/node",
         "dc index wait segment", "stale consistent max_stale", &[PARTITION]),
     get("status/leader status/peers", "dc", "stale consistent", &[]),
+
+    put("acl/bootstrap acl/token acl/policy acl/role", "dc", "", TENANT),
+    route("DELETE", "acl/token acl/policy acl/role", "dc", "", TENANT),
+    get("acl/token/self acl/policy acl/policy/name acl/policies acl/role acl/role/name",
+        "dc index wait", "stale consistent", TENANT),
+    get("acl/token", "dc index wait expanded", "stale consistent", TENANT),
+    get("acl/tokens",
+        "dc index wait policy role servicename authmethod", "stale consistent", TENANT),
+    get("acl/roles", "dc index wait policy", "stale consistent", TENANT),
 ];
 
 type Names = &'static str;

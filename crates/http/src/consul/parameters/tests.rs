@@ -53,12 +53,10 @@ fn the_manual_explains_each_parameter_that_is_ignored_or_refused() {
 
 #[test]
 fn every_route_is_declared() {
-    // A router shows its paths only in this way.
-    let shown = format!("{:?}", crate::consul::routes());
-    let paths: Vec<&str> = shown.split('"').filter(|text| text.starts_with("/v1/")).collect();
+    let paths = crate::consul::routes().declared();
     assert!(paths.len() > 40, "{paths:?}");
     let declared = || ROUTES.iter().flat_map(|route| route.paths.split(' '));
-    for path in paths {
+    for (_, path) in paths {
         let fixed = path["/v1/".len()..].split('{').next().unwrap().trim_end_matches('/');
         assert!(declared().any(|own| own == fixed), "{path}");
     }

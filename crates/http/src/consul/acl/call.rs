@@ -1,0 +1,142 @@
+//! What all routes under `/v1/acl` take from a request, and how they answer.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, RawPathParams};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+use tidings_server::acl::{Acl, AclError, Kind, Link, Put};
+
+use crate::server::blocking::{self, IndexKind, ReadResult, Wait};
+use crate::server::body::json_body;
+use crate::server::budget::Footprint;
+use crate::server::query::Query;
+use crate::server::{ApiError, App, Caller, chunks, json};
+
+/// An estimate of the memory that a listed record takes.
+const RECORD_BYTES: usize = 1024;
+
+pub(super) struct Call {
+    pub(super) app: Arc<App>,
+    pub(super) acl: Arc<Acl>,
+    pub(super) caller: Caller,
+    pub(super) query: Query,
+    /// The ID or name in the path, or else empty.
+    pub(super) named: String,
+}
+
+impl FromRequestParts<Arc<App>> for Call {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Call, ApiError> {
+        let Some(acl) = app.acl.clone() else {
+            // Clients recognise the words before the semicolon.
+            let why = "ACL support disabled; set acl_default_policy, see docs/operating/acl.md";
+            let text = format!("{}: {why}", parts.uri.path());
+            return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
+        };
+        let caller = Caller::from_request_parts(parts, app).await?;
+        let Ok(query) = Query::from_request_parts(parts, app).await;
+        query.check_common(app.datacenter())?;
+        let path = RawPathParams::from_request_parts(parts, app).await;
+        let path = path.map_err(|_| ApiError::bad("expected a path in UTF-8"))?;
+        let named = path.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
+        Ok(Call { app: Arc::clone(app), acl, caller, query, named })
+    }
+}
+
+impl Call {
+    pub(super) fn id(&self) -> String {
+        self.named.to_ascii_lowercase()
+    }
+
+    /// A blocking query, which wakes when any policy, role or token changes.
+    pub(super) async fn read(
+        &self,
+        answer: impl FnOnce() -> Result<Response, ApiError>,
+    ) -> Result<Response, ApiError> {
+        let now = || {
+            let index = self.app.index_base + *self.acl.changes().borrow();
+            std::future::ready(Ok(ReadResult { index, signature: index, value: () }))
+        };
+        let wait = Wait::parse(&self.query)?;
+        let seen = wait.read(self.acl.changes(), |count| *count, IndexKind::Counter, now).await?;
+        let mut response = answer().into_response();
+        response.headers_mut().extend(blocking::headers(seen.index));
+        Ok(response)
+    }
+
+    /// With an ID in the path, a write is an update, and the body may leave that ID out.
+    pub(super) fn put(&self, id_in_body: &mut String) -> Result<Put, ApiError> {
+        if self.named.is_empty() {
+            return Ok(Put::Create);
+        }
+        if !id_in_body.is_empty() && !id_in_body.eq_ignore_ascii_case(&self.named) {
+            return Err(ApiError::bad("expected the same ID in the path and in the body"));
+        }
+        *id_in_body = self.id();
+        Ok(Put::Update)
+    }
+
+    pub(super) async fn delete(self, kind: Kind) -> Result<Response, ApiError> {
+        let deleted = self.acl.delete(self.caller.secret(), kind, &self.id()).await?;
+        let mut response = self.one(&Value::Bool(true))?;
+        if let Some(warning) = deleted.warning {
+            let warning = HeaderValue::try_from(warning).map_err(ApiError::internal)?;
+            response.headers_mut().insert("x-tidings-warning", warning);
+        }
+        Ok(response)
+    }
+
+    /// The value of a parameter that narrows a list.
+    pub(super) fn wanted(&self, parameter: &str) -> Option<String> {
+        self.query.text(parameter).filter(|text| !text.is_empty())
+    }
+
+    /// Whether these links have the ID that a parameter asks for, if it is given.
+    pub(super) fn selects(&self, parameter: &str, links: &[Link]) -> bool {
+        self.wanted(parameter)
+            .is_none_or(|id| links.iter().any(|it| it.id.eq_ignore_ascii_case(&id)))
+    }
+
+    pub(super) fn one(&self, record: &Value) -> Result<Response, ApiError> {
+        json(record, self.query.pretty())
+    }
+
+    /// Renders records as the client reads them, so a long list does not hold up other clients.
+    pub(super) fn list<T: Send + Unpin + 'static>(
+        &self,
+        records: Vec<T>,
+        shape: fn(&T) -> Value,
+    ) -> Result<Response, ApiError> {
+        let footprint = Footprint::new(records.len() * RECORD_BYTES, RECORD_BYTES, None);
+        let shaped = records.into_iter().map(move |record| shape(&record));
+        let body = chunks::json_list(shaped, self.query.pretty()).map_err(ApiError::internal)?;
+        let mut response = json_body(body);
+        response.extensions_mut().insert(footprint);
+        Ok(response)
+    }
+}
+
+/// Consul has the same answer for a missing token or policy as for an unknown secret.
+pub(super) fn not_found() -> ApiError {
+    ApiError::unknown_token()
+}
+
+impl From<AclError> for ApiError {
+    fn from(error: AclError) -> ApiError {
+        let status = match error {
+            AclError::UnknownToken | AclError::Denied | AclError::Bootstrapped => {
+                StatusCode::FORBIDDEN
+            }
+            AclError::NotFound => StatusCode::NOT_FOUND,
+            AclError::Invalid(_) | AclError::Exists(_) | AclError::WasDeleted(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            AclError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        ApiError::new(status, error.to_string())
+    }
+}

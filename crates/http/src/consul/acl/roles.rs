@@ -1,0 +1,38 @@
+//! `/v1/acl/role` and `/v1/acl/roles`.
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use tidings_server::acl::Role;
+
+use super::call::Call;
+use super::{bodies, shapes};
+use crate::server::ApiError;
+
+pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
+    let selected = || {
+        let mut roles = call.acl.roles();
+        roles.retain(|role| call.selects("policy", &role.grants.policies));
+        call.list(roles, shapes::role)
+    };
+    call.read(selected).await
+}
+
+pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
+    call.read(|| answer(&call, call.acl.role(&call.id()))).await
+}
+
+pub(super) async fn read_named(call: Call) -> Result<Response, ApiError> {
+    call.read(|| answer(&call, call.acl.role_named(&call.named))).await
+}
+
+pub(super) async fn write(call: Call, body: Body) -> Result<Response, ApiError> {
+    let mut role: Role = bodies::required(body).await?;
+    let put = call.put(&mut role.id)?;
+    call.one(&shapes::role(&call.acl.put_role(call.caller.secret(), put, role).await?))
+}
+
+fn answer(call: &Call, role: Option<Role>) -> Result<Response, ApiError> {
+    let missing = || ApiError::new(StatusCode::NOT_FOUND, "there is no such role");
+    call.one(&shapes::role(&role.ok_or_else(missing)?))
+}
