@@ -1,5 +1,8 @@
 //! The client of the agent's HTTP interface: HTTP/1.1, one connection per request.
 
+mod environment;
+
+use std::error::Error;
 use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,9 +15,12 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tidings_server::failure::Failure;
+use tidings_server::outbound::{ClientTls, Stream};
 use tidings_server::text;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
+
+use self::environment::{AGENT, CONSUL, Peer, bearer};
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// How long to wait for an answer. Longer than any request takes that has no timeout of its own.
@@ -33,8 +39,9 @@ const SEGMENT: &AsciiSet =
 pub(crate) struct Client {
     /// `HOST:PORT`
     authority: String,
+    peer: &'static Peer,
+    tls: Option<ClientTls>,
     answer_wait: Duration,
-    /// From TIDINGS_TOKEN. Marked as sensitive, so that it is never printed.
     token: Option<HeaderValue>,
     /// The client session: sent with each request, and replaced by the one in the answer.
     session: Option<Arc<Mutex<String>>>,
@@ -61,23 +68,44 @@ impl Answer {
 }
 
 impl Client {
-    /// Takes `http://HOST:PORT` or `HOST:PORT`.
+    /// Takes `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`.
     pub(crate) fn new(url: &str) -> Result<Client, Failure> {
+        Client::of(&AGENT, url)
+    }
+
+    /// The same for an agent of Consul, with only the variables that its own commands read.
+    pub(crate) fn consul(url: &str) -> Result<Client, Failure> {
+        Client::of(&CONSUL, url)
+    }
+
+    fn of(peer: &'static Peer, url: &str) -> Result<Client, Failure> {
         let tidy = text::word(url);
-        let authority = tidy.strip_prefix("http://").unwrap_or(&tidy).trim_end_matches('/');
-        let port = authority.rsplit_once(':').and_then(|(host, port)| {
-            let fits = !host.is_empty() && !host.contains(['/', '@', ' ']);
-            port.parse::<u16>().ok().filter(|_| fits)
+        let secure = tidy.strip_prefix("https://");
+        let authority = secure.or(tidy.strip_prefix("http://")).unwrap_or(&tidy);
+        let authority = authority.trim_end_matches('/').to_owned();
+        let fits = authority.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.is_empty() && !host.contains(['/', '@', ' ']) && port.parse::<u16>().is_ok()
         });
-        match port {
-            Some(_) => {
-                let (authority, answer_wait) = (authority.to_owned(), ANSWER_WAIT);
-                Ok(Client { authority, answer_wait, token: token()?, session: None })
-            }
-            None => Err(Failure::Misuse(format!(
-                "--http-addr {url:?}: expected http://HOST:PORT such as http://127.0.0.1:8500"
-            ))),
+        if !fits {
+            return Err(Failure::Misuse(format!(
+                "{} {url:?}: expected http://HOST:PORT such as http://127.0.0.1:8500, or \
+                 https://HOST:PORT",
+                peer.flag
+            )));
         }
+        let (tls, token) = (secure.map(|_| peer.tls()).transpose()?, peer.token()?);
+        Ok(Client { authority, peer, tls, answer_wait: ANSWER_WAIT, token, session: None })
+    }
+
+    /// The same agent, with another token than that of the environment.
+    pub(crate) fn with_token(&self, token: &str) -> Result<Client, Failure> {
+        Ok(Client { token: bearer("the token", token)?, ..self.clone() })
+    }
+
+    /// The same address over HTTPS, with other files than those of the environment.
+    #[cfg(all(feature = "store", feature = "encryption", feature = "tls"))]
+    pub(crate) fn with_tls(self, tls: ClientTls) -> Client {
+        Client { tls: Some(tls), ..self }
     }
 
     /// `HOST:PORT`
@@ -186,20 +214,10 @@ impl Client {
         path: &str,
         body: Bytes,
     ) -> Result<Response<Incoming>, Failure> {
-        let connect = TcpStream::connect(&self.authority);
-        let stream = tokio::time::timeout(CONNECT_WAIT, connect)
-            .await
-            .map_err(|_| self.failed(&"no connection in time"))?
-            .map_err(|error| match error.kind() {
-                ErrorKind::ConnectionRefused => {
-                    self.failed(&"no agent listens there; `tidings agent` starts one")
-                }
-                _ => self.failed(&error),
-            })?;
-        let _ = stream.set_nodelay(true);
+        let stream = self.connect().await?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| self.failed(&error))?;
-        tokio::spawn(connection);
+        let connection = tokio::spawn(connection);
         let mut request =
             Request::builder().method(method).uri(path).header(header::HOST, &self.authority);
         if let Some(token) = &self.token {
@@ -211,9 +229,41 @@ impl Client {
         let request = request
             .body(Full::new(body))
             .map_err(|error| Failure::Failed(format!("{path:?}: {error}")))?;
-        let response = sender.send_request(request).await.map_err(|error| self.failed(&error))?;
+        let response = match sender.send_request(request).await {
+            Ok(response) => response,
+            Err(error) if self.tls.is_none() => return Err(self.failed(&error)),
+            Err(error) => {
+                // TLS 1.3 refuses a client certificate after the handshake, perhaps before the request.
+                drop(sender);
+                let error = connection.await.ok().and_then(Result::err).unwrap_or(error);
+                return Err(self.failed_in_tls(&error));
+            }
+        };
         self.keep_session(&response);
         Ok(response)
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Stream>, Failure> {
+        let stream = tokio::time::timeout(CONNECT_WAIT, TcpStream::connect(&self.authority))
+            .await
+            .map_err(|_| self.failed(&"no connection in time"))?
+            .map_err(|error| match error.kind() {
+                ErrorKind::ConnectionRefused => self.failed(&self.peer.absent),
+                _ => self.failed(&error),
+            })?;
+        let _ = stream.set_nodelay(true);
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        tokio::time::timeout(ANSWER_WAIT, Box::pin(tls.start(stream, &self.authority)))
+            .await
+            .map_err(|_| self.failed(&"no handshake in time"))?
+            .map_err(|error| self.failed_in_tls(&error))
+    }
+
+    fn failed_in_tls(&self, mut error: &dyn Error) -> Failure {
+        while let Some(cause) = error.source() {
+            error = cause;
+        }
+        self.failed(&self.peer.explain(&error.to_string()))
     }
 
     fn keep_session(&self, response: &Response<Incoming>) {
@@ -226,7 +276,8 @@ impl Client {
     }
 
     pub(crate) fn failed(&self, reason: &dyn std::fmt::Display) -> Failure {
-        Failure::Failed(format!("agent at http://{}: {reason}", self.authority))
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        Failure::Failed(format!("{} at {scheme}://{}: {reason}", self.peer.noun, self.authority))
     }
 }
 
@@ -297,22 +348,6 @@ async fn successful(response: Response<Incoming>) -> Result<Incoming, Failure> {
     Ok(body)
 }
 
-/// The user's token as a header.
-fn token() -> Result<Option<HeaderValue>, Failure> {
-    let token = std::env::var_os("TIDINGS_TOKEN").unwrap_or_default();
-    let token = token.to_str().map(text::trim);
-    if token == Some("") {
-        return Ok(None);
-    }
-    let value = token.filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));
-    let value = value.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
-    let mut value = value.ok_or_else(|| {
-        Failure::Misuse("TIDINGS_TOKEN: expected ASCII characters without spaces".to_owned())
-    })?;
-    value.set_sensitive(true);
-    Ok(Some(value))
-}
-
 /// A failed request as a failure of the command: a bad request is misuse.
 pub(crate) fn refused(status: StatusCode, text: String) -> Failure {
     match status {
@@ -339,7 +374,7 @@ mod tests {
     fn addresses_are_checked() {
         assert!(Client::new("http://127.0.0.1:8500/").is_ok());
         assert!(Client::new("localhost:8500").is_ok());
-        for bad in ["", "http://", "https://a:1", "http://a", "a:x", "http://a:1/b"] {
+        for bad in ["", "http://", "https://a", "http://a", "a:x", "http://a:1/b"] {
             assert!(Client::new(bad).is_err(), "{bad:?}");
         }
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tidings_server::config::consul::{self, Outcome, Verdict};
 use tidings_server::config::{self, Loaded, Settings};
 use tidings_server::failure::{Failure, print_error};
-use tidings_server::{checks, os, text};
+use tidings_server::{checks, enrolment, os, text};
 
 use super::{Daemon, counted, plain, print, print_json, print_line, to_json};
 
@@ -89,7 +89,10 @@ impl Report {
         self.slips += loaded.slips.len();
         self.notes.push(format!("{}: settings of an agent", file.display()));
         let refused = [(daemon.check_http)(&loaded).err(), keyring_fault(&loaded)];
-        let signing_fault = signing_fault(&loaded.settings);
+        let will_enrol = enrolment::check(&loaded.settings);
+        let needs_certificate = matches!(will_enrol, Ok(false));
+        self.errors.extend(will_enrol.err().map(|failure| failure.to_string()));
+        let signing_fault = needs_certificate.then(|| signing_fault(&loaded.settings)).flatten();
         self.errors.extend(signing_fault.clone());
         self.errors.extend(refused.iter().flatten().map(ToString::to_string));
         let Some(path) = &loaded.settings.services else { return };
@@ -97,7 +100,7 @@ impl Report {
         let (defined, errors) =
             checks::examine_files(files, std::slice::from_ref(path), loaded.settings.scripts);
         self.errors.extend(errors);
-        if signing_fault.is_none() {
+        if needs_certificate && signing_fault.is_none() {
             let checked = checks::check_services(&loaded.settings.signatures, defined.services());
             self.errors.extend(checked.err().map(|unlisted| unlisted.to_string()));
         }

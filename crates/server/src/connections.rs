@@ -26,12 +26,20 @@ impl Connections {
 
     /// Waits for the next client, and forgets the connections that end meanwhile.
     pub async fn accept(&mut self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
+        self.accept_by(|| listener.accept()).await
+    }
+
+    /// The same with any source of clients, which must lose none if it is cancelled.
+    pub(crate) async fn accept_by<T, F>(&mut self, mut accept: impl FnMut() -> F) -> T
+    where
+        F: Future<Output = io::Result<T>>,
+    {
         loop {
             tokio::select! {
                 Some(ended) = self.tasks.join_next_with_id() => {
                     self.open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
                 }
-                accepted = listener.accept() => match accepted {
+                accepted = accept() => match accepted {
                     Ok(accepted) => return accepted,
                     Err(error) if is_peer_error(&error) => {}
                     Err(error) => {

@@ -5,25 +5,33 @@
 //! | Part | Job |
 //! |---|---|
 //! | `handlers` | Runs programs for queries, events and member changes. |
+//! | `enrolment` | Gets and renews the certificate of the node from issuers. |
 //! | `joining` | Gives the node its seeds, also from a program. |
+//! | `acl` | Keeps policies, roles and tokens, and says what a secret allows. |
 //! | `checks` | Keeps the registered services, and runs their health checks. |
 //! | `launcher` | Starts those programs with the original limit of open files. |
 //! | `reload_socket` | How `tidings reload` reaches an agent under systemd. |
 //! | `backup` | The formats of snapshots and backups, and how they are taken and restored. |
 //! | `verdict` | Judges the health of the cluster from facts that the agent has gathered. |
+//! | `audit` | Writes the audit log. |
+//! | `tls` | TLS for the ports, and the making of certificates. |
+//! | `outbound` | Connects to other servers. |
 //! | `api` | The shapes of the JSON that routes write and commands read. |
 //! | `config` | The settings and flags of the agent. |
 //! | `refused` | Counts the commands that the Redis port lacks. |
 //! | `children` | Runs programs within limits. |
-//! | `connections`, `outbound` | Clients, and other servers. |
+//! | `connections` | Limits the connections of clients. |
 //! | `failure`, `journal`, `log`, `os`, `text` | Errors, events, the log, the system, and text. |
 
+pub mod acl;
 pub mod api;
+pub mod audit;
 pub mod backup;
 pub mod checks;
 mod children;
 pub mod config;
 pub mod connections;
+pub mod enrolment;
 pub mod failure;
 pub mod handlers;
 pub mod joining;
@@ -35,4 +43,5 @@ pub mod outbound;
 pub mod refused;
 pub mod reload_socket;
 pub mod text;
+pub mod tls;
 pub mod verdict;

@@ -34,10 +34,7 @@ fn bad_flags_give_a_one_line_error_and_exit_2() {
         (&["--http-addr", "127.0.0.1:1", "agent"], "--http-addr 127.0.0.1:1: expected --http IP:"),
         (&["agent", "--bind"], "'--bind"),
         (&["members", "--http-addr", "ftp://x:1"], r#"--http-addr "ftp://x:1": expected http://"#),
-        (
-            &["members", "--http-addr", "https://x:1"],
-            r#"--http-addr "https://x:1": expected http:"#,
-        ),
+        (&["members", "--http-addr", "https://x"], r#"--http-addr "https://x": expected http:"#),
         (&["demo", "--nodes", "2"], "2 is not in 3..=50"),
         (&["kv", "put", "k"], "VALUE"),
         (&["kv", "frobnicate"], "'frobnicate'"),

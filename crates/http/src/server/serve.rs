@@ -17,8 +17,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tidings_server::connections::{Activity, Connections};
+use tidings_server::tls::{Accepted, Listeners};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
@@ -50,30 +51,33 @@ pub fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-pub(crate) async fn serve(listener: TcpListener, pipeline: Pipeline, files_max: usize) {
+pub(crate) async fn serve(listeners: Listeners, pipeline: Pipeline, files_max: usize) {
     let pipeline = Arc::new(pipeline);
     let mut connections = Connections::new("http", CONNECTIONS_MAX.min(files_max));
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
     loop {
-        let (stream, from) = connections.accept(&listener).await;
-        let _ = stream.set_nodelay(true);
-        let serve = |activity| {
-            let limited = HeadLimited::new(stream, Arc::clone(&activity), Arc::clone(&long_heads));
-            answer(limited, from, Arc::clone(&pipeline), activity)
-        };
-        connections.add(serve).await;
+        let accepted = listeners.accept(&mut connections).await;
+        let (pipeline, long_heads) = (Arc::clone(&pipeline), Arc::clone(&long_heads));
+        connections.add(|activity| answer(accepted, pipeline, activity, long_heads)).await;
     }
 }
 
 async fn answer(
-    stream: HeadLimited<TcpStream>,
-    from: SocketAddr,
+    accepted: Accepted,
     pipeline: Arc<Pipeline>,
     activity: Arc<Activity>,
+    long_heads: Arc<Semaphore>,
 ) {
+    let from = accepted.from;
+    let Some(stream) = accepted.open().await else { return };
+    let secured = stream.secured();
+    let stream = HeadLimited::new(stream, Arc::clone(&activity), long_heads);
     let (charges, latest_charge) = tokio::sync::watch::channel(Weak::<Charge>::new());
     let (pipeline, activity, charges) = (&*pipeline, &*activity, &charges);
-    let service = service_fn(move |request: Request<Incoming>| {
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        if let Some(secured) = &secured {
+            request.extensions_mut().insert(secured.clone());
+        }
         activity.begun.fetch_add(1, Ordering::Relaxed);
         activity.answering.store(true, Ordering::Relaxed);
         async move {

@@ -17,18 +17,48 @@ pub struct Agent {
     /// Address, interface or network at which others reach this node [default: that of --bind, or towards --join].
     #[arg(long, value_name = "ADDR[:PORT]")]
     pub advertise: Option<String>,
-    /// Address for HTTP [default: 127.0.0.1:8500].
+    /// Address for HTTP, or off [default: 127.0.0.1:8500].
     #[arg(long, value_name = "IP[:PORT]")]
     pub http: Option<String>,
-    /// File of tokens for HTTP and Redis, with lines `read|write|metrics TOKEN`; required beyond loopback.
+    /// File of tokens for HTTP and Redis, with lines such as `read TOKEN`; required beyond loopback.
     #[arg(long, value_name = "FILE")]
     pub http_tokens: Option<String>,
+    /// Address for HTTP with TLS [default: off].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub https: Option<String>,
+    /// The certificate of both TLS ports, followed by its chain, in PEM format.
+    #[arg(long, value_name = "FILE")]
+    pub tls_cert_file: Option<String>,
+    /// The private key of that certificate.
+    #[arg(long, value_name = "FILE")]
+    pub tls_key_file: Option<String>,
+    /// The authorities that sign the certificates of clients and of other agents.
+    #[arg(long, value_name = "FILE")]
+    pub tls_ca_file: Option<String>,
+    /// Require a client certificate on both TLS ports; needs --tls-ca-file.
+    #[arg(long)]
+    pub tls_verify_clients: bool,
+    /// deny or allow turns policies on, and applies where no rule does [default: off].
+    #[arg(long, value_name = "POLICY")]
+    pub acl_default_policy: Option<String>,
+    /// Append a line to this file for each write, refusal, backup and reload.
+    #[arg(long, value_name = "FILE")]
+    pub audit_log: Option<String>,
+    /// Include the writes of the store's keys in the audit log.
+    #[arg(long)]
+    pub audit_store_writes: bool,
     /// Address for DNS, or off [default: 127.0.0.1:8600 if it is free].
     #[arg(long, value_name = "IP[:PORT]")]
     pub dns: Option<String>,
     /// Address at which the store speaks the protocol of Redis [default: off].
     #[arg(long, value_name = "IP[:PORT]")]
     pub redis: Option<String>,
+    /// Address for the protocol of Redis with TLS [default: off].
+    #[arg(long, value_name = "IP[:PORT]")]
+    pub redis_tls: Option<String>,
+    /// Users of the Redis port, in the format of Valkey's aclfile.
+    #[arg(long, value_name = "FILE")]
+    pub redis_users: Option<String>,
     /// The clients that the Redis port is for: standalone, cluster or both [default: both].
     #[arg(long, value_name = "MODE")]
     pub redis_mode: Option<String>,

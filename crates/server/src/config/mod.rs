@@ -1,6 +1,7 @@
 //! The settings of the agent, put together and checked in the order of their sources
 //! (defaults < file < environment < flags).
 
+pub mod access;
 pub mod consul;
 pub mod dns;
 pub mod flags;
@@ -32,6 +33,7 @@ use tidings_proto::Config;
 use tidings_settings::duration;
 use tracing_subscriber::filter::LevelFilter;
 
+use self::access::{DefaultPolicy, TlsSettings};
 use self::dns::DnsAnswers;
 use self::flags::Agent;
 use self::handlers::Handler;
@@ -56,7 +58,15 @@ pub struct Settings {
     /// An interface or a network in `bind`, until [`load`] has found its address.
     bind_by: Option<Selector>,
     advertise_by: Option<Selector>,
-    pub http: SocketAddr,
+    /// At least one of `http` and `https` is on.
+    pub http: Option<SocketAddr>,
+    pub https: Option<SocketAddr>,
+    pub tls: TlsSettings,
+    /// Without one, policies are off.
+    pub acl_default_policy: Option<DefaultPolicy>,
+    pub audit_log: Option<PathBuf>,
+    /// Whether the audit log also has the writes of the store's keys.
+    pub audit_store_writes: bool,
     /// Tokens for HTTP and Redis. Without them, only programs on this host may use either.
     pub(crate) http_tokens: Option<PathBuf>,
     /// Names under which clients reach HTTP.
@@ -70,6 +80,9 @@ pub struct Settings {
     pub dns_answers: DnsAnswers,
     /// The address at which the store speaks the protocol of Redis.
     pub redis: Option<SocketAddr>,
+    pub redis_tls: Option<SocketAddr>,
+    /// The users of the Redis port, in the format of Valkey's `aclfile`.
+    pub redis_users: Option<PathBuf>,
     pub redis_mode: redis::RedisMode,
     pub join: Vec<String>,
     /// A program that prints further seeds, and its arguments; empty if there is none.
@@ -184,6 +197,8 @@ fn load_all(flags: &Agent, failures: &mut Vec<Failure>) -> Loaded {
     bind_ipv6_if_needed(&mut loaded);
     failures.extend(strong::check(&loaded).err());
     failures.extend(store::check(&loaded).err());
+    failures.extend(access::check(&loaded).err());
+    loaded.slips.extend(access::warnings(&loaded));
     loaded
 }
 
@@ -307,6 +322,11 @@ impl Loaded {
             (old.settings.dns, old.settings.dns_clients);
         self.settings.dns_answers = old.settings.dns_answers;
         self.settings.redis = old.settings.redis;
+        self.settings.https = old.settings.https;
+        self.settings.redis_tls = old.settings.redis_tls;
+        self.settings.acl_default_policy = old.settings.acl_default_policy;
+        self.settings.audit_log = old.settings.audit_log;
+        self.settings.audit_store_writes = old.settings.audit_store_writes;
         self.settings.redis_mode = old.settings.redis_mode;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
@@ -323,7 +343,12 @@ impl Settings {
             advertise: None,
             bind_by: None,
             advertise_by: None,
-            http: SocketAddr::from(([127, 0, 0, 1], 8500)),
+            http: Some(SocketAddr::from(([127, 0, 0, 1], 8500))),
+            https: None,
+            tls: TlsSettings::default(),
+            acl_default_policy: None,
+            audit_log: None,
+            audit_store_writes: false,
             http_tokens: None,
             http_hosts: Vec::new(),
             datacenter: "dc1".to_owned(),
@@ -331,6 +356,8 @@ impl Settings {
             dns_clients: Vec::new(),
             dns_answers: DnsAnswers::default(),
             redis: None,
+            redis_tls: None,
+            redis_users: None,
             redis_mode: redis::RedisMode::default(),
             join: Vec::new(),
             join_command: Vec::new(),
@@ -566,9 +593,7 @@ mod tests {
         for setting in settings() {
             let mut settings = loaded.settings.clone();
             let text = setting.show(&settings);
-            let empty =
-                ["keyring", "data_dir", "http_tokens", "services", "certificate", "authorities"];
-            if empty.contains(&setting.key) {
+            if text.is_empty() && setting.expected.starts_with("the path of") {
                 continue;
             }
             assert!(setting.read(&mut settings, &text).is_some(), "{} {text:?}", setting.key);

@@ -37,11 +37,16 @@ pub(super) fn place_of(name: &str) -> Option<&'static str> {
 /// warning, because it may hold the data of this agent.
 pub(super) fn check_paths(loaded: &mut Loaded, failures: &mut Vec<Failure>) {
     let settings = &loaded.settings;
-    let paths: [(&str, &Option<PathBuf>); 6] = [
+    let paths: [(&str, &Option<PathBuf>); _] = [
         ("data_dir", &settings.data_dir),
         ("services", &settings.services),
         ("keyring", &settings.keyring),
         ("http_tokens", &settings.http_tokens),
+        ("tls_cert_file", &settings.tls.cert_file),
+        ("tls_key_file", &settings.tls.key_file),
+        ("tls_ca_file", &settings.tls.ca_file),
+        ("redis_users", &settings.redis_users),
+        ("audit_log", &settings.audit_log),
         ("certificate", &settings.signatures.certificate),
         ("authorities", &settings.signatures.authorities),
     ];

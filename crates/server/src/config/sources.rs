@@ -24,6 +24,14 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
         ("http_tokens", &flags.http_tokens),
         ("dns", &flags.dns),
         ("redis", &flags.redis),
+        ("https", &flags.https),
+        ("tls_cert_file", &flags.tls_cert_file),
+        ("tls_key_file", &flags.tls_key_file),
+        ("tls_ca_file", &flags.tls_ca_file),
+        ("acl_default_policy", &flags.acl_default_policy),
+        ("audit_log", &flags.audit_log),
+        ("redis_tls", &flags.redis_tls),
+        ("redis_users", &flags.redis_users),
         ("redis_mode", &flags.redis_mode),
         ("profile", &flags.profile),
         ("data_dir", &flags.data_dir),
@@ -41,6 +49,8 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
     let switches = [
         ("plaintext", flags.plaintext),
         ("seed_majority", flags.seed_majority),
+        ("tls_verify_clients", flags.tls_verify_clients),
+        ("audit_store_writes", flags.audit_store_writes),
         ("voter", flags.voter),
         ("store", flags.store),
         ("store_assume_restored", flags.store_assume_restored),
@@ -117,11 +127,15 @@ fn is_service_link(name: &str) -> bool {
 }
 
 /// Variables that are not settings. Scripts of this repository find the program by the last one.
-const VARIABLES_OF_COMMANDS: [&str; 6] = [
+const VARIABLES_OF_COMMANDS: [&str; 10] = [
     "TIDINGS_CONFIG",
     "TIDINGS_TAGS",
     "TIDINGS_HTTP_ADDR",
     "TIDINGS_TOKEN",
+    "TIDINGS_CACERT",
+    "TIDINGS_CLIENT_CERT",
+    "TIDINGS_CLIENT_KEY",
+    "TIDINGS_TLS_SERVER_NAME",
     "TIDINGS_RELOAD_SOCKET",
     "TIDINGS_BIN",
 ];
@@ -306,10 +320,11 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
 const KEYSPACE_KEYS: [&str; 5] = ["kind", "consistency", "lifetime", "mode", "hot"];
 
 /// Settings that a file can give as an array.
-const LISTS: [&str; 8] = [
+const LISTS: [&str; 9] = [
     "dns_clients",
     "dns_recursors",
     "dns_service_ttl",
+    "enrol",
     "gossip_allow",
     "http_hosts",
     "join",

@@ -61,12 +61,16 @@ pub(super) fn is_live(key: &str) -> bool {
     ["http_hosts", "http_tokens", "join", "log_level", "profile", "scripts", "services"]
         .contains(&key)
         || ["gossip_allow", "join_command_timeout", "leave_on_terminate"].contains(&key)
+        || key.starts_with("tls_")
+        || key == "redis_users"
         || of_core(name)
 }
 
 /// All settings, except `Config::durable`, which depends on the data directory.
 pub(super) fn settings() -> Vec<Setting> {
     let mut table = names_and_addresses();
+    table.extend(super::access::tls_rows());
+    table.extend(super::access::rows());
     table.extend(own_settings());
     table.push(super::join::timeout_row());
     table.extend(super::leaving::rows());
@@ -108,7 +112,7 @@ fn names_and_addresses() -> Vec<Setting> {
             read_advertise,
             show_advertise,
         ),
-        setting("http", Some("--http"), ADDRESS_EXPECTED, read_http, |s| s.http.to_string()),
+        setting("http", Some("--http"), HTTP_EXPECTED, read_http, |s| show_port(s.http)),
         setting(
             "http_tokens",
             Some("--http-tokens"),
@@ -117,15 +121,11 @@ fn names_and_addresses() -> Vec<Setting> {
             |s| s.http_tokens.as_deref().map_or_else(String::new, existing_path),
         ),
         setting("http_hosts", None, HOSTS_EXPECTED, read_http_hosts, |s| s.http_hosts.join(",")),
-        setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| {
-            s.dns.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
-        }),
+        setting("dns", Some("--dns"), DNS_EXPECTED, read_dns, |s| show_port(s.dns)),
         setting("dns_clients", None, DNS_CLIENTS_EXPECTED, read_dns_clients, |s| {
             s.dns_clients.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
         }),
-        setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| {
-            s.redis.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
-        }),
+        setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| show_port(s.redis)),
         setting("redis_mode", Some("--redis-mode"), MODE_EXPECTED, read_mode, show_mode),
         setting("datacenter", None, DATACENTER_EXPECTED, read_datacenter, |s| s.datacenter.clone()),
     ]
@@ -185,7 +185,7 @@ fn own_settings() -> Vec<Setting> {
 }
 
 const NAME_EXPECTED: &str = "1 to 128 bytes without control characters";
-const ADDRESS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:7946";
+const HTTP_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8500, or off";
 const BIND_EXPECTED: &str =
     "IP:PORT such as 127.0.0.1:7946, an interface such as eth0, or a network such as 10.0.0.0/8";
 const ADVERTISE_EXPECTED: &str =
@@ -194,7 +194,7 @@ const HOSTS_EXPECTED: &str = "names of hosts without ports, such as tidings.exam
 const DNS_EXPECTED: &str = "IP:PORT such as 127.0.0.1:8600, or off";
 const DNS_CLIENTS_EXPECTED: &str = "networks such as 10.0.0.0/8";
 const ALLOW_EXPECTED: &str = "networks such as 10.0.0.0/8, or IP addresses";
-const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
+pub(super) const REDIS_EXPECTED: &str = match cfg!(feature = "store") {
     true => "IP:PORT such as 127.0.0.1:6379, or off",
     false => "off, or a build with the store: run `make build`, then use target/release/tidings",
 };
@@ -225,7 +225,7 @@ fn read_bind(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_http(settings: &mut Settings, text: &str) -> Option<()> {
-    settings.http = listens(text, 8500)?;
+    settings.http = listens_or_off(text, 8500)?;
     Some(())
 }
 
@@ -249,8 +249,7 @@ fn read_redis(settings: &mut Settings, text: &str) -> Option<()> {
 }
 
 fn read_dns(settings: &mut Settings, text: &str) -> Option<()> {
-    let addr = listens(text, super::DNS_PORT_DEFAULT);
-    settings.dns = if text == "off" { None } else { Some(addr?) };
+    settings.dns = listens_or_off(text, super::DNS_PORT_DEFAULT)?;
     Some(())
 }
 
@@ -283,6 +282,14 @@ fn listens(text: &str, port: u16) -> Option<SocketAddr> {
         IpAddr::V6(ip) => ip.is_multicast(),
     };
     (!group).then_some(addr)
+}
+
+pub(super) fn listens_or_off(text: &str, port: u16) -> Option<Option<SocketAddr>> {
+    if text == "off" { Some(None) } else { listens(text, port).map(Some) }
+}
+
+pub(super) fn show_port(addr: Option<SocketAddr>) -> String {
+    addr.map_or_else(|| "off".to_owned(), |addr| addr.to_string())
 }
 
 fn read_advertise(settings: &mut Settings, text: &str) -> Option<()> {

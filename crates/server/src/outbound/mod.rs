@@ -1,6 +1,9 @@
 //! Connections to the servers of others, with or without TLS, and one HTTP request on each.
 
+mod client;
 #[cfg(feature = "tls")]
+pub(crate) mod pem;
+#[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod tls;
 
 use std::io;
@@ -14,9 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-#[cfg(feature = "tls")]
+pub use self::client::ClientTls;
 pub use self::tls::check_authorities;
-#[cfg(feature = "tls")]
 use self::tls::handshake;
 
 /// Headers of an answer that are accepted.
@@ -42,7 +44,7 @@ pub enum Trust<'a> {
 }
 
 /// A connection with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -65,28 +67,17 @@ pub async fn send(
     request: Request<Full<Bytes>>,
     connections: &mut JoinSet<hyper::Result<()>>,
 ) -> io::Result<Response<Incoming>> {
-    let stream = connect(addr, tls, &["http/1.1"]).await?;
+    exchange(connect(addr, tls, &["http/1.1"]).await?, request, connections).await
+}
+
+async fn exchange(
+    stream: Box<dyn Stream>,
+    request: Request<Full<Bytes>>,
+    connections: &mut JoinSet<hyper::Result<()>>,
+) -> io::Result<Response<Incoming>> {
     let mut client = http1::Builder::new();
     let handshake = client.max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(io::Error::other)?;
     connections.spawn(connection);
     sender.send_request(request).await.map_err(io::Error::other)
-}
-
-#[cfg(not(feature = "tls"))]
-const WITHOUT_TLS: &str = "this agent was built without TLS: expected the feature `tls`";
-
-#[cfg(not(feature = "tls"))]
-pub fn check_authorities(_: &str) -> io::Result<()> {
-    Err(io::Error::other(WITHOUT_TLS))
-}
-
-#[cfg(not(feature = "tls"))]
-async fn handshake(
-    _: TcpStream,
-    _: &str,
-    _: Verification<'_>,
-    _: &[&str],
-) -> io::Result<TcpStream> {
-    Err(io::Error::other(WITHOUT_TLS))
 }

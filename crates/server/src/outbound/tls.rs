@@ -1,6 +1,7 @@
 //! TLS as a client. Nothing is set up, and no certificate is read, until a connection needs it.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
@@ -15,10 +16,12 @@ use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
+use super::pem::PemFile;
 use super::{Trust, Verification};
 
 /// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
@@ -29,20 +32,71 @@ pub(super) async fn handshake(
     tls: Verification<'_>,
     protocols: &[&str],
 ) -> io::Result<TlsStream<TcpStream>> {
-    let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
-    let name = tls.server_name.unwrap_or(host);
-    let name = ServerName::try_from(name.to_owned()).map_err(|_| {
-        io::Error::other(format!("server name {name:?}: expected a DNS name or an IP address"))
-    })?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-    let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let verifier: Arc<dyn ServerCertVerifier> = match tls.trust {
         Trust::AnyServer => Arc::new(AnyServer),
         Trust::System => trusted().await?,
         Trust::Authorities(pem) => Arc::new(authorities(pem)?),
     };
+    connect(stream, addr, tls.server_name, verifier, None, protocols).await
+}
+
+/// The authorities that a client trusts instead of those of the system, and its certificate.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClientFiles {
+    trusted: Option<Arc<Trusted>>,
+    pair: Option<Arc<SingleCertAndKey>>,
+}
+
+impl ClientFiles {
+    pub(super) fn read(ca: Option<&Path>, pair: Option<(&Path, &Path)>) -> Result<Self, String> {
+        let mut files = ClientFiles::default();
+        if let Some(path) = ca {
+            let file = PemFile { name: "the CA file", path };
+            let trusted = Trusted::new(file.authorities()?);
+            files.trusted = Some(Arc::new(trusted.map_err(|it| file.fault(&it.to_string()))?));
+        }
+        if let Some((path, key)) = pair {
+            let key = PemFile { name: "the client key", path: key };
+            let pair = PemFile { name: "the client certificate", path }.with_key(key)?;
+            files.pair = Some(Arc::new(pair.into()));
+        }
+        Ok(files)
+    }
+
+    pub(super) async fn handshake(
+        &self,
+        stream: TcpStream,
+        addr: &str,
+        server_name: Option<&str>,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let verifier = match &self.trusted {
+            Some(own) => Arc::clone(own),
+            None => trusted().await?,
+        };
+        connect(stream, addr, server_name, verifier, self.pair.clone(), &["http/1.1"]).await
+    }
+}
+
+async fn connect(
+    stream: TcpStream,
+    addr: &str,
+    server_name: Option<&str>,
+    verifier: Arc<dyn ServerCertVerifier>,
+    pair: Option<Arc<SingleCertAndKey>>,
+    protocols: &[&str],
+) -> io::Result<TlsStream<TcpStream>> {
+    let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
+    let name = server_name.unwrap_or(host);
+    let name = ServerName::try_from(name.to_owned()).map_err(|_| {
+        io::Error::other(format!("server name {name:?}: expected a DNS name or an IP address"))
+    })?;
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = config.dangerous().with_custom_certificate_verifier(verifier);
-    let mut config = config.with_no_client_auth();
+    let mut config = match pair {
+        Some(pair) => config.with_client_cert_resolver(pair),
+        None => config.with_no_client_auth(),
+    };
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }

@@ -1,0 +1,121 @@
+//! Opens the ports for clients before the node starts, and serves them once it has.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+#[cfg(feature = "dns")]
+use tidings_dns::Dns;
+use tidings_http::{AgentInfo, App};
+use tidings_server::config::{Loaded, Settings};
+use tidings_server::failure::{Failure, bind_reason};
+use tidings_server::handlers::Read;
+use tidings_server::os;
+use tidings_server::tls::{Endpoint, Listeners, Tls};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+
+use crate::open_files::Shares;
+
+pub(super) struct Ports {
+    pub(super) endpoint: Endpoint,
+    shares: Shares,
+    http: Listeners,
+    #[cfg(feature = "dns")]
+    dns: Option<Dns>,
+    #[cfg(feature = "store")]
+    redis: Listeners,
+    #[cfg(feature = "store")]
+    pub(super) gate: tidings_redis::Gate,
+}
+
+impl Ports {
+    pub(super) fn open(loaded: &Loaded, tls: &Tls) -> Result<Ports, Failure> {
+        let settings = &loaded.settings;
+        let shares = Shares::of(os::raise_file_limit(), settings.store);
+        #[cfg(feature = "store")]
+        let gate = tidings_redis::Gate::new(tidings_redis::Logins::load(loaded, settings)?);
+        let http = Listeners {
+            plain: listen("http", settings.http, "Consul")?,
+            secure: listen("https", settings.https, "Consul")?,
+            tls: tls.clone(),
+        };
+        #[cfg(not(feature = "dns"))]
+        if settings.dns.is_some() && !loaded.is_default("dns") {
+            tracing::warn!(
+                "this build has no DNS: run `make build`, then use target/release/tidings"
+            );
+        }
+        Ok(Ports {
+            endpoint: http.endpoint().expect("the settings have http or https"),
+            shares,
+            http,
+            #[cfg(feature = "dns")]
+            dns: Dns::bind(loaded)?,
+            #[cfg(feature = "store")]
+            redis: Listeners {
+                plain: listen("redis", settings.redis, "Redis")?,
+                secure: listen("redis_tls", settings.redis_tls, "Redis")?,
+                tls: tls.clone(),
+            },
+            #[cfg(feature = "store")]
+            gate,
+        })
+    }
+
+    pub(super) fn about(&self, settings: &Settings) -> AgentInfo {
+        #[cfg(feature = "dns")]
+        let dns = self.dns.as_ref().map(Dns::addr);
+        #[cfg(not(feature = "dns"))]
+        let dns = None;
+        let mut about = AgentInfo::new(settings, self.http.plain_addr(), dns);
+        about.https = self.http.secure_addr();
+        about
+    }
+
+    /// Logs the start of the agent when all ports answer.
+    pub(super) async fn serve(
+        self,
+        app: &Arc<App>,
+        #[cfg_attr(not(feature = "store"), allow(unused_variables))] settings: &Settings,
+        watches: mpsc::Receiver<Read>,
+    ) -> Result<(), Failure> {
+        let node = &app.node;
+        let http = self.http.plain_addr().map_or_else(|| "off".to_owned(), |it| it.to_string());
+        let https = self.http.secure_addr().map(tracing::field::display);
+        tidings_http::start(self.http, Arc::clone(app), self.shares.http, watches)
+            .map_err(|error| Failure::Failed(format!("http {}: {error}", self.endpoint.addr)))?;
+        #[cfg(feature = "dns")]
+        if let Some(dns) = self.dns {
+            tracing::info!(dns = %dns.addr(), "answering DNS queries");
+            dns.start(node.clone(), app.acl.clone(), self.shares.dns)
+                .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
+        }
+        #[cfg(feature = "store")]
+        {
+            let setup = tidings_redis::Setup {
+                gate: self.gate,
+                audit: app.audit.clone(),
+                mode: settings.redis_mode,
+                files_max: self.shares.redis,
+            };
+            let started = tidings_redis::start(self.redis, node.clone(), setup).await;
+            started.map_err(|error| Failure::Failed(format!("redis: {error}")))?;
+        }
+        let (id, gossip) = (node.id(), node.addr());
+        tracing::info!(%id, %gossip, %http, https, "agent {} started", node.name());
+        Ok(())
+    }
+}
+
+/// `other` is the program that has the same default port.
+fn listen(
+    key: &str,
+    addr: Option<SocketAddr>,
+    other: &str,
+) -> Result<Option<TcpListener>, Failure> {
+    let Some(addr) = addr else { return Ok(None) };
+    tidings_http::listen(addr).map(Some).map_err(|error| {
+        let flag = format!("--{}", key.replace('_', "-"));
+        Failure::Failed(format!("{key} {addr}: {}", bind_reason(&error, other, &flag)))
+    })
+}

@@ -1,0 +1,180 @@
+//! Applies the settings and files that can change while the agent runs.
+
+use tidings::config::Zones;
+use tidings::errors::CommandError;
+use tidings::keyring::Rekeyed;
+use tidings::{Config, Node};
+use tidings_http::{App, Guard};
+use tidings_server::api::reload::Reloaded;
+use tidings_server::checks::{Defined, check_services};
+use tidings_server::config::flags::Agent;
+use tidings_server::config::{self, Loaded, Settings};
+use tidings_server::failure::Failure;
+use tidings_server::handlers::Handlers;
+use tidings_server::joining::Joining;
+use tidings_server::log::Log;
+
+use super::{networks, signatures};
+
+/// What a reload changes besides the node and the HTTP interface.
+pub(super) struct Parts {
+    pub(super) handlers: Handlers,
+    pub(super) joining: Joining,
+    #[cfg(feature = "store")]
+    pub(super) gate: tidings_redis::Gate,
+}
+
+/// Takes over what can change while running. An error says what changed all the same.
+pub(super) async fn reload(
+    flags: &Agent,
+    running: &mut Loaded,
+    app: &App,
+    parts: &mut Parts,
+    log: &Log,
+    force: bool,
+) -> Result<Reloaded, Failure> {
+    let mut early = Reloaded::default();
+    let reloaded = match reload_security(flags, running, app, force, &mut early).await {
+        Ok(newer) => reload_settings(running, newer, app, parts, log).await,
+        Err(failure) => Err(failure),
+    };
+    match reloaded {
+        Ok(mut reloaded) => {
+            reloaded.changed.extend(early.changed);
+            Ok(Reloaded { cut_off: early.cut_off, ..reloaded })
+        }
+        Err(failure) if early.changed.is_empty() => Err(failure.after("nothing changed")),
+        Err(failure) => {
+            Err(failure.after(&format!("nothing changed but the {}", early.changed.join(" and "))))
+        }
+    }
+}
+
+/// Reads the settings, and applies those that keep hosts out. They can be urgent, so they come first,
+/// and stay if a later step fails.
+async fn reload_security(
+    flags: &Agent,
+    running: &mut Loaded,
+    app: &App,
+    force: bool,
+    done: &mut Reloaded,
+) -> Result<Loaded, Failure> {
+    let (newer, settings) = (config::load(flags), &mut running.settings);
+    let wanted = newer.as_ref().ok().map(|newer| &newer.settings.signatures);
+    let signed =
+        signatures::reload(&mut settings.signatures, wanted, app, force, &mut done.changed).await;
+    let newer = newer?;
+    signed?;
+    let rekeyed = reload_keyring(settings, &app.node, force).await?;
+    done.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
+    done.cut_off = rekeyed.cut_off;
+    if settings.gossip_allow != newer.settings.gossip_allow {
+        networks::reload(&newer.settings.gossip_allow, &app.node, force).await?;
+        settings.gossip_allow.clone_from(&newer.settings.gossip_allow);
+        done.changed.push("gossip_allow".to_owned());
+    }
+    done.changed.extend(app.tls.reload(&newer.settings.tls)?.into_iter().map(str::to_owned));
+    settings.tls.clone_from(&newer.settings.tls);
+    Ok(newer)
+}
+
+async fn reload_keyring(settings: &Settings, node: &Node, force: bool) -> Result<Rekeyed, Failure> {
+    if settings.keyring.is_none() {
+        return Ok(Rekeyed::default());
+    }
+    let rekeyed = node.reload_keyring(force).await;
+    let rekeyed = rekeyed.map_err(|error| Failure::Misuse(error.to_string()))?;
+    for name in &rekeyed.cut_off {
+        tracing::warn!("reload: {name} is cut off: it has no key in common with this node");
+    }
+    Ok(rekeyed)
+}
+
+async fn reload_settings(
+    running: &mut Loaded,
+    newer: Loaded,
+    app: &App,
+    parts: &mut Parts,
+    log: &Log,
+) -> Result<Reloaded, Failure> {
+    let guard = Guard::new(&newer, &running.settings)?;
+    #[cfg(feature = "store")]
+    let logins = tidings_redis::Logins::load(&newer, &running.settings)?;
+    let services =
+        Defined::of(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
+    check_services(&running.settings.signatures, services.services())?;
+    parts.handlers.prepare(&newer.settings.handlers)?;
+    let (mut changed, restart) = running.differing(&newer);
+    apply_settings(&running.settings, &newer.settings, &app.node, &mut parts.joining)
+        .await
+        .map_err(|error| match error {
+            tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
+                Failure::Misuse(error.to_string())
+            }
+            _ => Failure::Failed(error.to_string()),
+        })?;
+    log.set_level(newer.settings.log_level);
+    app.about.set_profile(&newer.settings.profile);
+    if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
+        changed.push("http_tokens".to_owned()); // the same file with other tokens
+    }
+    #[cfg(feature = "store")]
+    if parts.gate.replace(logins) && !changed.iter().any(|key| key == "redis_users") {
+        changed.push("redis_users".to_owned());
+    }
+    if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
+        changed.push("services".to_owned()); // the same path with other services
+    }
+    parts.handlers.apply(&newer.settings.handlers).await;
+    let mut warnings = app.registrar.file_warnings();
+    warnings.extend(app.registrar.hidden());
+    warnings.extend(signatures::warnings(&running.settings.signatures, &app.node).await);
+    warnings.extend(newer.file_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
+    running.apply_reloadable(newer);
+    Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })
+}
+
+/// Tags may be refused for their size, so they come first.
+async fn apply_settings(
+    old: &Settings,
+    new: &Settings,
+    node: &Node,
+    joining: &mut Joining,
+) -> Result<(), tidings::Error> {
+    let differs = |(key, value): &(&String, &String)| old.tags.get(*key) != Some(*value);
+    let set: Vec<(String, String)> =
+        new.tags.iter().filter(differs).map(|(key, value)| (key.clone(), value.clone())).collect();
+    let unset: Vec<String> =
+        old.tags.keys().filter(|key| !new.tags.contains_key(*key)).cloned().collect();
+    if !set.is_empty() || !unset.is_empty() {
+        // The tag `zone` and the list of zones may change together: any zone will do meanwhile.
+        let any = Config { zones: Zones::default(), ..old.gossip.clone() };
+        node.reconfigure(any).await?;
+        if let Err(error) = node.set_tags(set, unset).await {
+            node.reconfigure(old.gossip.clone()).await?;
+            return Err(error);
+        }
+    }
+    let cluster = old.gossip.cluster.clone();
+    node.reconfigure(Config { cluster, ..new.gossip.clone() }).await?;
+    joining.reload(new, node).await
+}
+
+/// Says in the log and the audit log what a reload came to.
+pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
+    app.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
+    match result {
+        Ok(Reloaded { changed, restart, .. }) => {
+            for key in restart {
+                tracing::warn!("reload: {key} changed in the settings, but needs a restart");
+            }
+            let changed =
+                if changed.is_empty() { "nothing".to_owned() } else { changed.join(", ") };
+            tracing::info!("reload done: changed {changed}");
+        }
+        Err(Failure::Misuse(text) | Failure::Failed(text)) => {
+            tracing::error!("reload refused, {text}");
+        }
+        Err(Failure::PipeClosed) => {}
+    }
+}

@@ -1,0 +1,42 @@
+//! Takes the place of `credentials` and `handshakes` in a build without TLS, and refuses everything.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+
+use super::Stream;
+use crate::config::access::{BUILD_EXPECTED, TlsSettings};
+
+pub(super) struct Credentials {
+    pub(super) chain: Vec<u8>,
+    pub(super) authorities: Vec<u8>,
+    pub(super) begins_ms: u64,
+    pub(super) expires_ms: u64,
+}
+
+impl Credentials {
+    pub(super) fn read(_: &TlsSettings) -> Result<Credentials, String> {
+        Err(format!("tls_cert_file: expected {BUILD_EXPECTED}"))
+    }
+
+    pub(super) fn has_name(&self, _: &str) -> bool {
+        false
+    }
+}
+
+pub(super) struct Handshakes;
+
+impl Handshakes {
+    pub(super) fn start() -> io::Result<Handshakes> {
+        Ok(Handshakes)
+    }
+
+    pub(super) async fn accept(
+        &self,
+        _: TcpStream,
+        _: Arc<Credentials>,
+    ) -> io::Result<Option<Stream>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}

@@ -1,0 +1,95 @@
+//! Makes an authority for TLS, and its certificates for servers and clients.
+
+use std::time::Duration;
+
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
+    PKCS_ECDSA_P256_SHA256,
+};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+
+use super::x509::Certificate;
+use crate::os;
+
+/// A certificate and its private key, in PEM format.
+#[derive(Clone)]
+pub struct Pair {
+    pub certificate: String,
+    pub key: String,
+}
+
+pub struct Authority {
+    pair: Pair,
+    issuer: Issuer<'static, KeyPair>,
+    expires_ms: u64,
+}
+
+impl Authority {
+    pub fn new(name: &str, lifetime: Duration) -> Result<Authority, String> {
+        let (mut params, key) = (params(name, &[], lifetime)?, new_key()?);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![DigitalSignature, KeyCertSign, CrlSign];
+        Authority::from_pem(&params.self_signed(&key).map_err(failed)?.pem(), &key.serialize_pem())
+    }
+
+    /// Reads an authority that [`Authority::new`] has made.
+    pub fn from_pem(certificate: &str, key: &str) -> Result<Authority, String> {
+        let pair = Pair { certificate: certificate.to_owned(), key: key.to_owned() };
+        let der = CertificateDer::from_pem_slice(certificate.as_bytes());
+        let own = Certificate::parse(&der.map_err(|_| "expected a certificate in PEM format")?)?;
+        let key = KeyPair::from_pem(key).map_err(|_| "expected a private key in PEM format")?;
+        if key.public_key_raw() != own.public_key() {
+            return Err("expected the key of the authority's certificate".to_owned());
+        }
+        let name = own.only_name().ok_or("expected an authority that `tidings setup` has made")?;
+        let issuer = Issuer::new(params(&name, &[], Duration::ZERO)?, key);
+        Ok(Authority { pair, issuer, expires_ms: own.dates_ms().1 })
+    }
+
+    pub fn pair(&self) -> &Pair {
+        &self.pair
+    }
+
+    /// Makes a certificate for a client, which is also good for a server at `hosts`: DNS names or
+    /// IP addresses. It ends no later than the authority, so that its expiry is the one that counts.
+    pub fn issue(&self, name: &str, hosts: &[&str], lifetime: Duration) -> Result<Pair, String> {
+        let left_ms = self.expires_ms.checked_sub(os::unix_ms());
+        let left = Duration::from_millis(left_ms.ok_or("the authority for TLS has expired")?);
+        let (mut params, key) = (params(name, hosts, lifetime.min(left))?, new_key()?);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![DigitalSignature];
+        params.extended_key_usages = vec![ClientAuth];
+        params.extended_key_usages.extend((!hosts.is_empty()).then_some(ServerAuth));
+        let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
+        Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+    }
+}
+
+fn params(name: &str, hosts: &[&str], lifetime: Duration) -> Result<CertificateParams, String> {
+    if lifetime > LIFETIME_MAX {
+        return Err("expected a lifetime of at most 100 years".to_owned());
+    }
+    let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
+    let mut params = CertificateParams::new(hosts).map_err(failed)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(os::unix_ms() / 1000);
+    (params.not_before, params.not_after) = (now - BACKDATING, now + lifetime);
+    Ok(params)
+}
+
+fn new_key() -> Result<KeyPair, String> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)
+}
+
+fn failed(error: rcgen::Error) -> String {
+    format!("cannot make a certificate: {error}")
+}
+
+/// A new certificate is valid on hosts whose clock is behind by this much.
+const BACKDATING: Duration = Duration::from_secs(3600);
+const LIFETIME_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
