@@ -160,8 +160,7 @@ fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
     ]);
     let (code, out, problems) = within(&dir, "validate .");
     assert_eq!(code, 1);
-    for setting in "acl_token acl.tokens acl.default_policy connect retry_join telemetry".split(' ')
-    {
+    for setting in "connect retry_join telemetry".split(' ') {
         expect_all(&problems, &[&format!("warning: ./a.json: {setting} is not supported: ")]);
     }
     expect_all(
@@ -170,7 +169,7 @@ fn what_has_no_counterpart_fails_with_advice_and_no_secret_is_printed() {
     );
     expect_all(&problems, &["error: ./a.json: ports.http is invalid", "log_level is invalid"]);
     expect_all(&problems, &["./c.hcl: line 1", "./d.json"]);
-    expect_all(&out, &["join = [\"10.0.0.1:7946\"]", "acl.enabled becomes http_tokens"]);
+    expect_all(&out, &["join = [\"10.0.0.1:7946\"]", "acl.enabled becomes acl_default_policy"]);
     let all = out + &problems + &within(&dir, "validate . --json").1;
     assert!(!all.contains("SECRET"), "{all}");
 }
@@ -269,4 +268,66 @@ fn no_slip_in_a_file_passes_silently() {
     {
         assert_eq!(within(&folder(&[("a.toml", meant)]), "validate a.toml").2, "");
     }
+}
+
+/// The exit code, the settings and all that is printed for this configuration of Consul.
+fn translated(consul: &str) -> (i32, Value, String) {
+    let dir = folder(&[("consul.hcl", consul)]);
+    let (code, out, problems) = within(&dir, "validate consul.hcl");
+    let all = format!("{out}{problems}{}", within(&dir, "validate consul.hcl --json").1);
+    assert!(!all.contains("SECRET"), "{all}");
+    fs::write(dir.path().join("agent.toml"), &out).unwrap();
+    assert!(code != 0 || within(&dir, "config show --config agent.toml").0 == 0, "{out}");
+    (code, toml::from_str(&out).unwrap(), all)
+}
+
+#[test]
+fn tls_and_acls_are_translated_from_the_old_and_the_new_names() {
+    let old = r#"cert_file = "/a.pem" key_file = "/a.key" ca_file = "/ca.pem"
+        verify_incoming = false verify_incoming_https = true tls_min_version = "tls12"
+        acl_datacenter = "dc1" acl_default_policy = "deny" acl_down_policy = "extend-cache"
+        acl_master_token = "SECRET" acl_token = "SECRET" acl_agent_token = "SECRET""#;
+    let new = r#"tls {
+          defaults { cert_file = "/rpc.pem" key_file = "/rpc.key" ca_file = "/ca.pem" }
+          https { cert_file = "/a.pem" key_file = "/a.key" verify_incoming = true }
+          internal_rpc { verify_server_hostname = true }
+        }
+        acl { enabled = true default_policy = "DENY" enable_token_persistence = true
+          tokens { initial_management = "SECRET" default = "SECRET" dns = "SECRET" agent = "SECRET" }
+        }"#;
+    let expected = json!({
+        "keyring": "/etc/tidings/keyring", "http": "off", "https": "0.0.0.0:8501",
+        "tls_cert_file": "/a.pem", "tls_key_file": "/a.key", "tls_ca_file": "/ca.pem",
+        "tls_verify_clients": true, "acl_default_policy": "deny",
+        "http_tokens": "/etc/tidings/tokens",
+    });
+    for names in [old, new] {
+        let ports = r#"ports { http = -1 https = 8501 } addresses { https = "0.0.0.0" }"#;
+        let (code, settings, all) = translated(&format!("{ports}\n{names}"));
+        assert_eq!((code, &settings), (0, &expected), "{all}");
+        expect_all(&all, &["`management TOKEN`", "`default TOKEN`", "tidings acl import"]);
+    }
+    let client = r#"client_addr = "0.0.0.0" acl { enabled = true default_policy = "deny" }"#;
+    assert_eq!(translated(client).1.get("http_tokens"), None, "it has no token for such a file");
+}
+
+#[test]
+fn no_protection_of_consul_is_lost_without_a_warning() {
+    let https = "ports { https = 8501 }\ncert_file = \"/a.pem\"\nkey_file = \"/a.key\"";
+    for (more, expected) in [
+        ("verify_incoming = true\nca_path = \"/ca\"", "verify_incoming is not supported"),
+        ("tls { defaults { tls_min_version = \"TLSv1_3\" } }", "also accepts TLS 1.2"),
+        ("tls { https { verify_incomming = true } }", "did you mean tls.https.verify_incoming?"),
+        ("tls { https { key_file = \"-----BEGIN SECRET\" } }", "not its content"),
+        ("acl { enabled = true default_policy = \"off\" }", "acl_default_policy = \"deny\""),
+        ("acl { enabled = true enable_key_list_policy = true }", "can list the keys"),
+        ("acl { enabled = true tokens = \"SECRET\" }", "expected a block"),
+    ] {
+        let (code, _, all) = translated(&format!("{https}\n{more}"));
+        assert_eq!(code, 1, "{all}");
+        expect_all(&all, &[expected]);
+    }
+    expect_all(&translated("ports { https = 8501 }").2, &["add `tls_cert_file`"]);
+    let (code, settings, _) = translated("verify_incoming = true\ncert_file = \"/rpc.pem\"");
+    assert_eq!((code, settings), (0, json!({ "keyring": "/etc/tidings/keyring" })));
 }

@@ -2,6 +2,7 @@
 //!
 //! Only values that become settings are ever shown, so secrets stay out of the result.
 
+mod access;
 mod cloud;
 mod rules;
 mod switches;
@@ -16,6 +17,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::rules::{BLOCKS, Kind, Rule};
+use super::access::PEM_EXPECTED;
 use super::interfaces::Selector;
 use super::table::{BOOLEAN_EXPECTED, settings};
 use super::{GOSSIP_PORT_DEFAULT, Settings, bare_ip, contact, join, slips};
@@ -108,17 +110,17 @@ impl Translation<'_> {
             }
             Rule::Becomes(ours @ "dns_recursors") => self.extend(ours, texts(value)?)?,
             Rule::Becomes(ours) => self.set(ours, &single(value)?)?,
-            Rule::Special(kind) => self.special(kind, value)?,
+            Rule::Special(kind) => self.special(kind, key, value)?,
         };
         Ok((Outcome::Becomes, becomes))
     }
 
-    fn special(&mut self, kind: Kind, value: &Value) -> Result<String, Judged> {
+    fn special(&mut self, kind: Kind, key: &str, value: &Value) -> Result<String, Judged> {
         Ok(match kind {
             Kind::Acl | Kind::Scripts | Kind::Encrypt | Kind::Watch if is_off(value) => {
                 return Err(needless("it is off"));
             }
-            Kind::Acl => self.set("http_tokens", TOKENS)? + ", a file of your own tokens",
+            Kind::Acl => self.acl()?,
             Kind::Advertise => self.gossip_address("advertise", value)?,
             Kind::Bind => {
                 self.gossip_address("bind", self.last.get("serf_lan").copied().unwrap_or(value))?
@@ -129,9 +131,11 @@ impl Translation<'_> {
             }
             Kind::DataDir => self.set("data_dir", DATA_DIR)? + ", as the formats differ",
             Kind::Datacenter => self.set("datacenter", &text::word(&single(value)?))?,
+            Kind::DefaultPolicy => self.default_policy()?,
             Kind::Dns => self.dns()?,
             Kind::Encrypt => self.set("keyring", KEYRING)? + ", with a new key",
             Kind::Http => self.http()?,
+            Kind::Https => self.https()?,
             Kind::Join => self.join(value)?,
             Kind::LogLevel => match text::word(&single(value)?).as_str() {
                 "err" => self.set("log_level", "error")?,
@@ -158,6 +162,10 @@ impl Translation<'_> {
                 format!("{stays} with {wait}, so that a restart is not taken for a crash")
             }
             Kind::Terminate => self.set("leave_on_terminate", &single(value)?)?,
+            Kind::TlsFile => self.tls_file(key, value)?,
+            Kind::TlsVersion => self.tls_version(value)?,
+            Kind::Token(word) => self.token(word)?,
+            Kind::VerifyClients => self.verify_clients(value)?,
             Kind::Watch => {
                 let datacenter = self.last.get("datacenter").and_then(|it| it.as_str());
                 let (table, read) =
@@ -180,11 +188,18 @@ impl Translation<'_> {
     }
 
     fn http(&mut self) -> Result<String, Judged> {
-        let off = || unsupported("HTTP cannot be turned off; protect it with `http_tokens`");
-        let port = self.port("ports.http", 8500)?.ok_or_else(off)?;
+        let Some(port) = self.port("ports.http", 8500)? else {
+            let instead = "the agent needs HTTP or HTTPS; protect it with `http_tokens`";
+            self.https_port().map_err(|_| unsupported(instead))?;
+            return self.set("http", "off");
+        };
         let addr = SocketAddr::new(self.address(&["addresses.http", "client_addr"])?, port);
-        let http = self.set("http", &addr.to_string())?;
-        if addr.ip().is_loopback() {
+        self.web_port("http", addr)
+    }
+
+    fn web_port(&mut self, key: &str, addr: SocketAddr) -> Result<String, Judged> {
+        let http = self.set(key, &addr.to_string())?;
+        if addr.ip().is_loopback() || self.denies_by_default() {
             return Ok(http);
         }
         Ok(format!("{http} with {}, as other hosts can reach it", self.set("http_tokens", TOKENS)?))
@@ -299,8 +314,8 @@ fn checked(key: &str, text: &str) -> Result<toml::Value, Judged> {
     read.gossip.check().map_err(|error| invalid(&error.expected))?;
     Ok(match setting.show(&read) {
         shown if setting.expected == BOOLEAN_EXPECTED => (shown == "true").into(),
-        // The agent hides this path until its file exists.
-        _ if key == "http_tokens" => text.into(),
+        // The agent hides these paths until their files exist.
+        _ if key == "http_tokens" || setting.expected == PEM_EXPECTED => text.into(),
         shown => shown.into(),
     })
 }

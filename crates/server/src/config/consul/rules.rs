@@ -22,9 +22,11 @@ pub(super) enum Kind {
     Client,
     DataDir,
     Datacenter,
+    DefaultPolicy,
     Dns,
     Encrypt,
     Http,
+    Https,
     Join,
     LogLevel,
     Meta,
@@ -33,12 +35,27 @@ pub(super) enum Kind {
     ServiceTtl,
     Services,
     Terminate,
+    TlsFile,
+    TlsVersion,
+    /// The word that begins its line in the file of tokens.
+    Token(&'static str),
+    VerifyClients,
     Watch,
 }
 
 /// The blocks whose keys have rules of their own.
-pub(super) const BLOCKS: [&str; 6] =
-    ["acl", "addresses", "dns_config", "dns_config.soa", "http_config", "ports"];
+pub(super) const BLOCKS: [&str; 10] = [
+    "acl",
+    "acl.tokens",
+    "addresses",
+    "dns_config",
+    "dns_config.soa",
+    "http_config",
+    "ports",
+    "tls",
+    "tls.defaults",
+    "tls.https",
+];
 
 pub(super) fn find(key: &str) -> Option<Rule> {
     RULES.iter().find(|(names, _)| is_among(names, key)).map(|(_, rule)| *rule)
@@ -137,23 +154,62 @@ const RULES: &[(&str, Rule)] = &[
         Needless("the keyring file says whether plaintext is accepted, and no agent writes it"),
     ),
     (
-        "verify_outgoing verify_incoming_rpc verify_server_hostname auto_encrypt ca_file ca_path",
+        "verify_outgoing verify_incoming_rpc verify_server_hostname auto_encrypt tls.internal_rpc \
+         tls.defaults.verify_outgoing tls.defaults.verify_server_hostname \
+         tls.https.verify_outgoing",
         Needless("the keyring encrypts all traffic between agents"),
     ),
+    ("addresses.https ports.https", Special(Kind::Https)),
     (
-        "verify_incoming verify_incoming_https cert_file key_file tls tls_* ports.https \
-         addresses.https",
-        Unsupported("the keyring encrypts gossip; for HTTPS, put a proxy in front of the agent"),
+        "cert_file key_file ca_file tls.defaults.cert_file tls.defaults.key_file \
+         tls.defaults.ca_file tls.https.cert_file tls.https.key_file tls.https.ca_file",
+        Special(Kind::TlsFile),
     ),
     (
-        "acl.tokens acl_token acl_agent_token acl_master_token acl_agent_master_token",
-        Unsupported("write the tokens that clients need into the file of `http_tokens`"),
+        "verify_incoming verify_incoming_https tls.defaults.verify_incoming \
+         tls.https.verify_incoming",
+        Special(Kind::VerifyClients),
     ),
     (
-        "acl.* acl_* enable_acl_replication",
-        Unsupported(
-            "there are no policies; `http_tokens` has tokens that read or write everything",
-        ),
+        "tls_min_version tls.defaults.tls_min_version tls.https.tls_min_version",
+        Special(Kind::TlsVersion),
+    ),
+    (
+        "ca_path tls.defaults.ca_path tls.https.ca_path",
+        Unsupported("join the files of this folder into one, and name it in `tls_ca_file`"),
+    ),
+    (
+        "tls_cipher_suites tls.defaults.tls_cipher_suites tls.https.tls_cipher_suites",
+        Unsupported("the ciphers are fixed: AES-GCM and ChaCha20, all with forward secrecy"),
+    ),
+    ("tls_prefer_server_cipher_suites", Needless("the agent offers no weak cipher")),
+    ("tls.grpc", Needless("the agent has no port for gRPC")),
+    ("acl.default_policy acl_default_policy", Special(Kind::DefaultPolicy)),
+    (
+        "acl.tokens.initial_management acl.tokens.master acl_master_token",
+        Special(Kind::Token("management")),
+    ),
+    ("acl.tokens.default acl_token", Special(Kind::Token("default"))),
+    ("acl.tokens.dns", Special(Kind::Token("dns"))),
+    (
+        "acl.tokens.agent acl.tokens.config_file_service_registration acl_agent_token",
+        Needless("an agent needs no token for its own node and the services in its files"),
+    ),
+    (
+        "acl.tokens.agent_recovery acl.tokens.agent_master acl_agent_master_token acl.down_policy \
+         acl_down_policy acl.policy_ttl acl.role_ttl acl.token_ttl acl_ttl",
+        Needless("every agent checks tokens against its own copy, also without a quorum"),
+    ),
+    (
+        "acl.tokens.replication acl_replication_token acl.enable_token_replication \
+         enable_acl_replication",
+        Needless("policies and tokens reach every agent of the cluster, and no other cluster"),
+    ),
+    ("acl.enable_token_persistence", Needless("the agent's own tokens are in `http_tokens`")),
+    ("acl_enforce_version_8", Needless("all kinds of rules always apply")),
+    (
+        "acl.enable_key_list_policy acl_enable_key_list_policy",
+        Unsupported("a token can list the keys that it can read; deny those that it must not find"),
     ),
     (
         "dns_config.allow_stale dns_config.max_stale dns_config.use_cache dns_config.cache_max_age \

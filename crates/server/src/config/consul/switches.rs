@@ -1,5 +1,6 @@
 //! Settings of Consul that do nothing unless another one turns their function on.
 
+use super::access::HTTPS_OFF;
 use super::rules::is_among;
 
 /// Why a setting has no effect, given which others are on. `None` if it may have one.
@@ -17,23 +18,14 @@ const DEPENDENT: &[(&str, &str, &str)] = &[
         "connect ports.grpc ports.grpc_tls",
         "the service mesh is off",
     ),
-    (
-        "addresses.https verify_incoming verify_incoming_https cert_file key_file tls tls_*",
-        "ports.https enable_agent_tls_for_checks",
-        "`ports.https` is off, and the keyring encrypts all traffic between agents",
-    ),
+    ("ca_path tls.* tls_*", "ports.https", HTTPS_OFF),
     (
         "retry_interval_wan retry_max_wan advertise_addr_wan* serf_wan ports.serf_wan gossip_wan \
          reconnect_timeout_wan primary_gateways_interval",
         "retry_join_wan start_join_wan primary_gateways translate_wan_addrs",
         "no setting joins another datacenter",
     ),
-    (
-        "acl.default_policy acl.down_policy acl.enable_* acl.policy_ttl acl.role_ttl acl.token_ttl \
-         acl_default_policy acl_down_policy acl_ttl",
-        "acl.enabled acl_datacenter",
-        "ACLs are off",
-    ),
+    ("acl.enable_* acl_enable_*", "acl.enabled acl_datacenter", "ACLs are off"),
     ("syslog_facility", "enable_syslog", "`enable_syslog` is off"),
     ("log_rotate_*", "log_file", "there is no `log_file`"),
 ];
