@@ -5,13 +5,15 @@ commands.
 """
 
 import os
+import re
 import sys
 from pathlib import Path
 
-from tests.harness import Cluster, peers, wait
+from tests.harness import Agent, Cluster, peers, wait
 from tests.redis import monitoring
 from tests.redis.comparison import compare
 from tests.redis.servers import ask, refusals, run, start, start_valkey
+from tests.redis.users import compare_users
 
 HERE = Path(__file__).parent
 SEEDS = 400 if os.environ.get("SOAK") else 8
@@ -43,10 +45,27 @@ def use_tools(port: int) -> None:
     print("valkey-cli and valkey-benchmark work", flush=True)
 
 
+def tls_flags() -> list[str]:
+    """One certificate serves as the authority, for the agents and for the clients."""
+    words = """req -x509 -newkey rsa:2048 -nodes -subj /CN=test -out tls.pem -keyout tls.key
+        -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"""
+    run("openssl", *words.split())
+    files = ["--tls-cert-file=tls.pem", "--tls-key-file=tls.key", "--tls-ca-file=tls.pem"]
+    return ["--redis-tls=127.0.0.1:0", "--tls-verify-clients", *files]
+
+
+def use_tls(agent: Agent) -> None:
+    [port] = re.findall(r"redis_tls=127.0.0.1:(\d+)", agent.process.log.read_text())
+    run(sys.executable, HERE / "secure.py", port, "tls.pem", "tls.key")
+    flags = f"-h 127.0.0.1 -p {port} --tls --cacert tls.pem --cert tls.pem --key tls.key"
+    assert run(peers.path("valkey-cli"), *flags.split(), "get", "tls:7") == "7\n"
+    print("redis-py in cluster mode and valkey-cli work with TLS", flush=True)
+
+
 def main() -> None:
     with Cluster() as cluster:
         alarmed = monitoring.raise_alarm()  # it has time to end during the other tests
-        ports, (_, valkey) = start(cluster, "abc"), start_valkey()
+        ports, (_, valkey) = start(cluster, "abc", *tls_flags()), start_valkey()
         monitoring.compare_numbers(ports[3], valkey)
         assert not refusals(cluster.agents["d"]) and not monitoring.alarm(cluster.agents["d"])
         compare_with_valkey(ports, valkey)
@@ -56,8 +75,10 @@ def main() -> None:
         run("node", HERE / "libraries.js", ports[3], ports[1], TOKEN)
         print("ioredis works, plain and in cluster mode, and so does express-session", flush=True)
         use_tools(ports[0])
+        use_tls(cluster.agents["d"])
         refused = refusals(*cluster.agents.values()) - before
         assert set(refused) == {"MULTI", "SET NX"}, f"the clients have sent only these: {refused}"
+        compare_users(5 * SEEDS)
         monitoring.wait_for_end(alarmed)
 
 

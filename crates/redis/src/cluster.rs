@@ -48,12 +48,15 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
             return Err(errors::of_store(Error::NoRing));
         }
         (Some(name @ ("info" | "slots" | "shards" | "nodes")), [], Some(ring)) => {
-            let ports = server.ports.get(&server.node, session.local, Duration::ZERO).await?;
+            let ports = server
+                .ports
+                .get(&server.node, session.local, session.has_tls, Duration::ZERO)
+                .await?;
             let primaries = primaries(session, &ring, &ports);
             match name {
                 "info" => replies.text(&info(&primaries, ring.epoch)),
                 "slots" => slots(&primaries, replies),
-                "shards" => shards(&primaries, replies),
+                "shards" => shards(&primaries, session.has_tls, replies),
                 _ => replies
                     .text(&primaries.iter().map(|it| line(it, ring.epoch)).collect::<String>()),
             }
@@ -84,7 +87,8 @@ pub(super) fn is_outside(session: &mut Session) -> bool {
 /// Fails with `MOVED`, unless the client can reach no member.
 pub(super) async fn redirect(session: &Session, key: &[u8]) -> Outcome {
     let server = &session.server;
-    let ports = server.ports.get(&server.node, session.local, PORTS_AGE_MAX).await?;
+    let ports =
+        server.ports.get(&server.node, session.local, session.has_tls, PORTS_AGE_MAX).await?;
     let Some(ring) = server.ring.current() else { return Ok(()) };
     match ports.get(primary_of(Partition::of(key), session, &ring, &ports)) {
         Some(addr) => Err(format!("MOVED {} {}:{}", slot_of(key), addr.ip(), addr.port())),
@@ -144,7 +148,7 @@ fn slots(primaries: &[Primary], replies: &mut Replies) {
     }
 }
 
-fn shards(primaries: &[Primary], replies: &mut Replies) {
+fn shards(primaries: &[Primary], has_tls: bool, replies: &mut Replies) {
     replies.array(primaries.len());
     for Primary { id, addr, ranges, .. } in primaries {
         replies.map(2);
@@ -158,7 +162,7 @@ fn shards(primaries: &[Primary], replies: &mut Replies) {
         replies.array(1);
         replies.map(7);
         replies.text_field("id", id);
-        replies.number_field("port", addr.port().into());
+        replies.number_field(if has_tls { "tls-port" } else { "port" }, addr.port().into());
         replies.text_field("ip", &addr.ip().to_string());
         replies.text_field("endpoint", &addr.ip().to_string());
         replies.text_field("role", "master");

@@ -1,14 +1,17 @@
 //! Reads and writes one connection, within limits: one read and one write for each batch.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tidings_server::connections::Activity;
+use tidings_server::tls::Stream;
 use tidings_store::limits::VALUE_BYTES_MAX;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use super::budget::{FREE_BYTES, Share};
@@ -35,14 +38,14 @@ const TIGHT_STALL: Duration = Duration::from_secs(2);
 const LINGER: Duration = Duration::from_secs(1);
 
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     requests: Requests,
     pipeline: Pipeline,
     share: Share,
     activity: Arc<Activity>,
 }
 
-pub(super) async fn serve(stream: TcpStream, session: Session, activity: Arc<Activity>) {
+pub(super) async fn serve(stream: Stream, session: Session, activity: Arc<Activity>) {
     let (share, pipeline) = (session.server.budget.share(), Pipeline::new(session));
     let requests = Requests::default();
     let mut connection = Connection { stream, requests, pipeline, share, activity };
@@ -55,7 +58,7 @@ impl Connection {
     async fn run(&mut self) -> io::Result<()> {
         loop {
             let needs_input = self.run_batch().await?;
-            self.write()?;
+            poll_fn(|cx| Poll::Ready(self.write(cx))).await?;
             let (has_ended, unread) = (self.pipeline.session.has_ended, self.unread_bytes());
             self.share.hold(self.requests.held_bytes() + unread);
             if has_ended && unread == 0 {
@@ -72,7 +75,7 @@ impl Connection {
         let enough = if self.is_full() { 0 } else { self.unread_bytes() + FREE_BYTES };
         let mut needs_input = false;
         while !needs_input && !self.pipeline.session.has_ended && self.unread_bytes() < enough {
-            let has_access = self.pipeline.session.access().is_some();
+            let has_access = self.pipeline.session.identity.is_logged_in();
             // At the limit of connections, those without a token are closed first.
             self.activity.answering.store(has_access, Ordering::Relaxed);
             let is_tight = self.pipeline.session.server.budget.is_spent();
@@ -102,35 +105,50 @@ impl Connection {
         Ok(needs_input)
     }
 
-    /// Writes what the socket takes at once.
-    fn write(&mut self) -> io::Result<()> {
-        if self.unread_bytes() > 0 {
-            match self.stream.try_write(self.pipeline.replies.unsent()) {
-                Ok(bytes) => {
-                    self.pipeline.replies.note_sent(bytes);
-                    self.pipeline.session.server.counts.sent_bytes.add(bytes);
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
+    /// Writes what the stream takes at once, and returns whether it took anything.
+    fn write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let unsent = self.pipeline.replies.unsent();
+        let mut has_moved = false;
+        if !unsent.is_empty()
+            && let Poll::Ready(bytes) = Pin::new(&mut self.stream).poll_write(cx, unsent)?
+        {
+            if bytes == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
             }
+            self.pipeline.replies.note_sent(bytes);
+            self.pipeline.session.server.counts.sent_bytes.add(bytes);
+            has_moved = true;
         }
-        Ok(())
+        // TLS keeps what the socket has not taken. If some is left, `wait` calls this again.
+        _ = Pin::new(&mut self.stream).poll_flush(cx)?;
+        Ok(has_moved)
+    }
+
+    /// Reads what has arrived, and returns whether that was anything, or the end.
+    fn read(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        let bytes = match pin!(self.stream.read_buf(self.requests.space())).poll(cx) {
+            Poll::Pending => return Ok(false),
+            // Many clients close without ending TLS. A request that is cut short never runs.
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            Poll::Ready(read) => read?,
+        };
+        self.pipeline.session.server.counts.received_bytes.add(bytes);
+        self.pipeline.session.has_ended = bytes == 0;
+        Ok(true)
     }
 
     /// Waits until the client has sent something, or has read something.
     async fn wait(&mut self, needs_input: bool) -> io::Result<()> {
-        let (has_unread, is_counted) = (self.unread_bytes() > 0, self.share.is_counted());
+        let is_counted = self.share.is_counted();
         let stall =
             if self.pipeline.session.server.budget.is_spent() { TIGHT_STALL } else { STALL };
-        let (mut reader, writer) = self.stream.split();
+        let traffic = poll_fn(|cx| {
+            let has_moved = needs_input && self.read(cx)? || self.write(cx)?;
+            if has_moved { Poll::Ready(io::Result::Ok(())) } else { Poll::Pending }
+        });
         tokio::select! {
             biased;
-            read = reader.read_buf(self.requests.space()), if needs_input => {
-                let bytes = read?;
-                self.pipeline.session.server.counts.received_bytes.add(bytes);
-                self.pipeline.session.has_ended = bytes == 0;
-            }
-            ready = writer.writable(), if has_unread => ready?,
+            moved = traffic => moved?,
             () = async { sleep(stall).await }, if is_counted => {
                 tracing::info!("redis: closed a connection that stalled in a large request or reply");
                 return Err(io::ErrorKind::TimedOut.into());
@@ -141,7 +159,7 @@ impl Connection {
     }
 
     async fn close(&mut self) -> io::Result<()> {
-        self.stream.shutdown().await?;
+        timeout(STALL, self.stream.shutdown()).await??;
         timeout(LINGER, tokio::io::copy(&mut self.stream, &mut tokio::io::sink())).await??;
         Ok(())
     }
@@ -152,7 +170,7 @@ impl Connection {
         let session = &mut self.pipeline.session;
         unread >= UNREAD_BYTES_MAX
             || unread > FREE_BYTES && session.server.budget.is_spent()
-            || unread > 0 && session.access().is_none()
+            || unread > 0 && !session.identity.is_logged_in()
     }
 
     fn unread_bytes(&self) -> usize {
@@ -163,7 +181,7 @@ impl Connection {
 fn refuse_http() -> io::Error {
     static WARNING: Once = Once::new();
     WARNING.call_once(|| {
-        tracing::warn!("redis: closed a connection that sent HTTP or TLS, perhaps for a web page");
+        tracing::warn!("redis: closed a connection that sent HTTP, or TLS to the plain port");
     });
     io::Error::other("it sent HTTP or TLS")
 }

@@ -1,10 +1,13 @@
-//! The patterns of `SCAN MATCH`: `*`, `?`, `[a-c]`, `[^a]` and `\`, on bytes.
+//! The patterns of `SCAN MATCH` and of users: `*`, `?`, `[a-c]`, `[^a]` and `\`, on bytes.
 
 /// Takes at most the product of both lengths in steps.
 pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Where to go on if the last star has to take one byte more.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
+        if matches!(pattern, [b'*']) {
+            return true;
+        }
         if let [b'*', rest @ ..] = pattern {
             (pattern, retry) = (rest, Some((rest, text)));
             continue;

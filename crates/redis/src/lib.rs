@@ -8,9 +8,12 @@
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `keys`, `several`, `scan`, `cluster` | The commands for keys and for the cluster and its `ports`. |
 //! | `session` | The state of a connection, and the commands for it. |
+//! | `identity` | Checks the `permission` of each command, and tells the audit log. |
+//! | `logins`, `users`, `acl` | Who may use the port, and the commands for that. |
 //! | `info` | Reports the `counts` of the port and the `key_count`. |
 //! | `refusals` | Names and explains the commands that the port lacks. |
 
+mod acl;
 mod arguments;
 mod budget;
 mod cluster;
@@ -18,10 +21,13 @@ mod connection;
 mod counts;
 mod errors;
 mod glob;
+mod identity;
 mod info;
 mod inline;
 mod key_count;
 mod keys;
+mod logins;
+mod permission;
 mod pipeline;
 mod ports;
 mod refusals;
@@ -32,6 +38,7 @@ mod session;
 mod several;
 mod shape;
 mod table;
+mod users;
 mod window;
 
 use std::error::Error;
@@ -41,18 +48,20 @@ use std::time::{Duration, Instant};
 
 use tidings::Node;
 use tidings::watch::Alarm;
+use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
-use tidings_server::config::tokens::Tokens;
 use tidings_server::connections::Connections;
 use tidings_server::refused;
-use tokio::net::TcpListener;
-use tokio::sync::{Notify, watch};
+use tidings_server::tls::Listeners;
+use tokio::sync::Notify;
 
 use self::budget::{Budget, ReadsAhead};
 use self::counts::Counts;
 use self::key_count::KeyCount;
+pub use self::logins::{Gate, Logins};
 use self::ports::KnownPorts;
 use self::session::{Server, Session};
+pub use self::users::trials as user_trials;
 
 /// Connections at once, if the limit of open files allows it. One more closes the connection that
 /// is idle for longest.
@@ -60,33 +69,39 @@ const CONNECTIONS_MAX: usize = 10_000;
 /// While refusals go on, their alarm is raised again after so long.
 const ALARM_PAUSE: Duration = Duration::from_secs(5);
 
-/// Serves the port until the node stops. `files_max` is how many files its connections may take.
-pub async fn start(
-    listener: TcpListener,
-    node: Node,
-    tokens: watch::Receiver<Option<Tokens>>,
-    mode: RedisMode,
-    files_max: usize,
-) -> Result<(), Box<dyn Error>> {
-    let addr = listener.local_addr()?;
+pub struct Setup {
+    pub gate: Gate,
+    pub audit: Audit,
+    pub mode: RedisMode,
+    /// How many files the connections may take.
+    pub files_max: usize,
+}
+
+/// Serves the ports, if there are any, until the node stops.
+pub async fn start(listeners: Listeners, node: Node, setup: Setup) -> Result<(), Box<dyn Error>> {
+    let Setup { gate, audit, mode, files_max } = setup;
+    let (plain, secure) = (listeners.plain_addr(), listeners.secure_addr());
+    if plain.or(secure).is_none() {
+        return Ok(());
+    }
     let failed = |error: tidings::Error| {
         tracing::warn!("redis: other agents cannot send clients to this port: {error}");
     };
-    if mode != RedisMode::Standalone {
-        node.announce(ports::TAG, addr.to_string(), failed).await?;
+    for (tag, addr) in [(ports::TAG, plain), (ports::TLS_TAG, secure)] {
+        if let Some(addr) = addr.filter(|_| mode != RedisMode::Standalone) {
+            node.announce(tag, addr.to_string(), failed).await?;
+        }
     }
     let store = node.store();
     let runtime = store.runtime();
-    let listener = {
-        let _inside = runtime.enter();
-        TcpListener::from_std(listener.into_std()?)?
-    };
+    let listeners = listeners.moved_to(&runtime)?;
     let server = Arc::new(Server {
         ring: node.ring(),
         node,
         store,
         mode,
-        tokens,
+        gate,
+        audit,
         connections_max: CONNECTIONS_MAX.min(files_max),
         budget: Budget::default(),
         reads_ahead: ReadsAhead::new(),
@@ -97,22 +112,24 @@ pub async fn start(
         started: Instant::now(),
     });
     runtime.spawn(raise_alarms(Arc::clone(&server)));
-    runtime.spawn(accept(listener, server));
-    tracing::info!(redis = %addr, "answering the Redis protocol");
+    runtime.spawn(accept(listeners, server));
+    let [redis, redis_tls] = [plain, secure].map(|addr| addr.map(tracing::field::display));
+    tracing::info!(redis, redis_tls, "answering the Redis protocol");
     Ok(())
 }
 
-async fn accept(listener: TcpListener, server: Arc<Server>) {
+async fn accept(listeners: Listeners, server: Arc<Server>) {
     let mut connections = Connections::new("redis", server.connections_max);
     for id in 1.. {
-        let (stream, from) = connections.accept(&listener).await;
-        // These fail only for a connection that has ended already.
-        let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
-            continue;
+        let (accepted, server) = (listeners.accept(&mut connections).await, Arc::clone(&server));
+        let local = SocketAddr::new(accepted.local.ip().to_canonical(), accepted.local.port());
+        let from = accepted.from;
+        let serve = move |activity| async move {
+            let Some(stream) = accepted.open().await else { return };
+            let session = Session::new(server, id, local, from, stream.secured());
+            connection::serve(stream, session, activity).await;
         };
-        let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-        let session = Session::new(Arc::clone(&server), id, local, from);
-        connections.add(|activity| connection::serve(stream, session, activity)).await;
+        connections.add(serve).await;
     }
 }
 

@@ -16,7 +16,7 @@ use super::session::Session;
 use super::shape::Shape;
 use super::table::{self, Each, Run};
 use super::window::Window;
-use super::{cluster, info, key_count, scan, several};
+use super::{acl, cluster, info, key_count, scan, several};
 
 pub(super) struct Pipeline {
     pub(super) session: Session,
@@ -71,7 +71,13 @@ impl Pipeline {
         if !spec.takes(arguments.len() + 1) {
             return Err(errors::arity(spec.name));
         }
-        self.session.require(spec.access)?;
+        if let Some(permission) = spec.permission(arguments) {
+            let allowed = self.session.identity.authorize(permission, spec.keys(arguments));
+            if allowed.is_err() {
+                self.note_refused_select(name, arguments);
+                return allowed;
+            }
+        }
         if self.session.wants_other_database && spec.run.uses_keys() {
             self.session.note_refusal(refusals::named("select", &[]));
             return Err(format!(
@@ -105,6 +111,7 @@ impl Pipeline {
             Run::Scan => Box::pin(scan::run(session, arguments, replies)).await,
             Run::Cluster => Box::pin(cluster::run(session, arguments, replies)).await,
             Run::Info => Box::pin(info::run(session, arguments, replies)).await,
+            Run::Acl => Box::pin(acl::run(session, arguments, replies)).await,
             Run::Dbsize => {
                 let keys =
                     key_count::count(&session.server.store).await.map_err(errors::of_store)?;
@@ -120,9 +127,7 @@ impl Pipeline {
         let was_inside = self.is_in_transaction;
         self.is_in_transaction = name_in_transaction.map_or(was_inside, |name| name == "multi");
         // In Redis, the choice of a database outlasts its transaction.
-        if let (Some(_), [index]) = (keyword(name, &["select"]), arguments) {
-            self.session.wants_other_database |= integer(index).is_ok_and(|index| index != 0);
-        }
+        self.note_refused_select(name, arguments);
         Err(match (name_in_transaction, was_inside) {
             (Some("multi"), _) => {
                 self.session.note_refusal(refusals::named("multi", arguments));
@@ -138,6 +143,12 @@ impl Pipeline {
             (None, true) => "ERR not run, because MULTI is not supported: send DISCARD".into(),
             (None, false) => self.noted(Refusal::of(name, arguments)),
         })
+    }
+
+    fn note_refused_select(&mut self, name: &[u8], arguments: &[Bytes]) {
+        if let (Some(_), [index]) = (keyword(name, &["select"]), arguments) {
+            self.session.wants_other_database |= integer(index).is_ok_and(|index| index != 0);
+        }
     }
 
     fn noted(&self, refusal: Refusal) -> String {

@@ -11,15 +11,16 @@ use tokio::sync::Mutex;
 
 use super::errors::Outcome;
 
-/// The tag in which an agent announces the address of its Redis port.
+/// The tags in which an agent announces the addresses of its Redis ports.
 pub(super) const TAG: &str = ".redis";
+pub(super) const TLS_TAG: &str = ".redis_tls";
 
 pub(super) type Ports = BTreeMap<String, SocketAddr>;
 
-/// The last lookups for remote clients and for those on loopback. A lookup takes a turn of the
+/// The last lookups for clients on loopback or not, with TLS or not. A lookup takes a turn of the
 /// gossip loop, which is too much for each redirection.
 #[derive(Default)]
-pub(super) struct KnownPorts([Mutex<Option<Lookup>>; 2]);
+pub(super) struct KnownPorts([[Mutex<Option<Lookup>>; 2]; 2]);
 
 struct Lookup {
     at: Instant,
@@ -32,22 +33,24 @@ impl KnownPorts {
         &self,
         node: &Node,
         local: SocketAddr,
+        has_tls: bool,
         age_max: Duration,
     ) -> Outcome<Arc<Ports>> {
         let is_on_loopback = local.ip().is_loopback();
-        let mut last = self.0[usize::from(is_on_loopback)].lock().await;
+        let mut last = self.0[usize::from(is_on_loopback)][usize::from(has_tls)].lock().await;
         if let Some(last) = last.as_ref().filter(|last| last.at.elapsed() < age_max) {
             return Ok(Arc::clone(&last.ports));
         }
-        let ports = Arc::new(look_up(node, is_on_loopback).await?);
+        let tag = if has_tls { TLS_TAG } else { TAG };
+        let ports = Arc::new(look_up(node, tag, is_on_loopback).await?);
         *last = Some(Lookup { at: Instant::now(), ports: Arc::clone(&ports) });
         Ok(ports)
     }
 }
 
-async fn look_up(node: &Node, is_on_loopback: bool) -> Outcome<Ports> {
-    let announced = node.query(|view, _| {
-        let alive = view.tag(TAG).filter(|(_, status, _)| *status == Status::Alive);
+async fn look_up(node: &Node, tag: &'static str, is_on_loopback: bool) -> Outcome<Ports> {
+    let announced = node.query(move |view, _| {
+        let alive = view.tag(tag).filter(|(_, status, _)| *status == Status::Alive);
         let ports =
             alive.filter_map(|(name, _, addr)| Some((name.to_owned(), addr?.parse().ok()?)));
         ports.collect::<Vec<(String, SocketAddr)>>()

@@ -74,7 +74,7 @@ const REFUSED: [(&str, &str); 15] = [
          choose how many owners answer",
     ),
     (
-        "config acl save bgsave bgrewriteaof lastsave shutdown debug memory object slowlog latency \
+        "config save bgsave bgrewriteaof lastsave shutdown debug memory object slowlog latency \
          module dump restore migrate move swapdb",
         "the agent is not managed through this port; use its settings and the command `tidings`",
     ),
@@ -142,6 +142,12 @@ pub(super) fn named(name: &'static str, arguments: &[Bytes]) -> Command {
     let is_probe = detail.is_none() && find(PROBES, name.as_bytes()).is_some()
         || name == "subscribe" && arguments.len() == 1 && first.ends_with(PROBED_CHANNEL);
     Command { name, detail, is_probe }
+}
+
+/// Whether this is a command of Redis that the port lacks.
+pub(super) fn is_known(name: &str) -> bool {
+    let mut lists = REFUSED.iter().map(|(names, _)| *names).chain([OTHERS]);
+    lists.any(|names| find(names, name.as_bytes()).is_some())
 }
 
 fn find(names: &'static str, given: &[u8]) -> Option<&'static str> {

@@ -7,6 +7,7 @@ use tidings_store::slot::{Partition, Position};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome, SYNTAX, shown};
 use super::glob;
+use super::permission::READ;
 use super::replies::Replies;
 use super::session::Session;
 use super::shape::type_of;
@@ -37,6 +38,7 @@ pub(super) async fn run(session: &Session, arguments: &[Bytes], replies: &mut Re
     let (mut keys, mut steps) = (Vec::new(), 0);
     for (key, kind) in found {
         if options.kind.is_none_or(|wanted| wanted == kind)
+            && session.identity.user().is_some_and(|user| user.may_use(&key, READ))
             && options.pattern.is_none_or(|pattern| glob::matches(pattern, &key))
         {
             keys.push(key.clone());

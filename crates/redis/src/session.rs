@@ -1,4 +1,4 @@
-//! What a connection has chosen and proven, and the commands that concern only that.
+//! What a connection has chosen, and the commands that concern only that.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,22 +6,26 @@ use std::time::Instant;
 
 use tidings::Node;
 use tidings::store::{Ring, Store};
+use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
-use tidings_server::config::tokens::{Access, Token, Tokens, wrong};
 use tidings_server::refused;
+use tidings_server::tls::Secured;
 use tidings_store::Bytes;
 use tidings_store::io::{Done, Error, Level};
 use tidings_store::limits::COPIES_MAX;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::arguments::{integer, keyword};
 use super::budget::{Budget, ReadsAhead};
 use super::counts::Counts;
-use super::errors::{self, NO_TOKEN, Outcome, SYNTAX, shown};
+use super::errors::{self, Outcome, SYNTAX, shown};
+use super::identity::Identity;
 use super::key_count::KeyCount;
+use super::logins::Gate;
 use super::ports::KnownPorts;
 use super::refusals;
 use super::replies::Replies;
+use super::users::DEFAULT;
 
 /// Clients choose their commands by the version of Redis.
 pub(super) const REDIS_VERSION: &str = "7.2.4";
@@ -35,8 +39,8 @@ pub(super) struct Server {
     pub(super) ring: Ring,
     pub(super) mode: RedisMode,
     pub(super) connections_max: usize,
-    /// `None`: the port is on loopback, and needs no token.
-    pub(super) tokens: watch::Receiver<Option<Tokens>>,
+    pub(super) gate: Gate,
+    pub(super) audit: Audit,
     pub(super) budget: Budget,
     pub(super) reads_ahead: ReadsAhead,
     pub(super) counts: Counts,
@@ -58,6 +62,8 @@ pub(super) struct Session {
     pub(super) server: Arc<Server>,
     /// Where the client has reached this agent.
     pub(super) local: SocketAddr,
+    pub(super) has_tls: bool,
+    pub(super) identity: Identity,
     pub(super) level: Level,
     pub(super) has_ended: bool,
     /// The client may have ignored the refusal of its `SELECT`, and must not get at database 0.
@@ -65,11 +71,7 @@ pub(super) struct Session {
     /// The last epoch in which this agent was seen to be a member, or 0.
     pub(super) member_at_epoch: u64,
     id: i64,
-    from: SocketAddr,
     name: Option<Bytes>,
-    tokens: watch::Receiver<Option<Tokens>>,
-    token: Option<Token>,
-    access: Option<Access>,
     /// The fewest owners that have acknowledged a write since the last `WAIT`.
     fewest_owners: Option<usize>,
     /// What the last `WAIT` has counted.
@@ -82,41 +84,24 @@ impl Session {
         id: i64,
         local: SocketAddr,
         from: SocketAddr,
+        secured: Option<Secured>,
     ) -> Session {
-        let mut tokens = server.tokens.clone();
-        let access = access_of(None, &mut tokens);
+        let (has_tls, subject) = (secured.is_some(), secured.and_then(|it| it.subject));
+        let identity = Identity::new(&server.gate, server.audit.clone(), from, subject);
         server.counts.opened.add(1);
         Session {
             server,
             local,
+            has_tls,
+            identity,
             level: Level::default(),
             has_ended: false,
             wants_other_database: false,
             member_at_epoch: 0,
             id,
-            from,
             name: None,
-            tokens,
-            token: None,
-            access,
             fewest_owners: None,
             waited_owners: None,
-        }
-    }
-
-    /// What the client may do, by the tokens of the last reload.
-    pub(super) fn access(&mut self) -> Option<Access> {
-        if self.tokens.has_changed().unwrap_or(true) {
-            self.access = access_of(self.token, &mut self.tokens);
-        }
-        self.access
-    }
-
-    pub(super) fn require(&mut self, needed: Option<Access>) -> Outcome {
-        match self.access() {
-            granted if granted >= needed => Ok(()),
-            Some(_) => Err("NOPERM this token can only read: expected a write token".to_owned()),
-            None => Err(NO_TOKEN.to_owned()),
         }
     }
 
@@ -131,7 +116,7 @@ impl Session {
 
     /// Counts a command that the port lacks. A stranger cannot raise the alarm.
     pub(super) fn note_refusal(&self, command: refused::Command) {
-        if self.access.is_none() {
+        if self.identity.user().is_none() {
             return;
         }
         let is_new = refused::REDIS.note(command, Instant::now());
@@ -140,14 +125,17 @@ impl Session {
         }
         self.server.refusal.notify_one();
         if is_new {
-            let from = self.from.ip().to_canonical();
+            let from = self.identity.from().ip().to_canonical();
             tracing::info!("redis: refused the command {command} from {from}");
         }
     }
 
     pub(super) fn auth(&mut self, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
-        let ([token] | [_, token]) = arguments else { return Err(SYNTAX.to_owned()) };
-        self.present(token)?;
+        match arguments {
+            [password] => self.identity.log_in(DEFAULT.as_bytes(), password)?,
+            [user, password] => self.identity.log_in(user, password)?,
+            _ => return Err(SYNTAX.to_owned()),
+        }
         replies.ok();
         Ok(())
     }
@@ -161,19 +149,21 @@ impl Session {
                 return Err("ERR Protocol version is not an integer or out of range".to_owned());
             }
         };
-        let (mut options, mut token, mut name) =
+        let (mut options, mut login, mut name) =
             (arguments.get(1..).unwrap_or_default(), None, None);
         while let [option, rest @ ..] = options {
             match (keyword(option, &["auth", "setname"]), rest) {
-                (Some("auth"), [_, given, rest @ ..]) => (token, options) = (Some(given), rest),
+                (Some("auth"), [user, password, rest @ ..]) => {
+                    (login, options) = (Some((user, password)), rest);
+                }
                 (Some("setname"), [given, rest @ ..]) => {
                     (name, options) = (Some(client_name(given)?), rest);
                 }
                 _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
             }
         }
-        token.map_or(Ok(()), |token| self.present(token))?;
-        self.require(Some(Access::Read))?;
+        login.map_or(Ok(()), |(user, password)| self.identity.log_in(user, password))?;
+        self.identity.require_login("hello")?;
         self.name = name.unwrap_or(self.name.take());
         replies.is_resp3 = is_resp3;
         replies.map(7);
@@ -287,31 +277,11 @@ impl Session {
     fn copies(&self) -> Option<usize> {
         self.server.ring.current().map(|ring| ring.read_layout().copies())
     }
-
-    /// A wrong token leaves the connection as it was.
-    fn present(&mut self, token: &[u8]) -> Outcome {
-        let token = Some(Token::of(token));
-        // A copy of the receiver, so that a refusal does not mark a reload as seen.
-        let access = access_of(token, &mut self.tokens.clone());
-        let Some(access) = access else {
-            wrong::REDIS.note(self.from);
-            return Err("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
-        };
-        (self.token, self.access) = (token, Some(access));
-        Ok(())
-    }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
         self.server.counts.closed.add(1);
-    }
-}
-
-fn access_of(token: Option<Token>, tokens: &mut watch::Receiver<Option<Tokens>>) -> Option<Access> {
-    match &*tokens.borrow_and_update() {
-        None => Some(Access::Write),
-        Some(tokens) => tokens.access_of(token?).filter(|access| *access >= Access::Read),
     }
 }
 

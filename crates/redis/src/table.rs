@@ -1,6 +1,5 @@
-//! The supported commands: how many arguments each takes, whether it writes, and how it runs.
+//! The supported commands: how many arguments each takes, which are keys, and how it runs.
 
-use tidings_server::config::tokens::Access;
 use tidings_store::Bytes;
 use tidings_store::io::{Lifetime, Operation};
 use tidings_store::record::Edit;
@@ -8,6 +7,7 @@ use tidings_store::record::Edit;
 use super::arguments::{integer, keyword};
 use super::errors::{self, Outcome};
 use super::keys::{self, Call, edit, read};
+use super::permission::Permission;
 use super::refusals;
 use super::replies::Replies;
 use super::session::Session;
@@ -17,8 +17,8 @@ pub(super) struct Spec {
     pub(super) name: &'static str,
     /// The number of words, with the name. If it is negative, there may be more.
     arity: i64,
-    /// `None` if it needs no token.
-    pub(super) access: Option<Access>,
+    /// `None` if it needs no login.
+    permission: Option<Permission>,
     pub(super) run: Run,
 }
 
@@ -34,6 +34,7 @@ pub(super) enum Run {
     Dbsize,
     Cluster,
     Info,
+    Acl,
 }
 
 impl Run {
@@ -58,58 +59,59 @@ pub(super) enum Each {
 
 /// The most frequent ones come first.
 static COMMANDS: &[Spec] = &[
-    reads("get", 2, Run::Key(|_| read(Shape::String))),
-    writes("set", -3, Run::Key(keys::set)),
-    writes("setex", 4, Run::Key(|it| keys::set_for("setex", "ex", it))),
-    writes("psetex", 4, Run::Key(|it| keys::set_for("psetex", "px", it))),
-    writes("getex", -2, Run::Getex),
-    writes("del", -2, Run::Keys(Each::Delete)),
-    writes("unlink", -2, Run::Keys(Each::Delete)),
-    reads("exists", -2, Run::Keys(Each::Exists)),
-    reads("mget", -2, Run::Keys(Each::Get)),
-    writes("mset", -3, Run::Keys(Each::Set)),
-    writes("expire", -3, Run::Key(|it| keys::expire("expire", 1000, it))),
-    writes("pexpire", -3, Run::Key(|it| keys::expire("pexpire", 1, it))),
-    writes("expireat", -3, Run::Key(|it| keys::expire_at("expireat", 1000, it))),
-    writes("pexpireat", -3, Run::Key(|it| keys::expire_at("pexpireat", 1, it))),
-    reads("ttl", 2, Run::Key(|_| read(Shape::Lifetime { unit_ms: 1000 }))),
-    reads("pttl", 2, Run::Key(|_| read(Shape::Lifetime { unit_ms: 1 }))),
-    writes("persist", 2, Run::Key(|_| Ok((Operation::Expire(Lifetime::Unlimited), Shape::Number)))),
-    reads("type", 2, Run::Key(|_| read(Shape::Type))),
-    reads("scan", -2, Run::Scan),
-    reads("dbsize", 1, Run::Dbsize),
-    writes("incr", 2, Run::Key(|_| edit(Edit::Add(1)))),
-    writes("decr", 2, Run::Key(|_| edit(Edit::Add(-1)))),
-    writes("incrby", 3, Run::Key(|it| edit(Edit::Add(integer(&it[0])?)))),
-    writes("decrby", 3, Run::Key(keys::decrby)),
-    writes("sadd", -3, Run::Key(|it| edit(Edit::Insert(it.to_vec())))),
-    writes("srem", -3, Run::Key(|it| edit(Edit::Remove(it.to_vec())))),
-    reads("smembers", 2, Run::Key(|_| read(Shape::Members))),
-    reads("sismember", 3, Run::Key(|it| read(Shape::IsMember(it[0].clone())))),
-    reads("scard", 2, Run::Key(|_| read(Shape::Cardinality))),
-    writes("hset", -4, Run::Key(|it| edit(keys::assignment("hset", it)?))),
-    writes("hmset", -4, Run::Key(keys::hmset)),
-    reads("hget", 3, Run::Key(|it| read(Shape::Field(it[0].clone())))),
-    reads("hmget", -3, Run::Key(|it| read(Shape::Fields(it.to_vec())))),
-    writes("hdel", -3, Run::Key(|it| edit(Edit::RemoveFields(it.to_vec())))),
-    reads("hgetall", 2, Run::Key(|_| read(Shape::AllFields))),
-    reads("hexists", 3, Run::Key(|it| read(Shape::HasField(it[0].clone())))),
-    reads("hlen", 2, Run::Key(|_| read(Shape::FieldCount))),
+    spec("get", 2, Run::Key(|_| read(Shape::String))),
+    spec("set", -3, Run::Key(keys::set)),
+    spec("setex", 4, Run::Key(|it| keys::set_for("setex", "ex", it))),
+    spec("psetex", 4, Run::Key(|it| keys::set_for("psetex", "px", it))),
+    spec("getex", -2, Run::Getex),
+    spec("del", -2, Run::Keys(Each::Delete)),
+    spec("unlink", -2, Run::Keys(Each::Delete)),
+    spec("exists", -2, Run::Keys(Each::Exists)),
+    spec("mget", -2, Run::Keys(Each::Get)),
+    spec("mset", -3, Run::Keys(Each::Set)),
+    spec("expire", -3, Run::Key(|it| keys::expire("expire", 1000, it))),
+    spec("pexpire", -3, Run::Key(|it| keys::expire("pexpire", 1, it))),
+    spec("expireat", -3, Run::Key(|it| keys::expire_at("expireat", 1000, it))),
+    spec("pexpireat", -3, Run::Key(|it| keys::expire_at("pexpireat", 1, it))),
+    spec("ttl", 2, Run::Key(|_| read(Shape::Lifetime { unit_ms: 1000 }))),
+    spec("pttl", 2, Run::Key(|_| read(Shape::Lifetime { unit_ms: 1 }))),
+    spec("persist", 2, Run::Key(|_| Ok((Operation::Expire(Lifetime::Unlimited), Shape::Number)))),
+    spec("type", 2, Run::Key(|_| read(Shape::Type))),
+    spec("scan", -2, Run::Scan),
+    spec("dbsize", 1, Run::Dbsize),
+    spec("incr", 2, Run::Key(|_| edit(Edit::Add(1)))),
+    spec("decr", 2, Run::Key(|_| edit(Edit::Add(-1)))),
+    spec("incrby", 3, Run::Key(|it| edit(Edit::Add(integer(&it[0])?)))),
+    spec("decrby", 3, Run::Key(keys::decrby)),
+    spec("sadd", -3, Run::Key(|it| edit(Edit::Insert(it.to_vec())))),
+    spec("srem", -3, Run::Key(|it| edit(Edit::Remove(it.to_vec())))),
+    spec("smembers", 2, Run::Key(|_| read(Shape::Members))),
+    spec("sismember", 3, Run::Key(|it| read(Shape::IsMember(it[0].clone())))),
+    spec("scard", 2, Run::Key(|_| read(Shape::Cardinality))),
+    spec("hset", -4, Run::Key(|it| edit(keys::assignment("hset", it)?))),
+    spec("hmset", -4, Run::Key(keys::hmset)),
+    spec("hget", 3, Run::Key(|it| read(Shape::Field(it[0].clone())))),
+    spec("hmget", -3, Run::Key(|it| read(Shape::Fields(it.to_vec())))),
+    spec("hdel", -3, Run::Key(|it| edit(Edit::RemoveFields(it.to_vec())))),
+    spec("hgetall", 2, Run::Key(|_| read(Shape::AllFields))),
+    spec("hexists", 3, Run::Key(|it| read(Shape::HasField(it[0].clone())))),
+    spec("hlen", 2, Run::Key(|_| read(Shape::FieldCount))),
     open("auth", -2, Run::Session(Session::auth)),
     open("hello", -1, Run::Session(Session::hello)),
     open("quit", -1, Run::Session(Session::quit)),
-    reads("ping", -1, Run::Session(ping)),
-    reads("echo", 2, Run::Session(ping)),
-    reads("select", 2, Run::Session(Session::select)),
-    reads("client", -2, Run::Session(Session::client)),
-    reads("command", -1, Run::Session(command)),
-    reads("info", -1, Run::Info),
-    reads("wait", 3, Run::Session(Session::wait)),
-    reads("quorum", -1, Run::Session(Session::quorum)),
-    reads("cluster", -2, Run::Cluster),
-    reads("readonly", 1, Run::Session(agree)),
-    reads("readwrite", 1, Run::Session(agree)),
-    reads("asking", 1, Run::Session(agree)),
+    spec("ping", -1, Run::Session(ping)),
+    spec("echo", 2, Run::Session(ping)),
+    spec("select", 2, Run::Session(Session::select)),
+    spec("client", -2, Run::Session(Session::client)),
+    spec("command", -1, Run::Session(command)),
+    spec("info", -1, Run::Info),
+    spec("wait", 3, Run::Session(Session::wait)),
+    spec("quorum", -1, Run::Session(Session::quorum)),
+    spec("cluster", -2, Run::Cluster),
+    spec("acl", -2, Run::Acl),
+    spec("readonly", 1, Run::Session(agree)),
+    spec("readwrite", 1, Run::Session(agree)),
+    spec("asking", 1, Run::Session(agree)),
 ];
 
 pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
@@ -121,23 +123,43 @@ impl Spec {
         words as i64 == self.arity || self.arity < 0 && words as i64 >= -self.arity
     }
 
-    /// Clients of Redis Cluster learn from this which arguments are keys.
-    fn describe(&self, replies: &mut Replies) {
-        let (first, last, step) = match self.run {
+    /// `None` if the command needs no login.
+    pub(super) fn permission(&self, arguments: &[Bytes]) -> Option<Permission> {
+        let permission = self.permission?;
+        let first = arguments.first().filter(|_| !self.run.names_key());
+        Some(first.map_or(permission, |first| permission.with_argument(first)))
+    }
+
+    pub(super) fn keys<'a>(&self, arguments: &'a [Bytes]) -> impl Iterator<Item = &'a [u8]> {
+        let (_, last, step) = self.key_positions();
+        let up_to_last = arguments.iter().take(usize::try_from(last).unwrap_or(usize::MAX));
+        up_to_last.step_by(step.max(1) as usize).map(|key| &key[..])
+    }
+
+    /// The first and the last word that is a key, and the step. The word -1 is the last one.
+    fn key_positions(&self) -> (i64, i64, i64) {
+        match self.run {
             Run::Key(_) | Run::Getex => (1, 1, 1),
             Run::Keys(Each::Set) => (1, -1, 2),
             Run::Keys(_) => (1, -1, 1),
-            _ => (0, 0, 0),
-        };
+            Run::Session(_) | Run::Scan | Run::Dbsize | Run::Cluster | Run::Info | Run::Acl => {
+                (0, 0, 0)
+            }
+        }
+    }
+
+    /// Clients of Redis Cluster learn from this which arguments are keys.
+    fn describe(&self, replies: &mut Replies) {
+        let (first, last, step) = self.key_positions();
         replies.array(10);
         replies.bulk(self.name);
         replies.integer(self.arity);
         replies.set(1);
-        replies.status(match (self.access, self.run) {
-            (None, _) => "no_auth",
-            (Some(Access::Write), _) => "write",
-            (_, Run::Session(_) | Run::Cluster | Run::Info) => "fast",
-            _ => "readonly",
+        replies.status(match self.permission {
+            None => "no_auth",
+            Some(it) if it.has_category("write") => "write",
+            Some(it) if it.has_category("read") => "readonly",
+            Some(_) => "fast",
         });
         [first, last, step].into_iter().for_each(|position| replies.integer(position));
         (0..4).for_each(|_| replies.set(0)); // categories, tips, specifications, subcommands
@@ -191,15 +213,11 @@ fn agree(_: &mut Session, _: &[Bytes], replies: &mut Replies) -> Outcome {
 }
 
 const fn open(name: &'static str, arity: i64, run: Run) -> Spec {
-    Spec { name, arity, access: None, run }
+    Spec { name, arity, permission: None, run }
 }
 
-const fn reads(name: &'static str, arity: i64, run: Run) -> Spec {
-    Spec { name, arity, access: Some(Access::Read), run }
-}
-
-const fn writes(name: &'static str, arity: i64, run: Run) -> Spec {
-    Spec { name, arity, access: Some(Access::Write), run }
+const fn spec(name: &'static str, arity: i64, run: Run) -> Spec {
+    Spec { name, arity, permission: Some(Permission::of(name)), run }
 }
 
 #[cfg(test)]
@@ -220,7 +238,9 @@ mod tests {
             let Run::Key(call) = spec.run else { continue };
             let arguments = vec![Bytes::from(&b"1"[..]); spec.arity.unsigned_abs() as usize - 2];
             let writes = call(&arguments).unwrap().0 != Operation::Get;
-            assert_eq!(spec.access == Some(Access::Write), writes, "{}", spec.name);
+            let permission = spec.permission.unwrap();
+            assert_eq!(permission.has_category("write"), writes, "{}", spec.name);
+            assert_eq!(permission.key_rights().writes, writes, "{}", spec.name);
         }
     }
 }

@@ -7,6 +7,8 @@ use tidings_store::Bytes;
 use tidings_store::io::{Command, Done, Error, Lifetime, Operation, Reply};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::errors;
+use super::identity::AuditedWrite;
 use super::session::Session;
 
 /// A connection with so many operations under way waits for the oldest.
@@ -20,6 +22,7 @@ struct Started<T> {
     writes: bool,
     reply: Pending,
     note: T,
+    audited: Option<Box<AuditedWrite>>,
     _place: Option<OwnedSemaphorePermit>,
 }
 
@@ -50,18 +53,23 @@ impl<T> Window<T> {
         }
         let writes = !matches!(operation, Operation::Get);
         let command = Command::Key { key: key.clone(), operation, level: session.level };
+        let audited = writes.then(|| session.identity.begin_write(key)).flatten();
         let reply = session.server.store.send(command);
-        self.0.push_back(Started { key: key.clone(), writes, reply, note, _place: place });
+        self.0.push_back(Started { key: key.clone(), writes, reply, note, audited, _place: place });
         Ok(())
     }
 
     /// Waits for the oldest operation, if there is one.
     pub(super) async fn next(&mut self, session: &mut Session) -> Option<(T, Result<Done, Error>)> {
-        let Started { writes, reply, note, _place, .. } = self.0.pop_front()?;
+        let Started { writes, reply, note, audited, _place, .. } = self.0.pop_front()?;
         let result = reply.await.map(|reply| match reply {
             Reply::Done(done) => done,
             _ => unreachable!("a command on a key gets `Reply::Done`"),
         });
+        if let Some(mut write) = audited {
+            let error = result.as_ref().err().cloned();
+            write.reply = Some(error.map_or_else(|| "OK".to_owned(), errors::of_store));
+        }
         if writes {
             session.note_write(&result);
         } else if let Ok(done) = &result {

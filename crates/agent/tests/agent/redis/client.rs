@@ -5,22 +5,32 @@ use std::net::TcpStream;
 
 use crate::support::{Agent, PATIENCE, eventually};
 
-pub(super) struct Client(pub(super) BufReader<TcpStream>);
+pub(super) struct Client<S = TcpStream>(pub(super) BufReader<S>);
 
 pub(super) fn port_of(agent: &Agent) -> String {
+    address_of(agent, "redis=")
+}
+
+pub(super) fn address_of(agent: &Agent, field: &str) -> String {
     let log = agent.log();
-    let rest = log.split("redis=").nth(1).unwrap_or_else(|| panic!("no Redis port in {log}"));
+    let rest = log.split(field).nth(1).unwrap_or_else(|| panic!("no {field} in {log}"));
     rest.split_whitespace().next().unwrap().to_owned()
+}
+
+pub(super) fn connect(addr: &str) -> TcpStream {
+    let stream = TcpStream::connect(addr).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream
 }
 
 impl Client {
     pub(super) fn of(agent: &Agent) -> Client {
-        let stream = TcpStream::connect(port_of(agent)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
-        Client(BufReader::new(stream))
+        Client(BufReader::new(connect(&port_of(agent))))
     }
+}
 
+impl<S: Read + Write> Client<S> {
     pub(super) fn send(&mut self, bytes: impl AsRef<[u8]>) {
         self.0.get_mut().write_all(bytes.as_ref()).unwrap();
     }

@@ -1,12 +1,16 @@
 //! The Redis port: pipelines, refusals, quorums, tokens and bad input. `tests/redis/run` compares
 //! the commands with Valkey.
 
+mod audit;
 mod client;
 mod refusals;
+mod tls;
+mod users;
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::Duration;
 
 use self::client::{Client, port_of};
@@ -19,8 +23,25 @@ fn command(agent: &Agent, words: &[&str]) -> bool {
     run(&[&["--http-addr", &address], words].concat()).status.success()
 }
 
+/// Returns its path.
+fn private_file(folder: &Path, name: &str, text: &str) -> String {
+    let file = folder.join(name);
+    std::fs::write(&file, text).unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)).unwrap();
+    file.to_str().unwrap().to_owned()
+}
+
+fn lone_store(folder: &Path, more: &[&str]) -> Agent {
+    let data = folder.join("data");
+    let flags = ["--store", "--voter", "--data-dir", data.to_str().unwrap()];
+    let agent = Agent::start("a", &[&flags, &PORT[..], more].concat());
+    eventually("a log", || command(&agent, &["consensus", "init", "a"]).then_some(()));
+    eventually("a ring", || command(&agent, &["ring", "commit"]).then_some(()));
+    agent
+}
+
 /// Three members of a store, and an agent that only passes requests on.
-fn cluster(folder: &std::path::Path) -> [Agent; 4] {
+fn cluster(folder: &Path) -> [Agent; 4] {
     let member = |name: &str, more: &[&str]| {
         let data = folder.join(name);
         let flags = ["--store", "--voter", "--data-dir", data.to_str().unwrap()];
@@ -222,10 +243,7 @@ fn a_client_may_send_before_it_reads_but_not_without_limit() {
 #[cfg(target_os = "linux")]
 fn clients_that_never_read_large_values_hold_bounded_memory() {
     let folder = tempfile::tempdir().unwrap();
-    let flags = ["--store", "--voter", "--data-dir", folder.path().to_str().unwrap()];
-    let agent = Agent::start("a", &[&flags, &PORT[..]].concat());
-    eventually("a log", || command(&agent, &["consensus", "init", "a"]).then_some(()));
-    eventually("a ring", || command(&agent, &["ring", "commit"]).then_some(()));
+    let agent = lone_store(folder.path(), &[]);
     let (mut client, value) = (Client::of(&agent), "v".repeat(512 * 1024));
     client.wait_for("SET ready 1", "+OK");
     (0..64).for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));
@@ -243,10 +261,9 @@ fn clients_that_never_read_large_values_hold_bounded_memory() {
 #[test]
 fn tokens_guard_the_port_and_a_reload_revokes_them() {
     let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("tokens");
-    std::fs::write(&file, "read the-read-token\nwrite the-write-token\n").unwrap();
-    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)).unwrap();
-    let agent = Agent::start("a", &[PORT, ["--http-tokens", file.to_str().unwrap()]].concat());
+    let file =
+        private_file(folder.path(), "tokens", "read the-read-token\nwrite the-write-token\n");
+    let agent = Agent::start("a", &[PORT, ["--http-tokens", &file]].concat());
     let (mut reader, mut writer) = (Client::of(&agent), Client::of(&agent));
     reader.send("*2\r\n$4\r\nAUTH\r\n$5000\r\n");
     assert!(reader.reply().starts_with("-NOAUTH"));

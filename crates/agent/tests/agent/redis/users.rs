@@ -1,0 +1,113 @@
+//! Users from a file: what each may do, how they change, and which settings are refused.
+
+use super::client::Client;
+use super::{PORT, command, lone_store, private_file};
+use crate::support::{Agent, run};
+
+const USERS: &str = "user root on >root-password ~* +@all\n\
+    user narrow on >narrow-password ~mine:* +@all\n\
+    user idle on >idle-password ~*\n\
+    user gone off >gone-password ~* +@all\n";
+/// Each command, with K in each place of a key.
+const FORMS: &str = "get K,set K 1,setex K 99 1,psetex K 99000 1,getex K,del K K,unlink K K,\
+    exists K K,mget K K,mset K 1 K 1,expire K 0,pexpire K 0,expireat K 1,pexpireat K 1,ttl K,\
+    pttl K,persist K,type K,scan 0,dbsize,incr K,decr K,incrby K 1,decrby K 1,sadd K a,srem K a,\
+    smembers K,sismember K a,scard K,hset K f 1,hmset K f 1,hget K f,hmget K f,hdel K f,hgetall K,\
+    hexists K f,hlen K,ping,echo a,select 0,client id,command count,info,wait 0 1,quorum,\
+    cluster slots,acl whoami,acl load,readonly,readwrite,asking";
+const NO_KEY: &str = "-NOPERM No permissions to access a key";
+
+fn logged_in(agent: &Agent, user: &str) -> Client {
+    let mut client = Client::of(agent);
+    assert_eq!(client.ask(&format!("AUTH {user} {user}-password")), "+OK");
+    client
+}
+
+#[test]
+fn every_command_is_refused_to_a_stranger_and_kept_to_the_keys_of_its_user() {
+    let folder = tempfile::tempdir().unwrap();
+    let users = private_file(folder.path(), "users", USERS);
+    let agent = lone_store(folder.path(), &["--redis-users", &users]);
+    let [mut root, mut narrow, mut idle] =
+        ["root", "narrow", "idle"].map(|it| logged_in(&agent, it));
+    root.wait_for("SET secret:key secret-value", "+OK");
+    for name in root.ask("COMMAND LIST").trim_matches(['*', '[', ']']).split(' ') {
+        let has_form = FORMS.split(',').any(|form| form.split(' ').next() == Some(name));
+        assert!(has_form || ["auth", "hello", "quit"].contains(&name), "add {name} to FORMS");
+    }
+    let (mut stranger, mut foreign) = (Client::of(&agent), Client::of(&agent));
+    for login in ["root-password", "root narrow-password", "gone gone-password", "who ever"] {
+        foreign.expect(&[(&format!("AUTH {login}"), "-WRONGPASS"), ("HELLO 3", "-NOAUTH")]);
+    }
+    for form in FORMS.split(',') {
+        let forbidden = form.replace('K', "secret:key");
+        stranger.expect(&[(&forbidden, "-NOAUTH")]);
+        foreign.expect(&[(&forbidden, "-NOAUTH")]);
+        idle.expect(&[(&forbidden, "-NOPERM User idle has no permissions to run the '")]);
+        narrow.expect(&[("SET mine:kept 7", "+OK")]);
+        for (at, _) in form.match_indices('K') {
+            let mixed = format!("{}secret:key{}", &form[..at], &form[at + 1..]);
+            narrow.expect(&[(&mixed.replace('K', "mine:kept"), NO_KEY), ("GET mine:kept", "7")]);
+        }
+        let own = format!("mine:{}", form.replace(' ', ""));
+        let reply = narrow.ask(&form.replace('K', &own));
+        assert!(!reply.starts_with('-') && !reply.contains("secret"), "{form}: {reply}");
+    }
+    root.expect(&[("GET secret:key", "secret-value"), ("TTL secret:key", ":-1")]);
+    root.expect(&[("SCAN 0 MATCH *:ke*y", "*[0 *[secret:key]]")]);
+    narrow.expect(&[("SCAN 0 MATCH *:ke*", "*[0 *[mine:kept]]")]);
+}
+
+#[test]
+fn a_changed_file_applies_to_open_connections_whole_or_not_at_all() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |text: &str| private_file(folder.path(), "users", text);
+    let agent = Agent::start("a", &[PORT, ["--redis-users", &write(USERS)]].concat());
+    let [mut root, mut narrow] = ["root", "narrow"].map(|it| logged_in(&agent, it));
+    let moved = USERS.replace("~mine:* +@all", "~other:* +@all -select");
+    write(&format!("{moved}user new on a-password\n"));
+    let error = root.ask("ACL LOAD");
+    assert!(error.ends_with("in line 5, word 4") && !error.contains("a-password"), "{error}");
+    assert!(!command(&agent, &["reload"]));
+    narrow.expect(&[("GET other:k", NO_KEY), ("ACL WHOAMI", "narrow")]);
+
+    write(&moved);
+    root.expect(&[("ACL LOAD", "+OK"), ("ACL SETUSER narrow allkeys", "-ERR unknown subcommand")]);
+    narrow.expect(&[("GET mine:k", NO_KEY), ("GET other:k", "-ERR the store has no layout")]);
+    narrow.expect(&[("SELECT 1", "-NOPERM"), ("GET other:k", "-ERR not run")]);
+
+    write(&USERS.replace(">narrow-password", ">another"));
+    assert_eq!(agent.put("/v1/tidings/reload", b"").json()["changed"][0], "redis_users");
+    narrow.expect(&[("PING", "-NOAUTH"), ("AUTH narrow another", "+OK")]);
+    root.expect(&[("PING", "+PONG")]);
+    assert!(!agent.log().contains("-password"));
+}
+
+#[test]
+fn the_port_is_no_way_around_the_default_policy() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| private_file(folder.path(), name, text);
+    let refusal = |more: &str| {
+        let settings = format!("redis = '127.0.0.1:6379'\nacl_default_policy = 'deny'\n{more}");
+        let output = run(&["validate", &write("agent.toml", &settings)]);
+        assert!(!output.status.success(), "{more}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    assert!(refusal("").contains("--redis-users FILE"));
+    let open = "user default on nopass ~* +@all";
+    let users = write("users", open);
+    assert!(refusal(&format!("redis_users = '{users}'")).contains("a password or no keys"));
+
+    let tokens = write("tokens", "write the-write-token\ndefault the-write-token\n");
+    let deny = [PORT, ["--acl-default-policy", "deny"], ["--http-tokens", &tokens]].concat();
+    let agent = Agent::start("a", &deny);
+    let steps =
+        [("GET k", "-NOAUTH"), ("AUTH anonymous", "-WRONGPASS"), ("AUTH the-write-token", "+OK")];
+    Client::of(&agent).expect(&steps);
+
+    write("users", USERS);
+    let agent = Agent::start("b", &[&deny[..], &["--redis-users", &users]].concat());
+    write("users", open);
+    logged_in(&agent, "root").expect(&[("ACL LOAD", "-ERR nothing changed: expected a password")]);
+    Client::of(&agent).expect(&[("AUTH the-write-token", "-WRONGPASS"), ("GET k", "-NOAUTH")]);
+}

@@ -1,0 +1,145 @@
+//! Who the client of a connection is, what it may do, and what the audit log says about it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tidings_server::audit::{Audit, Client, Kind};
+use tidings_server::config::tokens::wrong;
+use tidings_store::Bytes;
+use tokio::sync::watch;
+
+use super::errors::{NO_TOKEN, Outcome};
+use super::logins::{Credentials, Gate, Logins};
+use super::permission::Permission;
+use super::users::User;
+
+const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+
+pub(super) struct Identity {
+    logins: watch::Receiver<Logins>,
+    credentials: Option<Credentials>,
+    actor: Actor,
+}
+
+/// The client and its latest command, as the audit log names them.
+#[derive(Clone)]
+struct Actor {
+    audit: Audit,
+    from: SocketAddr,
+    subject: Option<Arc<str>>,
+    user: Option<Arc<User>>,
+    command: &'static str,
+}
+
+/// A write under way. It is recorded when this is dropped, so a client cannot hide it by leaving.
+pub(super) struct AuditedWrite {
+    actor: Actor,
+    key: Bytes,
+    pub(super) reply: Option<String>,
+}
+
+impl Identity {
+    pub(super) fn new(
+        gate: &Gate,
+        audit: Audit,
+        from: SocketAddr,
+        subject: Option<Arc<str>>,
+    ) -> Identity {
+        let mut logins = gate.subscribe();
+        let user = logins.borrow_and_update().user(None);
+        let actor = Actor { audit, from, subject, user, command: "unknown" };
+        Identity { logins, credentials: None, actor }
+    }
+
+    pub(super) fn from(&self) -> SocketAddr {
+        self.actor.from
+    }
+
+    /// Checks the client's password again if the logins have changed.
+    pub(super) fn is_logged_in(&mut self) -> bool {
+        if self.logins.has_changed().unwrap_or(true) {
+            self.actor.user = self.logins.borrow_and_update().user(self.credentials.as_ref());
+        }
+        self.actor.user.is_some()
+    }
+
+    /// The user as whom the latest command runs.
+    pub(super) fn user(&self) -> Option<&User> {
+        self.actor.user.as_deref()
+    }
+
+    /// A wrong password leaves the connection as it was.
+    pub(super) fn log_in(&mut self, name: &[u8], password: &[u8]) -> Outcome {
+        let (credentials, logins) = (Credentials::new(name, password), self.logins.borrow());
+        let Some(user) = logins.user(Some(&credentials)) else {
+            wrong::REDIS.note(self.actor.from);
+            // An unknown name may be a password in the wrong place.
+            let known = logins.users().is_some_and(|users| users.has(name)).then_some(name);
+            return self.refuse("auth", known, WRONG_PASSWORD.to_owned());
+        };
+        (self.credentials, self.actor.user) = (Some(credentials), Some(user));
+        Ok(())
+    }
+
+    pub(super) fn require_login(&mut self, command: &'static str) -> Outcome {
+        if self.is_logged_in() { Ok(()) } else { self.refuse(command, None, NO_TOKEN.to_owned()) }
+    }
+
+    /// Checks a command with all its keys, before any part of it runs.
+    pub(super) fn authorize<'a>(
+        &mut self,
+        permission: Permission,
+        mut keys: impl Iterator<Item = &'a [u8]>,
+    ) -> Outcome {
+        let command = permission.name();
+        self.actor.command = command;
+        let (true, Some(user)) = (self.is_logged_in(), self.user()) else {
+            return self.refuse(command, keys.next(), NO_TOKEN.to_owned());
+        };
+        if !user.may_run(permission) {
+            let name = &user.name;
+            let why = match self.logins.borrow().users() {
+                Some(_) => format!("User {name} has no permissions to run the '{command}' command"),
+                None => "this token can only read: expected a write token".to_owned(),
+            };
+            return self.refuse(command, keys.next(), format!("NOPERM {why}"));
+        }
+        match keys.find(|key| !user.may_use(key, permission.key_rights())) {
+            None => Ok(()),
+            key => self.refuse(command, key, "NOPERM No permissions to access a key".to_owned()),
+        }
+    }
+
+    /// Records that the latest command has tried to change the agent.
+    pub(super) fn record_change(&self, outcome: &Outcome) {
+        self.actor.record(None, outcome.as_ref().err().map_or("OK", String::as_str), Kind::Write);
+    }
+
+    /// `None` unless writes to the store are recorded.
+    pub(super) fn begin_write(&self, key: &Bytes) -> Option<Box<AuditedWrite>> {
+        let begin = || AuditedWrite { actor: self.actor.clone(), key: key.clone(), reply: None };
+        self.actor.audit.has_store_writes().then(|| Box::new(begin()))
+    }
+
+    fn refuse(&self, command: &'static str, key: Option<&[u8]>, reply: String) -> Outcome {
+        // Anybody can be a user without a password, so its refusals count as those of a stranger.
+        let user = self.actor.user.clone().filter(|user| !user.takes_any_password);
+        Actor { command, user, ..self.actor.clone() }.record(key, &reply, Kind::Refusal);
+        Err(reply)
+    }
+}
+
+impl Actor {
+    fn record(&self, key: Option<&[u8]>, reply: &str, kind: Kind) {
+        let who = self.user.as_ref().map(|user| user.name.as_str());
+        let client = Client { from: self.from, who, subject: self.subject.as_deref() };
+        self.audit.redis(&client, self.command, key, reply, kind);
+    }
+}
+
+impl Drop for AuditedWrite {
+    fn drop(&mut self) {
+        let reply = self.reply.as_deref().unwrap_or("UNCERTAIN");
+        self.actor.record(Some(&self.key), reply, Kind::StoreWrite);
+    }
+}

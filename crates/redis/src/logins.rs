@@ -1,0 +1,162 @@
+//! Who may use the port: the users of `redis_users`, or else clients with a token of the file.
+
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock};
+
+use tidings_server::config::tokens::{Access, Token, Tokens, read_private};
+use tidings_server::config::{Loaded, Settings, existing_path};
+use tidings_server::failure::Failure;
+use tokio::sync::{Mutex, watch};
+
+use super::errors::Outcome;
+use super::permission::{Permissions, of_category};
+use super::users::{DEFAULT, NAME_BYTES_MAX, Password, User, Users};
+
+/// The commands of a `read` token.
+static READERS: LazyLock<Permissions> =
+    LazyLock::new(|| !(of_category("write") | of_category("admin")));
+
+#[derive(Clone, PartialEq)]
+pub struct Logins(Source);
+
+#[derive(Clone, PartialEq)]
+enum Source {
+    Anybody,
+    Tokens(Tokens),
+    Users(UserFile, Users),
+}
+
+#[derive(Clone, PartialEq)]
+struct UserFile {
+    path: PathBuf,
+    /// Why no key may be open to clients without a password.
+    guarded_because: Option<&'static str>,
+}
+
+/// What a client has presented. It has both hashes, because a reload can change the source.
+pub(super) struct Credentials {
+    name: Vec<u8>,
+    password: Password,
+    token: Token,
+}
+
+/// The logins in force. A change also applies to open connections.
+#[derive(Clone)]
+pub struct Gate {
+    logins: watch::Sender<Logins>,
+    /// Only one `ACL LOAD` reads the file at a time.
+    loading: Arc<Mutex<()>>,
+}
+
+impl Logins {
+    /// Reads the file that `loaded` names, for the ports and the default policy of `running`.
+    pub fn load(loaded: &Loaded, running: &Settings) -> Result<Logins, Failure> {
+        let ports = [("redis", running.redis), ("redis_tls", running.redis_tls)];
+        let guarded = ports.into_iter().find_map(|(key, addr)| {
+            let why = match addr?.ip().to_canonical().is_loopback() {
+                true => running.acl_default_policy.map(|_| "acl_default_policy is set")?,
+                false => "other hosts can reach the Redis port",
+            };
+            Some((key, addr?, why))
+        });
+        if let Some(path) = &loaded.settings.redis_users {
+            let file = UserFile { path: path.clone(), guarded_because: guarded.map(|it| it.2) };
+            return file
+                .read()
+                .map_err(|it| loaded.refuse("redis_users", &existing_path(path), &it));
+        }
+        match (Tokens::load(loaded, running)?, guarded) {
+            (Some(tokens), _) => Ok(Logins(Source::Tokens(tokens))),
+            (None, None) => Ok(Logins(Source::Anybody)),
+            (None, Some((key, addr, why))) => {
+                let files = "--redis-users FILE or --http-tokens FILE as well";
+                Err(loaded.refuse(key, &addr.to_string(), &format!("{files}, because {why}")))
+            }
+        }
+    }
+
+    pub(super) fn user(&self, given: Option<&Credentials>) -> Option<Arc<User>> {
+        let (name, access) = match &self.0 {
+            Source::Users(_, users) => {
+                let name = given.map_or(DEFAULT.as_bytes(), |it| &it.name);
+                return users.log_in(name, given.map(|it| it.password));
+            }
+            Source::Tokens(tokens) => {
+                let access = tokens.access_of(given?.token)?;
+                (format!("file:{access}"), access)
+            }
+            Source::Anybody => (DEFAULT.to_owned(), Access::Write),
+        };
+        let commands = match access {
+            Access::Metrics => return None,
+            Access::Read => *READERS,
+            Access::Write | Access::Management => Permissions::MAX,
+        };
+        Some(Arc::new(User::with_all_keys(name, commands)))
+    }
+
+    pub(super) fn users(&self) -> Option<&Users> {
+        match &self.0 {
+            Source::Users(_, users) => Some(users),
+            Source::Anybody | Source::Tokens(_) => None,
+        }
+    }
+}
+
+impl UserFile {
+    /// An error says what was expected.
+    fn read(self) -> Result<Logins, String> {
+        let users = Users::parse(&read_private(&self.path, "users")?)?;
+        if let (Some(name), Some(why)) = (users.unprotected(), self.guarded_because) {
+            return Err(format!("a password or no keys for the user {name:?}, because {why}"));
+        }
+        Ok(Logins(Source::Users(self, users)))
+    }
+}
+
+impl Credentials {
+    pub(super) fn new(name: &[u8], secret: &[u8]) -> Credentials {
+        // What is cut here is still too long to be the name of a user.
+        let name = name[..name.len().min(NAME_BYTES_MAX + 1)].to_vec();
+        Credentials { name, password: Password::of(secret), token: Token::of(secret) }
+    }
+}
+
+impl Gate {
+    pub fn new(logins: Logins) -> Gate {
+        Gate { logins: watch::Sender::new(logins), loading: Arc::default() }
+    }
+
+    /// Returns whether the users have changed.
+    pub fn replace(&self, logins: Logins) -> bool {
+        let differ = self.logins.borrow().users() != logins.users();
+        self.logins.send_replace(logins);
+        differ
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Logins> {
+        self.logins.subscribe()
+    }
+
+    /// `ACL LOAD`.
+    pub(super) async fn reread(&self) -> Outcome {
+        let _turn = self.loading.lock().await;
+        let before = self.logins.borrow().clone();
+        let Source::Users(file, _) = &before.0 else {
+            return Err("ERR this agent has no file of users: set redis_users".to_owned());
+        };
+        let file = file.clone();
+        let read = tokio::task::spawn_blocking(move || file.read()).await;
+        let read = read.map_err(|error| format!("ERR {error}"))?;
+        let newer = read.map_err(|it| format!("ERR nothing changed: expected {it}"))?;
+        // A reload may have read a later version meanwhile.
+        let is_applied = self.logins.send_if_modified(|current| {
+            let is_latest = *current == before || *current == newer;
+            if is_latest {
+                *current = newer;
+            }
+            is_latest
+        });
+        if is_applied { Ok(()) } else { Err("ERR a reload came between: try again".to_owned()) }
+    }
+}

@@ -1,0 +1,147 @@
+//! What a user needs for each command. The categories and the rights to keys are those of Valkey.
+
+/// A command or subcommand that the rules of a user can allow.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Permission(usize);
+
+/// Each bit stands for one permission.
+pub(super) type Permissions = u128;
+
+/// What a pattern allows, or what a command needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct KeyRights {
+    pub(super) reads: bool,
+    pub(super) writes: bool,
+}
+
+/// For a command that shows no value, any pattern that matches is enough.
+const ANY: KeyRights = KeyRights { reads: false, writes: false };
+pub(super) const READ: KeyRights = KeyRights { reads: true, writes: false };
+pub(super) const WRITE: KeyRights = KeyRights { reads: false, writes: true };
+pub(super) const BOTH: KeyRights = KeyRights { reads: true, writes: true };
+
+/// The name, the categories, and the rights to each key.
+const ROWS: &[(&str, &str, KeyRights)] = &[
+    ("get", "read string fast", READ),
+    ("mget", "read string fast", READ),
+    ("set", "write string slow", WRITE),
+    ("setex", "write string slow", WRITE),
+    ("psetex", "write string slow", WRITE),
+    ("mset", "write string slow", WRITE),
+    ("getex", "write string fast", BOTH),
+    ("incr", "write string fast", BOTH),
+    ("decr", "write string fast", BOTH),
+    ("incrby", "write string fast", BOTH),
+    ("decrby", "write string fast", BOTH),
+    ("del", "write keyspace slow", WRITE),
+    ("unlink", "write keyspace fast", WRITE),
+    ("expire", "write keyspace fast", WRITE),
+    ("pexpire", "write keyspace fast", WRITE),
+    ("expireat", "write keyspace fast", WRITE),
+    ("pexpireat", "write keyspace fast", WRITE),
+    ("persist", "write keyspace fast", WRITE),
+    ("ttl", "read keyspace fast", READ),
+    ("pttl", "read keyspace fast", READ),
+    ("exists", "read keyspace fast", ANY),
+    ("type", "read keyspace fast", ANY),
+    ("dbsize", "read keyspace fast", ANY),
+    ("scan", "read keyspace slow", READ),
+    ("sadd", "write set fast", WRITE),
+    ("srem", "write set fast", WRITE),
+    ("smembers", "read set slow", READ),
+    ("sismember", "read set fast", ANY),
+    ("scard", "read set fast", ANY),
+    ("hset", "write hash fast", WRITE),
+    ("hmset", "write hash fast", WRITE),
+    ("hdel", "write hash fast", WRITE),
+    ("hget", "read hash fast", READ),
+    ("hmget", "read hash fast", READ),
+    ("hgetall", "read hash slow", READ),
+    ("hexists", "read hash fast", ANY),
+    ("hlen", "read hash fast", ANY),
+    ("auth", "connection fast", ANY),
+    ("hello", "connection fast", ANY),
+    ("quit", "connection fast", ANY),
+    ("ping", "connection fast", ANY),
+    ("echo", "connection fast", ANY),
+    ("select", "connection fast", ANY),
+    ("quorum", "connection fast", ANY),
+    ("readonly", "connection fast", ANY),
+    ("readwrite", "connection fast", ANY),
+    ("asking", "connection fast", ANY),
+    ("wait", "connection blocking slow", ANY),
+    ("client", "connection slow", ANY),
+    ("client|id", "connection slow", ANY),
+    ("client|getname", "connection slow", ANY),
+    ("client|setname", "connection slow", ANY),
+    ("client|setinfo", "connection slow", ANY),
+    ("command", "connection slow", ANY),
+    ("command|count", "connection slow", ANY),
+    ("command|info", "connection slow", ANY),
+    ("command|list", "connection slow", ANY),
+    ("info", "dangerous slow", ANY),
+    ("cluster", "slow", ANY),
+    ("cluster|info", "slow", ANY),
+    ("cluster|keyslot", "slow", ANY),
+    ("cluster|nodes", "slow", ANY),
+    ("cluster|shards", "slow", ANY),
+    ("cluster|slots", "slow", ANY),
+    ("acl", "slow", ANY),
+    ("acl|whoami", "slow", ANY),
+    ("acl|load", "admin dangerous slow", ANY),
+];
+
+const _: () = assert!(ROWS.len() <= Permissions::BITS as usize);
+
+impl Permission {
+    /// The table of commands calls this, so a command without a row does not compile.
+    pub(super) const fn of(name: &str) -> Permission {
+        let mut row = 0;
+        while !ROWS[row].0.eq_ignore_ascii_case(name) {
+            row += 1;
+        }
+        Permission(row)
+    }
+
+    /// That of the subcommand, if the port has it. Its row follows that of the command.
+    pub(super) fn with_argument(self, first: &[u8]) -> Permission {
+        let mut subcommands = ROWS[self.0 + 1..].iter().map_while(|row| row.0.split_once('|'));
+        let found = subcommands.position(|(_, name)| first.eq_ignore_ascii_case(name.as_bytes()));
+        found.map_or(self, |offset| Permission(self.0 + 1 + offset))
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        ROWS[self.0].0
+    }
+
+    pub(super) fn has_category(self, category: &str) -> bool {
+        category == "all" || ROWS[self.0].1.split(' ').any(|it| it == category)
+    }
+
+    pub(super) fn key_rights(self) -> KeyRights {
+        ROWS[self.0].2
+    }
+
+    pub(super) fn is_in(self, set: Permissions) -> bool {
+        set & (1 << self.0) != 0
+    }
+}
+
+impl KeyRights {
+    pub(super) fn cover(self, needed: KeyRights) -> bool {
+        (self.reads || !needed.reads) && (self.writes || !needed.writes)
+    }
+}
+
+pub(super) fn of_category(category: &str) -> Permissions {
+    select(|it| it.has_category(category))
+}
+
+/// A command includes its subcommands.
+pub(super) fn of_command(name: &str) -> Permissions {
+    select(|it| it.name() == name || it.name().split('|').next() == Some(name))
+}
+
+fn select(is_wanted: impl Fn(Permission) -> bool) -> Permissions {
+    (0..ROWS.len()).filter(|row| is_wanted(Permission(*row))).map(|row| 1 << row).sum()
+}

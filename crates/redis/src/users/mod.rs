@@ -1,0 +1,112 @@
+//! The users of the port, from a file in the format of Valkey's `aclfile`.
+
+mod names;
+mod rules;
+pub mod trials;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{SHA256, digest};
+
+use super::glob;
+use super::permission::{BOTH, KeyRights, Permission, Permissions};
+
+/// The user of a client that names none.
+pub(super) const DEFAULT: &str = "default";
+/// A longer name is refused.
+pub(super) const NAME_BYTES_MAX: usize = 256;
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Users(BTreeMap<Vec<u8>, Arc<User>>);
+
+/// The default may do nothing.
+#[derive(Default, PartialEq)]
+pub(super) struct User {
+    pub(super) name: String,
+    is_on: bool,
+    pub(super) takes_any_password: bool,
+    passwords: Vec<Password>,
+    commands: Permissions,
+    patterns: Vec<(String, KeyRights)>,
+}
+
+/// The SHA-256 of a password. It compares in constant time.
+#[derive(Clone, Copy)]
+pub(super) struct Password([u8; 32]);
+
+impl Users {
+    /// An error says what was expected and where. It quotes nothing, as that may be a password.
+    pub(super) fn parse(text: &str) -> Result<Users, String> {
+        let mut users = BTreeMap::new();
+        for (line, text) in (1..).zip(text.lines()) {
+            let mut words = text.split_ascii_whitespace();
+            let name = match (words.next(), words.next()) {
+                (None, _) => continue,
+                (Some(comment), _) if comment.starts_with('#') => continue,
+                (Some(first), Some(name)) if first.eq_ignore_ascii_case("user") => name,
+                _ => return Err(format!("\"user NAME RULES\" in line {line}")),
+            };
+            if name.len() > NAME_BYTES_MAX {
+                return Err(format!("a name of at most {NAME_BYTES_MAX} bytes in line {line}"));
+            }
+            let mut user = User::default();
+            for (word, rule) in (3..).zip(words) {
+                user.apply(rule).map_err(|it| format!("{it} in line {line}, word {word}"))?;
+            }
+            name.clone_into(&mut user.name);
+            if users.insert(name.into(), Arc::new(user)).is_some() {
+                return Err(format!("a unique name in line {line}"));
+            }
+        }
+        if users.is_empty() {
+            return Err("at least one line \"user NAME RULES\"".to_owned());
+        }
+        Ok(Users(users))
+    }
+
+    pub(super) fn has(&self, name: &[u8]) -> bool {
+        self.0.contains_key(name)
+    }
+
+    pub(super) fn log_in(&self, name: &[u8], password: Option<Password>) -> Option<Arc<User>> {
+        let user = self.0.get(name)?;
+        let is_right = password.is_some_and(|it| user.passwords.contains(&it));
+        (user.is_on && (is_right || user.takes_any_password)).then(|| Arc::clone(user))
+    }
+
+    /// The name of a user through whom anybody can reach keys.
+    pub(super) fn unprotected(&self) -> Option<&str> {
+        let mut open = self.0.values().filter(|it| it.is_on && it.takes_any_password);
+        open.find(|it| !it.patterns.is_empty()).map(|it| it.name.as_str())
+    }
+}
+
+impl User {
+    pub(super) fn with_all_keys(name: String, commands: Permissions) -> User {
+        User { name, commands, patterns: vec![("*".to_owned(), BOTH)], ..User::default() }
+    }
+
+    pub(super) fn may_run(&self, command: Permission) -> bool {
+        command.is_in(self.commands)
+    }
+
+    /// As in Valkey, a single pattern has to give all that is needed.
+    pub(super) fn may_use(&self, key: &[u8], needed: KeyRights) -> bool {
+        let mut enough = self.patterns.iter().filter(|(_, rights)| rights.cover(needed));
+        enough.any(|(pattern, _)| glob::matches(pattern.as_bytes(), key))
+    }
+}
+
+impl Password {
+    pub(super) fn of(text: &[u8]) -> Password {
+        Password(digest(&SHA256, text).as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+}
+
+impl PartialEq for Password {
+    fn eq(&self, other: &Password) -> bool {
+        verify_slices_are_equal(&self.0, &other.0).is_ok()
+    }
+}
