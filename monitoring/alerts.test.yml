@@ -232,6 +232,33 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidingsCertificateExpiring", job="tidings-1", problem="certificate_expires", severity="warning"}', value: 1}
 
+  - name: two short-lived certificates, of which one is not renewed
+    interval: 1m
+    input_series:
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-1", instance="a"}', values: 400000x20}
+      - {series: 'tidings_verdict{job="tidings-1", instance="a"}', values: 0x20}
+      - {series: 'tidings_certificate_expiry_seconds{job="tidings-2", instance="a"}', values: 90000x20}
+      - {series: 'tidings_verdict{job="tidings-2", instance="a"}', values: 1x20}
+      - {series: 'tidings_problem{job="tidings-2", instance="a", name="certificate_expires", level="warning"}', values: 1x20}
+      - {series: 'tidings_problem{job="tidings-2", instance="a", name="renewal_failing", level="warning"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsCertificateExpiring", job="tidings-2", problem="certificate_expires", severity="warning"}', value: 1}
+          - {labels: '{alertname="TidingsProblem", job="tidings-2", level="warning", problem="renewal_failing", severity="warning"}', value: 1}
+
+  - name: an audit log loses a line now, and another has lost some long ago
+    interval: 1m
+    input_series:
+      - {series: 'tidings_audit_lines_lost_total{job="tidings-1", instance="a"}', values: 0x5 1x14}
+      - {series: 'tidings_audit_lines_lost_total{job="tidings-2", instance="a"}', values: 7x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *fired
+        exp_samples:
+          - {labels: '{alertname="TidingsAuditLinesLost", job="tidings-1", problem="audit_failed", severity="warning"}', value: 1}
+
   - name: a forgery now and one long ago, a revocation, and a node without a certificate that keeps trying
     interval: 1m
     input_series:

@@ -193,9 +193,24 @@ groups:
             Query tidings_handler_failures_total and tidings_handler_dropped_total to find them.
             Their logs name the handler and the reason, and `tidings validate` checks its settings.
 
-      # If you issue certificates for less than two months, lower the 14 days.
+      - alert: TidingsAuditLinesLost
+        expr: count by (job) (increase(tidings_audit_lines_lost_total[15m]) > 0)
+        labels: {severity: warning, problem: audit_failed}
+        annotations:
+          summary: "Agents of {{ $labels.job }} that have lost lines of the audit log: {{ $value }}."
+          action: >-
+            Query tidings_audit_lines_lost_total to find them. Their logs give the reason, and so
+            does `tidings status` while it lasts. Free or repair the disk of the audit log.
+
+      # A short-lived certificate is always near its end, so the verdict of its agent has to agree.
       - alert: TidingsCertificateExpiring
-        expr: count by (job) (tidings_certificate_expiry_seconds - time() < 14 * 86400)
+        expr: |
+          count by (job) (
+            tidings_certificate_expiry_seconds - time() < 14 * 86400 unless on (job, instance) (
+              tidings_verdict unless on (job, instance)
+                tidings_problem{name=~"certificate_expires|certificate_expired"}
+            )
+          )
         for: 10m
         labels: {severity: warning, problem: certificate_expires}
         annotations:

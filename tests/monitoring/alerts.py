@@ -75,7 +75,7 @@ class Scene:
         self.b = signed.add("b", "--voter", *strong, *own["b"])
         self.c = signed.add("c", "--voter", "--store", *strong, *own["c"])
         self.d = signed.add("d", "--http-tokens", str(tokens), *strong, *own["d"])
-        self.e = plain.add("e")
+        self.e = plain.add("e", "--audit-log", "audit.log")
         self.f = plain.add("f")
         wait("all have joined", lambda: 'members{status="alive"} 4' in self.a.get("/metrics")[1])
         self.a.run("consensus init a b c")

@@ -15,6 +15,7 @@ use tidings::stats::Stats;
 use tidings_proto::View;
 use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
 use tidings_proto::node::PaceStatus;
+use tidings_server::acl::Resource;
 use tidings_server::api::deprecated;
 use tidings_server::config::tokens::wrong;
 use tidings_server::journal::AlarmRecord;
@@ -23,14 +24,17 @@ use tidings_server::verdict::judge;
 use tidings_server::{handlers, log, os};
 
 use super::service_counts::ServiceCounts;
-use crate::server::{ApiError, App};
+use crate::server::{ApiError, App, Caller};
 
 /// Unavailable services that get a series, by the order of their names. The others are only
 /// counted: every agent reports the same ones, so a large outage would overload Prometheus.
 const UNAVAILABLE_NAMED_MAX: usize = 100;
 
-pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
-    let (stats, gauges, delays) =
+pub(super) async fn metrics(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+) -> Result<Response, ApiError> {
+    let (stats, gauges, mut delays) =
         app.node.query(|view, stats| (stats.clone(), gauges(view), topics(view.delays()))).await?;
     let mut page = Page(String::with_capacity(32 * 1024));
     for ((name, value), (_, help)) in stats.each().zip(Stats::explained()) {
@@ -41,11 +45,16 @@ pub(super) async fn metrics(State(app): State<Arc<App>>) -> Result<Response, Api
     }
     page.keys(&app.node.keys().await?);
     let services = ServiceCounts::of(&app.catalog);
-    page.services(&services);
+    // Even the token file's line `metrics` shows all names.
+    let sees_all = caller.line().is_some();
+    let sees_keyspace = |name: &str| sees_all || caller.sees_keyspace(name);
+    delays.retain(|(topic, _)| topic.strip_prefix("kv/").is_none_or(sees_keyspace));
+    page.services(&services, |name| sees_all || caller.sees(Resource::Service, name));
     page.verdict(&super::verdict::gather(&app, &services).await?);
     page.alarms(&app.journal.alarms());
     page.histograms(&delays);
     page.agent(&app);
+    page.access(&app);
     #[cfg(feature = "consensus")]
     if app.node.consensus().is_used() {
         let founded = app.node.consensus().directory().is_some();
@@ -189,7 +198,7 @@ impl Page {
         }
     }
 
-    fn services(&mut self, counts: &ServiceCounts) {
+    fn services(&mut self, counts: &ServiceCounts, is_shown: impl Fn(&str) -> bool) {
         for health in [Health::Passing, Health::Warning, Health::Critical] {
             let help = "Instances of services in the whole cluster, by health.";
             let name = format!("tidings_service_instances{{health=\"{}\"}}", health.as_str());
@@ -203,7 +212,8 @@ impl Page {
             let help = "Services in the whole cluster, by status.";
             self.gauge(&format!("tidings_services{{status=\"{status}\"}}"), help, count as f64);
         }
-        for service in counts.unavailable.iter().take(UNAVAILABLE_NAMED_MAX) {
+        let shown = counts.unavailable.iter().filter(|name| is_shown(name));
+        for service in shown.take(UNAVAILABLE_NAMED_MAX) {
             let name = format!("tidings_service_unavailable{{service=\"{}\"}}", escaped(service));
             self.gauge(&name, "1 for a service of which all instances are critical.", 1.0);
         }
@@ -264,6 +274,25 @@ impl Page {
             ("state_bytes", "Size of strong keys and sessions, at most 256 MiB.", voter.bytes),
         ] {
             self.gauge(&format!("tidings_consensus_{name}"), help, value as f64);
+        }
+    }
+
+    fn access(&mut self, app: &App) {
+        if let Some(tls) = app.tls.health() {
+            let (help, at) = ("Unix time at which the TLS certificate expires.", tls.expires_ms);
+            self.gauge("tidings_tls_certificate_expiry_seconds", help, (at / 1000) as f64);
+            let help = "TLS handshakes that have failed, on both ports.";
+            self.counter("tidings_tls_handshakes_failed_total", help, tls.failed_handshakes as f64);
+        }
+        if let Some(acl) = &app.acl {
+            let help = "Tokens that this agent knows, without those of its file.";
+            self.gauge("tidings_acl_tokens", help, acl.health().tokens as f64);
+        }
+        if let Some(audit) = app.audit.health() {
+            let help = "Lines of the audit log that may not have reached the disk.";
+            self.counter("tidings_audit_lines_lost_total", help, audit.lost as f64);
+            let help = "Refusals of strangers that got no line, because they were too many.";
+            self.counter("tidings_audit_refusals_omitted_total", help, audit.omitted as f64);
         }
     }
 
@@ -389,7 +418,7 @@ mod tests {
         counts.add("a\"b", [(Health::Critical, true), (Health::Critical, false)]);
         counts.add("removed", []);
         let mut page = Page(String::new());
-        page.services(&counts);
+        page.services(&counts, |_| true);
         let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
         let expected = [
             r#"tidings_service_instances{health="passing"} 2"#,
@@ -410,7 +439,7 @@ mod tests {
             counts.add(&number.to_string(), [(Health::Critical, false)]);
         }
         let mut page = Page(String::new());
-        page.services(&counts);
+        page.services(&counts, |_| true);
         assert_eq!(page.0.matches("tidings_service_unavailable{").count(), UNAVAILABLE_NAMED_MAX);
         assert!(page.0.contains("tidings_services{status=\"unavailable\"} 1000\n"));
     }

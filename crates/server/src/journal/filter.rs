@@ -21,6 +21,11 @@ pub struct EventFilter {
 }
 
 impl EventFilter {
+    /// The name under which an event was fired.
+    pub fn fired_name(sent: &str) -> &str {
+        sent.strip_prefix(NAME_PREFIX).unwrap_or(sent)
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == EventFilter::default()
     }

@@ -7,6 +7,7 @@ use tidings::watch::Alarm;
 #[derive(Default)]
 pub struct Facts {
     pub own: Own,
+    pub access: Access,
     /// Those that have not left, including the failed ones.
     pub members: usize,
     pub failed: Vec<String>,
@@ -32,6 +33,22 @@ pub struct Own {
     /// The time that its certificate has left, once that is due for renewal.
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
+}
+
+/// About TLS, policies, enrolment and the audit log of the agent itself.
+#[derive(Default)]
+pub struct Access {
+    /// The time that its TLS certificate has left, once that is due for renewal.
+    pub tls_left: Option<Duration>,
+    /// Why the files on disk are not in use.
+    pub tls_refused: Option<String>,
+    /// Policies are on, and it has no copy of them.
+    pub lacks_acl: bool,
+    pub acl_unreadable: usize,
+    pub acl_duplicates: usize,
+    pub renewal_fault: Option<String>,
+    pub issuer_obstacle: Option<String>,
+    pub audit_fault: Option<String>,
 }
 
 #[derive(Default)]

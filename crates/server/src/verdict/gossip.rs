@@ -7,7 +7,7 @@ use tidings_proto::base::shell::word;
 use tidings_proto::io::JoinFailure;
 
 use super::facts::{Facts, Own, Services};
-use super::words::{listed, problem, some_have};
+use super::words::{expiry, listed, problem, some_have};
 use crate::api::remedies::remedy;
 use crate::api::verdict::Level::{Critical, Warning};
 use crate::api::verdict::Problem;
@@ -15,6 +15,8 @@ use crate::api::verdict::Problem;
 /// The alarms that explain why an agent cannot join, the most telling first.
 const OBSTACLES: [&str; 5] =
     ["certificate_refused", "join_command_failed", "too_few_seeds", "unknown_key", "no_seed"];
+const RENEWAL_REMEDY: &str =
+    "correct what `renewal_failing` reports; the agent then renews by itself";
 /// A disk with less free space counts as full.
 const FREE_BYTES_MIN: u64 = 16 << 20;
 
@@ -34,23 +36,21 @@ pub(super) fn space(own: &Own) -> Option<Problem> {
     Some(problem("disk_full", Warning, &what, cost, "free space on that disk, or enlarge it"))
 }
 
-pub(super) fn certificate(own: &Own) -> Option<Problem> {
+pub(super) fn certificate(Facts { own, access, .. }: &Facts) -> Option<Problem> {
     let (left, name) = (own.certificate_left?, &own.name);
-    let next =
-        format!("run `tidings authority issue {}`, and copy the file to that host", word(name));
+    let next = match access.renewal_fault {
+        Some(_) => RENEWAL_REMEDY.to_owned(),
+        None => {
+            format!("run `tidings authority issue {}`, and copy the file to that host", word(name))
+        }
+    };
     let (level, cost) = match (own.requires_signatures, left.is_zero()) {
         (true, true) => (Critical, "its peers refuse it, so its clients get old data or errors"),
         (true, false) => (Warning, "nothing fails until then; afterwards its peers refuse it"),
         (false, _) => (Warning, "nothing fails until its peers require signatures"),
     };
-    let (kind, state) = match left.as_secs() {
-        _ if left.is_zero() => ("certificate_expired", "has expired".to_owned()),
-        s @ ..120 => ("certificate_expires", format!("expires in {s} s")),
-        s @ ..7200 => ("certificate_expires", format!("expires in {} minutes", s / 60)),
-        s @ ..172_800 => ("certificate_expires", format!("expires in {} hours", s / 3600)),
-        s => ("certificate_expires", format!("expires in {} days", s / 86_400)),
-    };
-    Some(problem(kind, level, &format!("the certificate of {name} {state}"), cost, &next))
+    let kind = if left.is_zero() { "certificate_expired" } else { "certificate_expires" };
+    Some(problem(kind, level, &format!("the certificate of {name} {}", expiry(left)), cost, &next))
 }
 
 /// The alarm that explains this one better.
@@ -74,6 +74,7 @@ pub(super) fn not_ready(facts @ Facts { own, alarms, .. }: &Facts) -> Option<Pro
     let cost = "its clients get errors or old data";
     let cause = OBSTACLES.into_iter().find(|name| alarms.iter().any(|it| it.name() == *name));
     let next = match own.certificate_left {
+        Some(Duration::ZERO) if facts.access.renewal_fault.is_some() => RENEWAL_REMEDY,
         Some(Duration::ZERO) if own.requires_signatures => remedy("certificate_expires"),
         _ => cause.map_or("wait; if this lasts, read the log of this agent", remedy),
     };

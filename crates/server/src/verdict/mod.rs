@@ -1,5 +1,6 @@
 //! Judges a cluster: what is wrong, what that costs clients, and what to do next. It does no I/O.
 
+mod access;
 mod alarms;
 pub mod facts;
 mod gossip;
@@ -16,8 +17,9 @@ use crate::api::verdict::{Level, Verdict};
 pub fn judge(facts: &Facts) -> Verdict {
     let own = &facts.own;
     // Within a level, causes stand before their effects.
-    let mut found = vec![gossip::disk(own), gossip::certificate(own), gossip::not_ready(facts)];
+    let mut found = vec![gossip::disk(own), gossip::certificate(facts), gossip::not_ready(facts)];
     found.push(gossip::space(own));
+    found.extend(access::problems(&facts.access));
     // What an agent outside the cluster knows about it is out of date.
     if own.outside.is_none() {
         let (cut_off, mut losses) =

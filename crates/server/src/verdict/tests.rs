@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings::watch::Alarm;
 
-use super::facts::{Absent, Log, Need};
+use super::facts::{Absent, Access, Log, Need};
 use super::*;
 
 fn found(facts: &Facts) -> Vec<String> {
@@ -32,6 +32,8 @@ fn an_agent_with_an_expired_certificate_does_not_blame_the_others() {
     (facts.own.requires_signatures, facts.own.outside) = (true, Some("it is refused".into()));
     facts.failed.push("b".into());
     assert_eq!(found(&facts), ["critical certificate_expired", "critical not_ready"]);
+    facts.access.renewal_fault = Some("no issuer answers".into());
+    assert!(judge(&facts).problems.iter().all(|it| it.next.starts_with("Correct ")));
 }
 
 #[test]
@@ -77,4 +79,30 @@ fn a_leader_does_not_make_a_log_healthy() {
         "warning consensus_locks_withheld",
     ];
     assert_eq!(found(&facts), expected);
+}
+
+#[test]
+fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
+    let why = Some("the cause".to_owned());
+    let access = Access {
+        tls_left: Some(Duration::from_secs(600)),
+        tls_refused: why.clone(),
+        lacks_acl: true,
+        acl_unreadable: 1,
+        acl_duplicates: 1,
+        renewal_fault: why.clone(),
+        issuer_obstacle: why.clone(),
+        audit_fault: why,
+    };
+    let mut facts = Facts { access, ..Facts::default() };
+    let (problems, page) =
+        (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
+    assert_eq!(problems.len(), 8);
+    assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 4);
+    for problem in problems {
+        let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());
+        assert!(page.contains(&row), "{row}");
+    }
+    facts.access.tls_left = Some(Duration::ZERO);
+    assert_eq!(found(&facts)[0], "critical tls_expired");
 }

@@ -1,5 +1,7 @@
 //! Builds the sentences of problems.
 
+use std::time::Duration;
+
 use tidings_proto::io::one_line;
 
 use crate::api::verdict::{Level, Problem};
@@ -28,6 +30,16 @@ pub(super) fn listed(items: &[String]) -> String {
 pub(super) fn some_have(count: usize, total: usize, noun: &str) -> String {
     let plural = if total == 1 { "" } else { "s" };
     format!("{count} of {total} {noun}{plural} {}", if count == 1 { "has" } else { "have" })
+}
+
+pub(super) fn expiry(left: Duration) -> String {
+    match left.as_secs() {
+        _ if left.is_zero() => "has expired".to_owned(),
+        s @ ..120 => format!("expires in {s} s"),
+        s @ ..7200 => format!("expires in {} minutes", s / 60),
+        s @ ..172_800 => format!("expires in {} hours", s / 3600),
+        s => format!("expires in {} days", s / 86_400),
+    }
 }
 
 fn sentence(text: &str) -> String {

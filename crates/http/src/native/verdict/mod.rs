@@ -3,6 +3,7 @@
 //! That happens when somebody asks. Only an agent that votes, stores or has an open alarm also
 //! looks by itself, in `watching`.
 
+mod access;
 mod causes;
 #[cfg(feature = "consensus")]
 mod log;
@@ -25,16 +26,17 @@ pub(crate) use self::watching::keep_watch;
 use super::ready::why_outside;
 use super::service_counts::ServiceCounts;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, json};
+use crate::server::{ApiError, App, Caller, json};
 
 /// Probe periods without a packet after which this agent may be cut off.
 const SILENT_PERIODS: u32 = 10;
 
 pub(super) async fn verdict(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    json(&current(&app).await?, query.pretty())
+    json(&super::redaction::verdict(&caller, current(&app).await?), query.pretty())
 }
 
 pub(super) async fn current(app: &App) -> Result<Verdict, ApiError> {
@@ -50,9 +52,11 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     let doubted = members.iter().any(is_missed).then(|| members.clone());
     let free_bytes = app.free_space.bytes().await;
     let own = app.node.query(move |view, _| own(view, doubted.as_ref(), free_bytes)).await?;
+    let access = access::known(app).await;
     let failed = members.iter().filter(|it| it.status == Status::Failed);
     Ok(Facts {
         own,
+        access,
         members: members.iter().filter(|it| it.status != Status::Left).count(),
         failed: failed.map(|it| it.name.clone()).collect(),
         services: Services {

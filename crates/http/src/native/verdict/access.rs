@@ -1,0 +1,27 @@
+//! Gathers the facts about TLS, policies, enrolment and the audit log.
+
+use std::time::Duration;
+
+use tidings_server::os;
+use tidings_server::verdict::facts::Access;
+
+use crate::server::App;
+
+/// A new agent has so long to receive the policies.
+const FIRST_SYNC: Duration = Duration::from_secs(5);
+
+pub(super) async fn known(app: &App) -> Access {
+    let (tls, now_ms) = (app.tls.health(), os::unix_ms());
+    let ending = tls.as_ref().filter(|it| it.expires_soon(now_ms));
+    let acl = app.acl.as_ref().map(|acl| acl.health());
+    Access {
+        tls_left: ending.map(|it| Duration::from_millis(it.expires_ms.saturating_sub(now_ms))),
+        tls_refused: tls.and_then(|it| it.refused),
+        lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
+        acl_unreadable: acl.map_or(0, |it| it.unreadable),
+        acl_duplicates: acl.map_or(0, |it| it.duplicates),
+        renewal_fault: app.enrolment.trouble(),
+        issuer_obstacle: app.enrolment.obstacle(&app.node).await,
+        audit_fault: app.audit.health().and_then(|it| it.fault),
+    }
+}

@@ -1,0 +1,74 @@
+//! The problems of TLS, policies, enrolment and the audit log.
+
+use super::facts::Access;
+use super::words::{expiry, problem};
+use crate::api::verdict::Level::{Critical, Warning};
+use crate::api::verdict::Problem;
+
+pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>> {
+    tls(access).into_iter().chain(acl(access)).chain(enrolment(access)).chain([audit(access)])
+}
+
+fn tls(access: &Access) -> [Option<Problem>; 2] {
+    let refused = access.tls_refused.as_ref().map(|why| {
+        let what = format!("this agent has refused its new files for TLS: {why}");
+        let cost = "clients still get the old certificate, and a restart may fail";
+        let next = "correct the files, and run `tidings reload`";
+        problem("tls_files_refused", Warning, &what, cost, next)
+    });
+    let ending = access.tls_left.map(|left| {
+        let (name, level, cost) = match left.is_zero() {
+            true => ("tls_expired", Critical, "clients cannot connect with TLS"),
+            false => ("tls_expiring", Warning, "afterwards, clients cannot connect with TLS"),
+        };
+        let what = format!("the TLS certificate of this agent {}", expiry(left));
+        let next = "replace `tls_cert_file` and `tls_key_file`, and run `tidings reload`";
+        problem(name, level, &what, cost, next)
+    });
+    [refused, ending]
+}
+
+fn acl(access: &Access) -> [Option<Problem>; 3] {
+    let missing = access.lacks_acl.then(|| {
+        let what = "this agent has no copy of the tokens and policies yet";
+        let cost = "it accepts only the tokens of its file";
+        problem("acl_no_copy", Critical, what, cost, "let it reach a member of its cluster")
+    });
+    let unreadable = (access.acl_unreadable > 0).then(|| {
+        let count = access.acl_unreadable;
+        let what = format!("this agent cannot read {count} of the tokens, policies and roles");
+        let cost = "it refuses the tokens that depend on them";
+        let next = "upgrade this agent, or update or delete the records that its log names";
+        problem("acl_unreadable", Critical, &what, cost, next)
+    });
+    let duplicates = (access.acl_duplicates > 0).then(|| {
+        let what = "concurrent writes gave policies or roles one name, or tokens one secret";
+        let cost = "links by that name are refused, and only one of those tokens counts";
+        let next = "rename one of them, which `tidings acl policy list` or `role list` shows. \
+            Replace such tokens, and delete them";
+        problem("acl_duplicates", Warning, what, cost, next)
+    });
+    [missing, unreadable, duplicates]
+}
+
+fn enrolment(access: &Access) -> [Option<Problem>; 2] {
+    let renewal = access.renewal_fault.as_ref().map(|why| {
+        let what = format!("this agent cannot renew its certificate: {why}");
+        let cost = "once it expires, the other members drop this agent and its services";
+        problem("renewal_failing", Warning, &what, cost, "correct that; the agent keeps trying")
+    });
+    let issuer = access.issuer_obstacle.as_ref().map(|why| {
+        let what = format!("this agent enrols no hosts: {why}");
+        let cost = "new hosts wait unless another issuer answers";
+        problem("issuer_blocked", Warning, &what, cost, "correct that, or remove `issuer_key`")
+    });
+    [renewal, issuer]
+}
+
+fn audit(access: &Access) -> Option<Problem> {
+    let what = format!("the audit log of this agent fails: {}", access.audit_fault.as_ref()?);
+    let cost = "requests are answered, but may leave no record";
+    let next = "free or repair the disk of `audit_log`, and check the rights to its folder. If the \
+        disk is too slow, turn off `audit_store_writes`";
+    Some(problem("audit_failed", Warning, &what, cost, next))
+}
