@@ -29,12 +29,16 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     }
 });
 
-/// A word opens the ports exactly if it is the second of a line that is no comment.
+/// A word opens the ports exactly if it is the second of a line that gives access.
 fn tokens(text: &str) {
     let Ok(tokens) = Tokens::parse(text) else { return };
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let gives_nothing = |line: &str| {
+        let line = line.trim_start().to_ascii_lowercase();
+        ["#", "default", "dns"].iter().any(|start| line.starts_with(start))
+    };
+    let lines = text.lines().filter(|line| !gives_nothing(line));
     let listed: Vec<&str> = lines.filter_map(|line| line.split_whitespace().nth(1)).collect();
-    assert!(!listed.is_empty() && listed.iter().all(|token| token.len() >= 12));
+    assert!(listed.iter().all(|token| token.len() >= 12));
     for word in text.split_whitespace().chain([""]) {
         assert_eq!(tokens.access_of(Token::of(word.as_bytes())).is_some(), listed.contains(&word));
     }

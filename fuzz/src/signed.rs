@@ -90,7 +90,15 @@ pub fn signed_facts() -> Samples {
         let signed = facts.expect("facts").signed(&trust, CLUSTER, 1 << (10 * n), n as u8 - 1);
         signed.expect("the proof fits").bytes.to_vec()
     };
-    trusts().into_iter().zip(1..).map(sign).collect()
+    let present: Samples = trusts().into_iter().zip(1..).map(sign).collect();
+    // Releases without issuers set only the lowest bit of the mode, which precedes the signature.
+    let earlier = present.iter().zip(trusts()).map(|(facts, trust)| {
+        let mut body = facts[..facts.len() - 64].to_vec();
+        *body.last_mut().expect("a mode") &= 1;
+        let signature = trust.signer.sign(&verifier().message("member record", &body));
+        [&body[..], &signature].concat()
+    });
+    earlier.chain(present.clone()).collect()
 }
 
 pub fn facts(data: &[u8]) {
