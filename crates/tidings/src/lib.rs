@@ -81,7 +81,7 @@
 //! | transport | `transport` | encryption, certificates, requests and lasting streams |
 //! | driver | `driver` | the loop that runs the core, the trait `Attachment`, and `Handle` |
 //! | subsystems | [`aggregate`], [`questions`], [`receipt`] | those that need only a handle |
-//! | | [`kv`] | replicated keys |
+//! | | `acl`, [`kv`] | replicated keys |
 //! | | [`flags`], [`services`], [`session`], [`signatures`] | those that build on keys |
 //! | | `consensus`, [`queries`] | those that read the catalog of services |
 //! | | `store`, `strong` | those that need the Raft log |
@@ -92,6 +92,8 @@
 #![warn(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(hidden)]
+pub mod acl;
 pub mod aggregate;
 #[cfg(feature = "consensus")]
 #[doc(hidden)]

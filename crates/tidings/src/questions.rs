@@ -38,7 +38,7 @@ pub struct Question {
     pub from: SocketAddr,
     /// The question, in any encoding that the two programs share.
     pub text: Vec<u8>,
-    answer: oneshot::Sender<Vec<u8>>,
+    pub(crate) answer: oneshot::Sender<Vec<u8>>,
 }
 
 impl Question {
@@ -105,7 +105,7 @@ fn seal(text: &[u8], cluster: &str, me: NodeId) -> Vec<u8> {
 }
 
 /// The text of a question; `None` for messages to the core.
-fn open(message: &[u8], cluster: &str) -> Option<Vec<u8>> {
+pub(crate) fn open(message: &[u8], cluster: &str) -> Option<Vec<u8>> {
     let sealed = message.strip_prefix(&[MARK])?;
     let (_, text) = packet::open(sealed, &HashKey::for_cluster(cluster)).ok()?;
     Some(text.to_vec())

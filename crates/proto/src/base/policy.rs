@@ -24,6 +24,13 @@ pub const EXTERNALS: &str = "external-services";
 /// The signed keyspace in which administrators remove members, with one key for each identity.
 #[doc(hidden)]
 pub const REMOVALS: &str = ".removals";
+/// The keyspace of access control: the agent's policies, roles and tokens.
+#[doc(hidden)]
+pub const ACL: &str = ".acl";
+/// The key in [`ACL`] that says that a management token has existed. It gives no right and has to
+/// outlast every administrator, so it is never signed.
+#[doc(hidden)]
+pub const BOOTSTRAPPED: &[u8] = b"bootstrapped";
 /// The tag in which a member says which of its entries in [`SERVICES`] are out of date.
 pub const CORRECTIONS_TAG: &str = ".stale";
 

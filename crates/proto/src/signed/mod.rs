@@ -7,14 +7,14 @@ pub mod root;
 
 use std::sync::Arc;
 
-use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES, is_reserved};
+use crate::base::policy::{ACL, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES, is_reserved};
 use crate::state::flag;
 use crate::trust::certificate::Role;
 use content::Content;
 use root::SignedRoot;
 
 /// The keyspaces that are signed under `require`, and that unsigned entries hold otherwise.
-pub const SHADOWED: [&str; 4] = [SERVICES, EXTERNALS, LOGS, RINGS];
+pub const SHADOWED: [&str; 5] = [SERVICES, EXTERNALS, LOGS, RINGS, ACL];
 
 /// Who writes a signed keyspace, and how its documents make one set of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Authorship {
     pub fn of(keyspace: &str) -> Option<Authorship> {
         match keyspace {
             SERVICES => Some(Authorship::Owners),
-            EXTERNALS | REMOVALS => Some(Authorship::Shared(Role::Administrator)),
+            EXTERNALS | REMOVALS | ACL => Some(Authorship::Shared(Role::Administrator)),
             LOGS | RINGS => Some(Authorship::Shared(Role::Voter)),
             // Flags are values that merge, which any member may change.
             flag::KEYSPACE => None,

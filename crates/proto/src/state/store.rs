@@ -14,7 +14,7 @@ use super::garbage::Agreed;
 use crate::base::clocks::{Dot, VersionVector};
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
-use crate::base::policy::SERVICES;
+use crate::base::policy::{ACL, SERVICES};
 use crate::base::time::Time;
 use crate::io::Conflict;
 use crate::limits::{CONFLICT_VALUE_BYTES_MAX, Limits, PRUNED_MAX};
@@ -619,10 +619,12 @@ impl Store {
             return None;
         }
         let Quota { state, keyspace: most } = self.quota;
-        if self.bytes + bytes > state {
+        let held = self.live_in.get(keyspace).map_or(0, |usage| usage.bytes);
+        // A client that has filled the state must not prevent the deletion of its token.
+        let counted = if keyspace == ACL { held } else { self.bytes };
+        if counted + bytes > state {
             return Some(("state bytes", state));
         }
-        let held = self.live_in.get(keyspace).map_or(0, |usage| usage.bytes);
         (held + bytes > most).then_some(("keyspace bytes", most))
     }
 

@@ -9,7 +9,7 @@ use crate::kv::Hooks;
 use crate::services::Publisher;
 #[cfg(feature = "store")]
 use crate::store;
-use crate::{queries, questions};
+use crate::{acl, queries, questions};
 
 impl Builder {
     /// Runs before the core gets its first input. `seed` is that of the core.
@@ -17,6 +17,7 @@ impl Builder {
     pub(super) fn attach_subsystems(&self, launch: &mut Launch, seed: &[u8; 32]) -> Publisher {
         launch.keep(self.hooks());
         let publisher = Publisher::attach(launch);
+        acl::attach(launch);
         questions::attach(launch);
         launch.keep(queries::State::default());
         #[cfg(feature = "consensus")]
@@ -33,6 +34,7 @@ impl Builder {
         node: &Handle,
         known: Option<Vec<u8>>,
     ) -> Result<(), StartError> {
+        acl::start(node);
         let dir = self.data_dir.as_deref();
         #[cfg(feature = "store")]
         let rings = Some(store::Attached::of(node.shared()).clone() as _);

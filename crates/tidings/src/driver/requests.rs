@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tidings_proto::View;
 use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, Reply, Stats};
 use tidings_proto::limits::SEEDS_MAX;
+use tidings_proto::{NodeId, View};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -54,6 +54,10 @@ pub(crate) enum DriverRequest {
         limit: Duration,
         reply: oneshot::Sender<Vec<u8>>,
     },
+    /// Fetches the records of access control from this member.
+    SyncAcl(NodeId),
+    /// Stores what the node has received, without the usual delay.
+    Commit,
     Stop,
 }
 
@@ -140,6 +144,10 @@ impl Driver {
                 Some(DriverRequest::Ask { to, message, limit, reply }) => {
                     self.ask(to, message, limit, reply);
                 }
+                Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
+                    if self.renewal.is_storing() => {}
+                Some(DriverRequest::SyncAcl(peer)) => self.sync_acl(peer),
+                Some(DriverRequest::Commit) => self.commit(),
                 Some(DriverRequest::Stop) | None => {
                     self.commit();
                     self.end(None);
@@ -148,6 +156,12 @@ impl Driver {
             }
         }
         busy
+    }
+
+    fn sync_acl(&mut self, peer: NodeId) {
+        let now = self.clock.now();
+        self.core.sync_acl(now, peer, &mut self.outbox);
+        self.dispatch_outbox(now);
     }
 
     pub(super) fn submit(

@@ -19,7 +19,7 @@ use tidings_proto::View;
 pub use tidings_proto::base::clocks::{Dot, Hlc, Run};
 use tidings_proto::base::operation::{Kind, Operation};
 pub use tidings_proto::base::policy::{Consistency, Mode, Policy, PolicyError, Values};
-use tidings_proto::base::policy::{LOGS, RINGS};
+use tidings_proto::base::policy::{ACL, LOGS, RINGS};
 pub use tidings_proto::io::Conflict;
 use tidings_proto::io::{Awaited, Command, CommandError, Receipt, Reply, Stats};
 pub use tidings_proto::node::EntryView;
@@ -176,8 +176,8 @@ impl Keyspace {
 
     /// Writes several keys as one atomic group; `None` deletes.
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
-        // The core takes this command for the records of logs and for rings, too.
-        if self.name == LOGS || self.name == RINGS {
+        // The core takes this command for the records of logs, rings and access control, too.
+        if matches!(&*self.name, LOGS | RINGS | ACL) {
             return Err(CommandError::Reserved { keyspace: self.name.clone() }.into());
         }
         self.written(Command::Write { keyspace: self.name.clone(), writes }).await

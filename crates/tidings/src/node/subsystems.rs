@@ -9,6 +9,7 @@ use tidings_proto::io::{Awaited, Command};
 use tokio::sync::mpsc;
 
 use super::Node;
+use crate::acl::AclReplica;
 use crate::aggregate::Aggregate;
 use crate::errors::Error;
 use crate::flags::Flags;
@@ -128,6 +129,13 @@ impl Node {
     /// Who owns the keys of the [`store`](crate::store), and changes of that.
     pub fn ring(&self) -> Ring {
         Ring::new(self.handle.clone())
+    }
+}
+
+impl AclReplica {
+    /// It keeps the node running.
+    pub fn new(node: Node) -> AclReplica {
+        AclReplica(node.handle)
     }
 }
 

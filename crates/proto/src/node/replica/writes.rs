@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
 use crate::base::operation::{Kind, Operation};
-use crate::base::policy::{Consistency, Policy, SERVICES};
+use crate::base::policy::{ACL, Consistency, Policy, SERVICES};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, CommandId, DELETED_KIND, Reply};
@@ -312,7 +312,10 @@ impl ReplicaCx<'_> {
         if self.replica.writes.pending.len() >= PENDING_WRITES_MAX {
             return Err(CommandError::Busy);
         }
-        self.check_backlog(Topic::State)?;
+        // A client that keeps the backlog full must not prevent the deletion of its token.
+        if keyspace != ACL || writes.iter().all(|(_, value)| value.is_some()) {
+            self.check_backlog(Topic::State)?;
+        }
         for (key, _) in writes {
             let Some(kept) = self.replica.store.find(keyspace, key) else { continue };
             // The write needs a higher timestamp than the entry that it replaces.

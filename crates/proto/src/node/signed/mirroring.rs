@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::policy::SERVICES;
+use crate::base::policy::{ACL, BOOTSTRAPPED, SERVICES};
 use crate::base::time::Time;
 use crate::limits::WRITES_PER_COMMAND_MAX;
 use crate::node::env::INTERNAL;
@@ -35,6 +35,9 @@ impl SignedCx<'_> {
             return;
         }
         self.signed.mirror_at = Time::NEVER;
+        if !self.countersign() {
+            self.signed.mirror_at = now + RETRY_DELAY;
+        }
         let table = self.swim.table();
         let warns = |&slot| table.facts(slot).proof.as_ref().is_some_and(|proof| !proof.requires);
         let requires = self.env.requires_signatures();
@@ -70,6 +73,7 @@ impl SignedCx<'_> {
     fn mirrored_keys(&self, keyspace: &str) -> BTreeSet<Arc<[u8]>> {
         let prefix = self.own_prefix(keyspace);
         let unsigned = self.replica.store().with_prefix(keyspace, &prefix).map(|it| &it.entry.key);
+        let unsigned = unsigned.filter(|key| keyspace != ACL || ***key != *BOOTSTRAPPED);
         let own = self.signed.document(&self.own_subject(keyspace));
         unsigned.chain(own.into_iter().flat_map(|it| it.content.items.keys())).cloned().collect()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
-use crate::base::policy::{REMOVALS, SERVICES};
+use crate::base::policy::{ACL, REMOVALS, SERVICES};
 use crate::io::Event;
 use crate::membership::record::Standing;
 use crate::node::signed::{Signed, SignedCx};
@@ -114,6 +114,7 @@ impl SignedCx<'_> {
         new: Option<&Content>,
     ) {
         let (none, keyspace) = (Items::new(), Arc::clone(root.keyspace()));
+        self.signed.acl.has_changed |= *keyspace == *ACL;
         let is_dropped = new.is_none();
         let [old, new] = [old, new].map(|content| content.map_or(&none, |it| &it.items));
         for key in changed_keys(old, new) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
-use crate::base::policy::{EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
+use crate::base::policy::{ACL, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
 use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::{KEY_BYTES_MAX, PENDING_WRITES_MAX, VALUE_BYTES_MAX};
@@ -116,6 +116,7 @@ impl SignedCx<'_> {
     pub(crate) fn may_sign(&self, keyspace: &str) -> Result<(), CommandError> {
         let to = match keyspace {
             EXTERNALS => "change external services",
+            ACL => "change policies, roles and tokens",
             REMOVALS => "remove a member",
             LOGS | RINGS => "announce a log or a ring",
             _ => "publish",
@@ -125,6 +126,9 @@ impl SignedCx<'_> {
         // A service must leave the rotation even if the disk has failed.
         if self.replica.has_disk_failed() && keyspace != SERVICES {
             return Err(CommandError::DiskFailed);
+        }
+        if keyspace == ACL && self.signed.acl_obstacle(self.swim).is_some() {
+            return Err(CommandError::NotSynced);
         }
         // The document of an earlier process with this name may still be on its way.
         let is_synced = self.swim.is_synced() && self.signed.is_synced();

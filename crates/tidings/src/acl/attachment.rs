@@ -1,0 +1,105 @@
+//! The loop's side of access control: it collects changes, and takes the requests of peers.
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
+use tidings_proto::io::Event;
+use tidings_proto::{NodeId, View};
+use tokio::sync::{Notify, Semaphore, mpsc};
+
+use super::AclChanges;
+use super::peers::{FORWARDED, Inquiry, PREFIX};
+use crate::driver::{Attachment, Handle, Launch, WeakHandle};
+use crate::mutex::locked;
+use crate::questions::{self, Question};
+use crate::transport::stream::Incoming;
+
+#[derive(Default)]
+pub(super) struct Attached {
+    pub(super) changes: Mutex<AclChanges>,
+    pub(super) arrived: Notify,
+    /// Whether the disk had a copy. Records that arrive later may be only a part of one.
+    pub(super) was_stored: OnceLock<bool>,
+    /// It is set once there is a reader.
+    forwarded: OnceLock<mpsc::Sender<Question>>,
+    node: OnceLock<WeakHandle>,
+}
+
+struct Follower {
+    attached: Arc<Attached>,
+    inquiries: Arc<Semaphore>,
+}
+
+/// Call this before `questions::attach`, which claims all other questions.
+pub(crate) fn attach(launch: &mut Launch) {
+    let (attached, inquiries) = (Arc::<Attached>::default(), Arc::new(Semaphore::new(WAITING_MAX)));
+    launch.attach(Follower { attached: Arc::clone(&attached), inquiries });
+    launch.keep(attached);
+}
+
+pub(crate) fn start(node: &Handle) {
+    node.shared().state::<Arc<Attached>>().node.get_or_init(|| node.shared().downgrade());
+}
+
+impl Attached {
+    pub(super) fn follow(&self, view: &View<'_>) -> mpsc::Receiver<Question> {
+        let (sender, forwarded) = mpsc::channel(WAITING_MAX);
+        assert!(self.forwarded.set(sender).is_ok(), "a node has only one reader of {ACL}");
+        self.add_all(view);
+        forwarded
+    }
+
+    fn add_all(&self, view: &View<'_>) {
+        let records = view.entries(ACL, b"").filter(|entry| *entry.key != *BOOTSTRAPPED);
+        let values = records.map(|entry| (entry.key, entry.value)).collect();
+        *locked(&self.changes) = AclChanges { values, complete: true };
+        self.arrived.notify_one();
+    }
+}
+
+impl Attachment for Follower {
+    fn note(&mut self, event: &Event, _me: NodeId) {
+        if let Event::Key { keyspace, key, value, .. } = event
+            && self.attached.forwarded.get().is_some()
+            && **keyspace == *ACL
+            && **key != *BOOTSTRAPPED
+        {
+            locked(&self.attached.changes).values.insert(Arc::clone(key), value.clone());
+            self.attached.arrived.notify_one();
+        }
+    }
+
+    fn restart(&mut self, view: &View<'_>) {
+        let is_stored = || view.entries(ACL, b"").next().is_some() && !view.has_found_damage();
+        self.attached.was_stored.get_or_init(is_stored);
+        if self.attached.forwarded.get().is_some() {
+            self.attached.add_all(view);
+        }
+    }
+
+    fn claim(&self, view: &View<'_>, request: &[u8]) -> Option<Vec<u8>> {
+        Some(questions::open(request, &view.settings().cluster)?.strip_prefix(PREFIX)?.to_vec())
+    }
+
+    /// In all other cases the connection closes without an answer, and the peer asks another member.
+    fn serve(&self, Incoming { message, answer }: Incoming) {
+        if let ([FORWARDED, text @ ..], Some(reader)) =
+            (&message.bytes[..], self.attached.forwarded.get())
+        {
+            let _ = reader.try_send(Question { from: message.from, text: text.to_vec(), answer });
+        } else if let Some(inquiry) = Inquiry::decode(&message.bytes)
+            && let Some(node) = self.attached.node.get().cloned()
+            && let Ok(permit) = Arc::clone(&self.inquiries).try_acquire_owned()
+        {
+            tokio::spawn(async move {
+                if let Some(is_so) = inquiry.answer(&node).await {
+                    let _ = answer.send([PREFIX, &[u8::from(is_so)]].concat()); // the peer gave up
+                }
+                drop(permit);
+            });
+        }
+    }
+}
+
+/// Requests of each kind that wait for their answer. Further ones get none.
+const WAITING_MAX: usize = 64;

@@ -1,0 +1,150 @@
+//! What members ask each other about access control. Every node answers, also if it checks no
+//! tokens itself.
+
+use std::time::Duration;
+
+use tidings_proto::base::policy::{ACL, BOOTSTRAPPED};
+use tidings_proto::io::Status;
+use tidings_proto::trust::certificate::Role;
+use tidings_proto::{NodeId, View};
+use tokio::time::{sleep, timeout};
+
+use super::{AclReplica, POLL};
+use crate::driver::{DriverRequest, WeakHandle};
+use crate::errors::{Error, Stopped};
+use crate::questions;
+
+/// A question whose answer is yes or no.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Inquiry {
+    /// Is this key on your disk? The member waits a moment for it.
+    HasStored(Vec<u8>),
+    /// Do you know that a management token has existed? A member that is not synced cannot say no.
+    IsBootstrapped,
+    /// Has your clock passed this time?
+    HasPassed(u64),
+}
+
+/// Another member that is alive.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Its identity.
+    pub id: NodeId,
+    /// Its name.
+    pub name: String,
+    /// Whether signatures are required, and it can sign the keyspace.
+    pub is_administrator: bool,
+}
+
+impl AclReplica {
+    /// Administrators come first, by name. The order of the others changes from call to call.
+    pub async fn peers(&self) -> Result<Vec<Peer>, Stopped> {
+        let (members, me) = (self.0.members(), self.0.id());
+        let list = move |view: &View<'_>, _: &_| {
+            let signs = |id| {
+                let facts = view.facts(id).filter(|_| view.is_signed(ACL))?;
+                let proof = facts.proof.as_ref()?;
+                Some(proof.knows_issuers && proof.certificate.has(Role::Administrator))
+            };
+            let others = members.iter().filter(|it| it.id != me && it.status == Status::Alive);
+            Vec::from_iter(others.map(|it| Peer {
+                id: it.id,
+                name: it.name.clone(),
+                is_administrator: signs(it.id) == Some(true),
+            }))
+        };
+        let (mut first, mut others): (Vec<Peer>, Vec<Peer>) =
+            self.0.query(list).await?.into_iter().partition(|it| it.is_administrator);
+        let turn = me.short().wrapping_add(self.now_ms()) as usize % others.len().max(1);
+        others.rotate_left(turn);
+        first.append(&mut others);
+        Ok(first)
+    }
+
+    /// Asks a member, which may be this node. `None` if it gives no answer.
+    pub async fn inquire(&self, member: NodeId, inquiry: Inquiry) -> Option<bool> {
+        if member == self.0.id() {
+            return inquiry.answer(&self.0.shared().downgrade()).await;
+        }
+        let text = [PREFIX, &inquiry.encode()].concat();
+        match questions::ask(&self.0, member, text, ANSWER_TIME).await.ok()?.strip_prefix(PREFIX)? {
+            [0] => Some(false),
+            [1] => Some(true),
+            _ => None,
+        }
+    }
+
+    /// Sends a message to the reader on another member. Under `require`, nobody else can read it.
+    pub async fn forward(
+        &self,
+        to: NodeId,
+        text: &[u8],
+        limit: Duration,
+    ) -> Result<Vec<u8>, Error> {
+        questions::ask(&self.0, to, [PREFIX, &[FORWARDED], text].concat(), limit).await
+    }
+}
+
+impl Inquiry {
+    fn encode(&self) -> Vec<u8> {
+        match self {
+            Inquiry::HasStored(key) => [&b"s"[..], key].concat(),
+            Inquiry::IsBootstrapped => b"b".to_vec(),
+            Inquiry::HasPassed(ms) => [&b"t"[..], &ms.to_le_bytes()].concat(),
+        }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Inquiry> {
+        match bytes {
+            [b's', key @ ..] if key.len() <= tidings_proto::limits::KEY_BYTES_MAX => {
+                Some(Inquiry::HasStored(key.to_vec()))
+            }
+            [b'b'] => Some(Inquiry::IsBootstrapped),
+            [b't', ms @ ..] => Some(Inquiry::HasPassed(u64::from_le_bytes(ms.try_into().ok()?))),
+            _ => None,
+        }
+    }
+
+    pub(super) async fn answer(self, node: &WeakHandle) -> Option<bool> {
+        match self {
+            Inquiry::HasStored(key) => timeout(ANSWER_TIME, store(node, key)).await.ok()?.ok(),
+            Inquiry::IsBootstrapped => node.query(is_bootstrapped).await.ok()?,
+            Inquiry::HasPassed(ms) => node.query(move |view| view.now().wall_ms > ms).await.ok(),
+        }
+    }
+}
+
+pub(super) fn is_marked(view: &View<'_>) -> bool {
+    view.unsigned_entries(ACL, BOOTSTRAPPED).next().is_some()
+}
+
+/// Only a management token can have made the first record.
+fn is_bootstrapped(view: &View<'_>) -> Option<bool> {
+    let is_so = is_marked(view) || view.entries(ACL, b"").next().is_some();
+    (is_so || view.synced()).then_some(is_so)
+}
+
+/// Waits for a key, and then for the disk. Returns false if the node has no working disk.
+async fn store(node: &WeakHandle, key: Vec<u8>) -> Result<bool, Stopped> {
+    let has = move |view: &View<'_>| match &key[..] {
+        BOOTSTRAPPED => is_marked(view),
+        key => view.entry(ACL, key).is_some_and(|entry| entry.value.is_some()),
+    };
+    while !node.query(has.clone()).await? {
+        sleep(POLL).await;
+    }
+    node.send_request(DriverRequest::Commit).await?;
+    let mut needed = None;
+    while let Some((begun, stored)) = node.query(|view| view.transactions()).await? {
+        if stored >= *needed.get_or_insert(begun) {
+            return Ok(true);
+        }
+        sleep(POLL).await;
+    }
+    Ok(false)
+}
+
+/// Sets these questions apart from those of programs. It ends with the version of their format.
+pub(super) const PREFIX: &[u8] = b"\0.acl\x01";
+pub(super) const FORWARDED: u8 = b'f';
+const ANSWER_TIME: Duration = Duration::from_secs(2);
