@@ -16,8 +16,8 @@ pub(crate) enum Token {
     Add {
         /// The file that the agent has as --http-tokens. It is created if necessary.
         file: PathBuf,
-        /// What the token allows: only /metrics, all reads, or everything.
-        #[arg(long, value_parser = ["metrics", "read", "write"])]
+        /// What the token allows: only /metrics, all reads, writes too, or also policies and tokens.
+        #[arg(long, value_parser = ["metrics", "read", "write", "management"])]
         access: String,
     },
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidings::kv::EntryView;
-use tidings_proto::base::policy::DEFAULT_KEYSPACE;
+use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE};
 use tidings_proto::state::flag::{self, Flag};
 use tidings_proto::{Now, View};
 
@@ -37,13 +37,17 @@ impl Capture {
         mut list: impl FnMut(&str) -> Arc<Vec<EntryView>>,
     ) -> Result<Capture, String> {
         let selected = view.policies().into_iter().filter(|(name, _)| selection.has_keyspace(name));
+        // The hashes of secrets are saved only on request, and have no declaration.
+        let is_acl = selection.keyspace.as_deref() == Some(ACL);
         let keyspaces: Vec<_> = selected
+            .chain(is_acl.then(|| (ACL.to_owned(), None)))
             .map(|(name, policy)| (KeyspaceRecord::new(&name, policy), list(&name)))
             .collect();
         if let (Some(name), []) = (&selection.keyspace, &keyspaces[..]) {
             return Err(format!("keyspace {name:?}: expected one from `tidings keyspace list`"));
         }
-        let (strong, with_policies) = (StrongKeys::default(), selection.prefix.is_empty());
+        let (strong, with_policies) =
+            (StrongKeys::default(), selection.prefix.is_empty() && !is_acl);
         Ok(Capture { keyspaces, strong, with_policies, now: view.now() })
     }
 

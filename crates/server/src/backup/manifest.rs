@@ -11,6 +11,7 @@ pub const FILE: &str = "manifest";
 pub const CONSENSUS_FILE: &str = "consensus.backup";
 pub const STORE_FILE: &str = "store.backup";
 pub const SNAPSHOT_FILE: &str = "keys.snapshot";
+pub const ACL_FILE: &str = "acl.snapshot";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -20,6 +21,8 @@ pub struct Manifest {
     pub consensus: Option<Log>,
     pub store: Option<Store>,
     pub snapshot: Checksum,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acl: Option<Checksum>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +81,8 @@ impl Manifest {
     pub fn files(&self) -> impl Iterator<Item = (&'static str, &Checksum)> {
         let log = self.consensus.iter().map(|log| (CONSENSUS_FILE, &log.file));
         let store = self.store.iter().map(|store| (STORE_FILE, &store.file));
-        log.chain(store).chain([(SNAPSHOT_FILE, &self.snapshot)])
+        let acl = self.acl.iter().map(|file| (ACL_FILE, file));
+        log.chain(store).chain([(SNAPSHOT_FILE, &self.snapshot)]).chain(acl)
     }
 }
 

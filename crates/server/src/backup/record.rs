@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tidings::flags::{Share, ValueType};
 use tidings::kv::Policy;
 use tidings::merge::Kind;
-use tidings_proto::base::policy::{DEFAULT_KEYSPACE, is_reserved};
+use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE, is_reserved};
 use tidings_proto::limits::{
     FLAG_NAME_BYTES_MAX, FLAG_REASON_BYTES_MAX, FLAG_VALUE_BYTES_MAX, KEY_BYTES_MAX,
     KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX,
@@ -130,7 +130,7 @@ impl Record {
     pub(crate) fn check(&self) -> Result<(), String> {
         let (keyspace, key) = self.place();
         check_length("keyspace", keyspace.len(), 1, KEYSPACE_BYTES_MAX)?;
-        if is_reserved(keyspace) {
+        if is_reserved(keyspace) && !matches!((keyspace, self), (ACL, Record::Plain(_))) {
             return Err(format!("keyspace {keyspace:?}: expected a name without a leading dot"));
         }
         match self {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tidings::errors::CommandError;
 use tidings::flags::Share;
 use tidings::{Error, Keyspace, Node, Stopped};
+use tidings_proto::base::policy::ACL;
 use tidings_proto::limits::LIFETIME_MS_MAX;
 use tidings_proto::state::flag;
 use tokio::task::JoinSet;
@@ -109,6 +110,10 @@ async fn write(node: &Node, record: &Record, mode: Mode) -> Result<(), Unwritten
         return super::strong::write(node, record).await;
     }
     let (keyspace, key) = record.place();
+    if keyspace == ACL {
+        let why = "policies and tokens are restored only by an agent with acl_default_policy";
+        return Err(Unwritten::Forbidden(why.to_owned()));
+    }
     let (space, name, key) = (node.keyspace(keyspace), keyspace.to_owned(), key.to_vec());
     let (policy, entry, is_signed) = node
         .query(move |view, _| {

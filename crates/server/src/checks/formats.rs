@@ -49,6 +49,20 @@ pub(super) fn read(path: &Path) -> Result<Content, String> {
     Ok(Content { document, repeated, only_comments })
 }
 
+/// Reads JSON or HCL, and refuses a field that would replace an earlier one.
+pub(crate) fn parse_strictly(text: &str) -> Result<Value, String> {
+    let (document, repeated) = if text.trim_start().starts_with('{') {
+        let content = parse_json(text).map_err(|error| json_error(text, &error))?;
+        (content.document, content.repeated)
+    } else {
+        parse_hcl(text)?
+    };
+    match repeated.first() {
+        Some(path) => Err(format!("{} is given twice: expected it once", short(path))),
+        None => Ok(document),
+    }
+}
+
 /// The extension in lower case.
 pub(super) fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().trim().to_lowercase()

@@ -38,6 +38,7 @@ pub(crate) use definition::Probe;
 pub use definition::{CheckDefinition, Definition, Source};
 pub use document::Fields;
 pub use files::{Defined, examine as examine_files, list as service_files, read as read_files};
+pub(crate) use formats::parse_strictly;
 pub use formats::read_document;
 pub use registrar::Registrar;
 pub use results::Unreported;

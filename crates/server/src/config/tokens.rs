@@ -2,16 +2,19 @@
 
 pub mod wrong;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use super::access::DefaultPolicy;
 use super::{Loaded, Settings, existing_path};
 use crate::failure::Failure;
 
 const TOKEN_BYTES_MIN: usize = 12;
 const FILE_BYTES_MAX: u64 = 1 << 20;
+const LINE: &str = "\"read TOKEN\" or \"write TOKEN\"";
 
 /// What a token allows. Each includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +23,8 @@ pub enum Access {
     Metrics,
     Read,
     Write,
+    /// Also policies, roles and tokens.
+    Management,
 }
 
 impl fmt::Display for Access {
@@ -28,13 +33,14 @@ impl fmt::Display for Access {
             Access::Metrics => "metrics",
             Access::Read => "read",
             Access::Write => "write",
+            Access::Management => "management",
         })
     }
 }
 
 /// The hash of a token: it compares in constant time, and the token itself is not kept.
-#[derive(Clone, Copy, PartialEq)]
-pub struct Token(blake3::Hash);
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Token(pub(crate) blake3::Hash);
 
 impl Token {
     pub fn of(text: &[u8]) -> Token {
@@ -43,22 +49,39 @@ impl Token {
 }
 
 #[derive(Clone, PartialEq)]
-pub struct Tokens(Vec<(Token, Access)>);
+pub struct Tokens {
+    access: HashMap<Token, Access>,
+    /// The secret whose rights a request without a token has. The line itself gives none.
+    pub(crate) default: Option<Token>,
+    /// The same for DNS queries.
+    pub(crate) dns: Option<Token>,
+}
 
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} tokens", self.0.len())
+        write!(f, "{} tokens", self.access.len())
     }
 }
 
 impl Tokens {
-    /// Reads the file that `loaded` names. Without one, the ports of `running` must be on loopback.
+    /// Reads the file that `loaded` names. Without one, the HTTP ports of `running` must be on
+    /// loopback, unless policies deny by default.
     pub fn load(loaded: &Loaded, running: &Settings) -> Result<Option<Tokens>, Failure> {
         if let Some(path) = &loaded.settings.http_tokens {
             let refused = |it: String| loaded.refuse("http_tokens", &existing_path(path), &it);
-            return Tokens::read(path).map(Some).map_err(refused);
+            let tokens = read_private(path, "tokens")
+                .and_then(|text| Tokens::parse(&text))
+                .map_err(refused)?;
+            if running.acl_default_policy.is_none() && tokens.default.or(tokens.dns).is_some() {
+                let expected = "acl_default_policy as well, for the lines \"default\" and \"dns\"";
+                return Err(refused(expected.to_owned()));
+            }
+            return Ok(Some(tokens));
         }
-        for (key, addr) in [("http", Some(running.http)), ("redis", running.redis)] {
+        if running.acl_default_policy == Some(DefaultPolicy::Deny) {
+            return Ok(None);
+        }
+        for (key, addr) in [("http", running.http), ("https", running.https)] {
             if let Some(addr) = addr.filter(|addr| !addr.ip().to_canonical().is_loopback()) {
                 let expected = "--http-tokens FILE as well, because other hosts can reach this \
                     address, or a loopback address";
@@ -68,57 +91,45 @@ impl Tokens {
         Ok(None)
     }
 
-    /// An error says what was expected, and never what is in the file.
-    fn read(path: &Path) -> Result<Tokens, String> {
-        let unreadable = |error| format!("a readable file of tokens ({error})");
-        // Opening a named pipe would wait for a writer.
-        if !std::fs::metadata(path).map_err(unreadable)?.is_file() {
-            return Err("a regular file of tokens".to_owned());
+    pub fn parse(text: &str) -> Result<Tokens, String> {
+        let mut tokens = Tokens { access: HashMap::new(), default: None, dns: None };
+        for (line, text) in (1..).zip(text.lines()) {
+            let added = match text.split_whitespace().collect::<Vec<_>>()[..] {
+                [] => continue,
+                [comment, ..] if comment.starts_with('#') => continue,
+                [kind, token] if token.bytes().all(|byte| byte.is_ascii_graphic()) => {
+                    tokens.add(&kind.to_ascii_lowercase(), token)
+                }
+                _ => Err(LINE.to_owned()),
+            };
+            added.map_err(|expected| format!("{expected} in line {line}"))?;
         }
-        let file = File::open(path).map_err(unreadable)?;
-        let mode = file.metadata().map_err(unreadable)?.permissions().mode() & 0o777;
-        if mode & 0o007 != 0 {
-            return Err(format!(
-                "a file that others cannot read: mode 0600 or 0640, in Kubernetes defaultMode 0400, \
-                 and not 0{mode:03o}"
-            ));
+        if tokens.access.is_empty() && tokens.default.or(tokens.dns).is_none() {
+            return Err(format!("at least one line {LINE}"));
         }
-        Tokens::parse(&crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)?)
+        Ok(tokens)
     }
 
-    pub fn parse(text: &str) -> Result<Tokens, String> {
-        let mut tokens: Vec<(Token, Access)> = Vec::new();
-        for (line, text) in (1..).zip(text.lines()) {
-            let mut words = text.split_whitespace();
-            let access = match words.next() {
-                None => continue,
-                Some(comment) if comment.starts_with('#') => continue,
-                Some(word) if word.eq_ignore_ascii_case("metrics") => Some(Access::Metrics),
-                Some(word) if word.eq_ignore_ascii_case("read") => Some(Access::Read),
-                Some(word) if word.eq_ignore_ascii_case("write") => Some(Access::Write),
-                Some(_) => None,
-            };
-            let token = words.next().filter(|token| token.bytes().all(|b| b.is_ascii_graphic()));
-            match (access, token, words.next()) {
-                (Some(access), Some(token), None) => {
-                    if token.len() < TOKEN_BYTES_MIN {
-                        return Err(format!(
-                            "a random token of at least {TOKEN_BYTES_MIN} characters in line {line}"
-                        ));
-                    }
-                    let hash = Token::of(token.as_bytes());
-                    if tokens.iter().any(|(known, _)| *known == hash) {
-                        return Err(format!("a unique token in line {line}"));
-                    }
-                    tokens.push((hash, access));
-                }
-                _ => return Err(format!("\"read TOKEN\" or \"write TOKEN\" in line {line}")),
-            }
+    fn add(&mut self, kind: &str, secret: &str) -> Result<(), String> {
+        let token = Token::of(secret.as_bytes());
+        let mut give = |access| self.access.insert(token, access).map(|_| "a unique token");
+        let repeated = match kind {
+            "metrics" => give(Access::Metrics),
+            "read" => give(Access::Read),
+            "write" => give(Access::Write),
+            "management" => give(Access::Management),
+            "default" => self.default.replace(token).map(|_| "no second default token"),
+            "dns" => self.dns.replace(token).map(|_| "no second dns token"),
+            _ => return Err(LINE.to_owned()),
+        };
+        if secret.len() < TOKEN_BYTES_MIN {
+            return Err(format!("a random token of at least {TOKEN_BYTES_MIN} characters"));
         }
-        if tokens.is_empty() {
-            return Err("at least one line \"read TOKEN\" or \"write TOKEN\"".to_owned());
-        }
-        Ok(Tokens(tokens))
+        repeated.map_or(Ok(()), |expected| Err(expected.to_owned()))
+    }
+
+    pub(crate) fn has_management(&self) -> bool {
+        self.access.values().any(|access| *access == Access::Management)
     }
 
     /// The most that any of these tokens allows.
@@ -127,6 +138,24 @@ impl Tokens {
     }
 
     pub fn access_of(&self, token: Token) -> Option<Access> {
-        self.0.iter().find(|(known, _)| *known == token).map(|(_, access)| *access)
+        self.access.get(&token).copied()
     }
+}
+
+/// Reads a file of secrets. An error says what was expected, and never what is in the file.
+pub fn read_private(path: &Path, what: &str) -> Result<String, String> {
+    let unreadable = |error| format!("a readable file of {what} ({error})");
+    // Opening a named pipe would wait for a writer.
+    if !std::fs::metadata(path).map_err(unreadable)?.is_file() {
+        return Err(format!("a regular file of {what}"));
+    }
+    let file = File::open(path).map_err(unreadable)?;
+    let mode = file.metadata().map_err(unreadable)?.permissions().mode() & 0o777;
+    if mode & 0o007 != 0 {
+        return Err(format!(
+            "a file that others cannot read: mode 0600 or 0640, in Kubernetes defaultMode 0400, \
+             and not 0{mode:03o}"
+        ));
+    }
+    crate::text::read_from(file, FILE_BYTES_MAX).map_err(unreadable)
 }

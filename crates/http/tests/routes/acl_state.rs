@@ -1,0 +1,10 @@
+//! Rules, and the replicated policies and tokens under faults.
+
+#[cfg(feature = "consensus")]
+mod bootstrap;
+mod deletes;
+mod fixture;
+mod records;
+mod rules;
+mod signed;
+mod snapshots;

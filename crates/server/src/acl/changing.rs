@@ -1,0 +1,158 @@
+//! The changes that users can ask for. Each is checked here, and made here or by an administrator.
+
+use serde::{Deserialize, Serialize};
+use tidings_proto::base::policy::BOOTSTRAPPED;
+use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
+
+use super::records::Stored;
+use super::validating::{checked_id, hash_of, invalid};
+use super::{ANONYMOUS, Acl, AclError, AclToken, Kind, Policy, Role, Rules};
+use crate::api::snapshot::Outcome;
+use crate::backup::record::Record;
+use crate::config::tokens::Token;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Put {
+    /// An empty id is replaced by a random one.
+    Create,
+    Update,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deleted {
+    /// Why the record could still be used. It is one line of ASCII.
+    pub warning: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Change {
+    Put(Put, Box<Stored>),
+    Delete(Kind, String),
+    Restore(Vec<Stored>),
+    Bootstrap(Token),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Changed {
+    pub(super) records: Vec<Stored>,
+    pub(super) warning: Option<String>,
+}
+
+/// `by` is the secret of the caller, who needs `acl` write. A change is in effect on this agent
+/// when it returns.
+impl Acl {
+    pub async fn put_policy(
+        &self,
+        by: Option<&[u8]>,
+        put: Put,
+        policy: Policy,
+    ) -> Result<Policy, AclError> {
+        let new = Stored::Policy { policy, parsed: Rules::default() };
+        match self.change(by, Change::Put(put, new.into())).await?.records.pop() {
+            Some(Stored::Policy { policy, .. }) => Ok(policy),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub async fn put_role(
+        &self,
+        by: Option<&[u8]>,
+        put: Put,
+        role: Role,
+    ) -> Result<Role, AclError> {
+        match self.change(by, Change::Put(put, Stored::Role { role }.into())).await?.records.pop() {
+            Some(Stored::Role { role }) => Ok(self.state().shown_role(&role)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A new token needs a secret. An update keeps the secret and the expiry.
+    pub async fn put_token(
+        &self,
+        by: Option<&[u8]>,
+        put: Put,
+        token: AclToken,
+        secret: Option<&str>,
+    ) -> Result<AclToken, AclError> {
+        let secret =
+            secret.filter(|&secret| (&*token.accessor, secret) != (ANONYMOUS, "anonymous"));
+        if secret.is_some_and(|secret| self.token(secret).is_some()) {
+            return invalid("the secret is also an accessor: expected one that is not public");
+        }
+        let new = Stored::Token { token, hash: secret.map(hash_of).transpose()? };
+        self.token_of(self.change(by, Change::Put(put, new.into())).await?)
+    }
+
+    /// This also succeeds for an unknown id, whose record may still be on its way.
+    pub async fn delete(
+        &self,
+        by: Option<&[u8]>,
+        kind: Kind,
+        id: &str,
+    ) -> Result<Deleted, AclError> {
+        let id = checked_id(kind, id)?;
+        let Changed { records, warning } = self.change(by, Change::Delete(kind, id)).await?;
+        let is_in_file = matches!(records[..], [Stored::Deleted { hash: hash @ Some(_), .. }] if self.resolve(hash).is_some());
+        let warnings =
+            Vec::from_iter(warning.as_deref().into_iter().chain(is_in_file.then_some(IN_FILE)));
+        Ok(Deleted { warning: (!warnings.is_empty()).then(|| warnings.join("; ")) })
+    }
+
+    /// Creates the first management token.
+    pub async fn bootstrap(&self, secret: &str) -> Result<AclToken, AclError> {
+        self.check_not_bootstrapped().await?;
+        self.token_of(self.make_or_forward(None, Change::Bootstrap(hash_of(secret)?)).await?)
+    }
+
+    /// Writes the records of a snapshot of `.acl`. Those that were deleted since count as expired.
+    pub async fn restore(
+        &self,
+        by: Option<&[u8]>,
+        records: Vec<Record>,
+    ) -> Result<Outcome, AclError> {
+        let (mut outcome, mut readable) = (Outcome::default(), Vec::new());
+        for record in records.iter().filter(|record| record.place().1 != BOOTSTRAPPED) {
+            match record {
+                Record::Plain(plain)
+                    if let Some(stored) = Stored::read(&plain.key, &plain.value) =>
+                {
+                    readable.push(stored);
+                }
+                _ => {
+                    outcome.refused.push(format!("{record}: it is damaged, or of a later release"));
+                }
+            }
+        }
+        // A delete takes two writes.
+        for batch in readable.chunks(WRITES_PER_COMMAND_MAX / 2) {
+            let restored = self.change(by, Change::Restore(batch.to_vec())).await?.records.len();
+            outcome.restored += restored as u64;
+            outcome.expired += batch.len().saturating_sub(restored) as u64;
+        }
+        Ok(outcome)
+    }
+
+    async fn change(&self, by: Option<&[u8]>, change: Change) -> Result<Changed, AclError> {
+        match self.resolve_or_sync(by.map(Token::of)).await {
+            Some(caller) if caller.rights.manages() => self.make_or_forward(by, change).await,
+            Some(_) => Err(AclError::Denied),
+            None => Err(AclError::UnknownToken),
+        }
+    }
+
+    fn token_of(&self, mut changed: Changed) -> Result<AclToken, AclError> {
+        match changed.records.pop() {
+            Some(Stored::Token { token, .. }) => Ok(self.state().shown_token(&token)),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+fn unexpected() -> AclError {
+    AclError::Unavailable("an administrator has answered with another kind of record".to_owned())
+}
+
+const IN_FILE: &str = "the secret still works, because it is in the file http_tokens: remove its \
+    line on every agent, and reload";

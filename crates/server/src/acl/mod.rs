@@ -1,0 +1,161 @@
+//! Keeps policies, roles and tokens, and says what a secret allows. Every agent has all of them, so a
+//! check asks no other member. `docs/internals/acl.md` explains the design.
+//!
+//! | files | job |
+//! |---|---|
+//! | `rules`, `table`, `rights` | read rules, and decide by them |
+//! | `records`, `state` | the format of the keyspace, and this agent's copy |
+//! | `resolving`, `reading` | answer from that copy |
+//! | `changing`, `forwarding`, `validating`, `writing` | the steps of a change |
+//! | `bootstrap`, `claim` | the first management token |
+
+mod bootstrap;
+mod changing;
+#[cfg(feature = "consensus")]
+mod claim;
+mod error;
+mod forwarding;
+mod reading;
+mod records;
+mod resolving;
+mod rights;
+mod rules;
+mod state;
+mod table;
+pub mod trials; // for the fuzz target
+mod validating;
+mod writing;
+
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use tidings::Node;
+use tidings::acl::AclReplica;
+use tidings::questions::Question;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub use self::changing::{Deleted, Put};
+pub use self::error::AclError;
+pub use self::reading::Health;
+pub use self::records::{
+    ANONYMOUS, AclToken, Grants, Kind, Link, MANAGEMENT_POLICY, NodeIdentity, Policy, Role,
+    ServiceIdentity, Stamp, new_id,
+};
+pub use self::resolving::Caller;
+pub use self::rights::Rights;
+pub use self::rules::{Resource, Rules};
+use self::state::State;
+use crate::config::Settings;
+use crate::config::access::DefaultPolicy;
+use crate::config::tokens::Tokens;
+use crate::failure::Failure;
+
+pub const KEYSPACE: &str = tidings_proto::base::policy::ACL;
+
+pub struct Acl {
+    node: Node,
+    replica: AclReplica,
+    state: RwLock<State>,
+    changes: watch::Sender<u64>,
+    /// Two writes at once could both take a name.
+    writing: Mutex<()>,
+    /// It is locked during a sync on demand.
+    synced_at: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub allows_by_default: bool,
+    pub datacenter: String,
+}
+
+impl Options {
+    /// `None` if policies are off.
+    pub fn of(settings: &Settings) -> Option<Options> {
+        let allows_by_default = settings.acl_default_policy? == DefaultPolicy::Allow;
+        Some(Options { allows_by_default, datacenter: settings.datacenter.clone() })
+    }
+}
+
+impl Acl {
+    /// Reads the node's copy, and follows it until the node stops.
+    pub async fn start(
+        node: Node,
+        options: Options,
+        file: Option<Tokens>,
+    ) -> Result<Arc<Acl>, Failure> {
+        let replica = AclReplica::new(node.clone());
+        let forwarded =
+            replica.follow().await.map_err(|error| Failure::Failed(error.to_string()))?;
+        let state = RwLock::new(State::new(options, file));
+        let (changes, writing, synced_at) =
+            (watch::Sender::new(0), Mutex::new(()), Mutex::new(None));
+        let acl = Arc::new(Acl { node, replica, state, changes, writing, synced_at });
+        acl.refresh();
+        tokio::spawn(Arc::clone(&acl).run(forwarded));
+        Ok(acl)
+    }
+
+    pub fn replace_file(&self, file: Option<Tokens>) {
+        self.state_mut().file = file;
+        self.changes.send_modify(|count| *count += 1);
+    }
+
+    pub fn allows_by_default(&self) -> bool {
+        self.state().options.allows_by_default
+    }
+
+    /// Counts the changes since the start.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// The clock by which tokens expire, in milliseconds since 1970.
+    pub fn now_ms(&self) -> u64 {
+        self.replica.now_ms()
+    }
+
+    async fn run(self: Arc<Acl>, mut forwarded: mpsc::Receiver<Question>) {
+        let (mut tasks, acl) = (JoinSet::new(), Arc::clone(&self));
+        tasks.spawn(async move { acl.announce_management_line().await });
+        loop {
+            let has_copy = self.state().has_copy;
+            tokio::select! {
+                () = self.replica.arrived() => self.refresh(),
+                Ok(()) = self.node.joined(), if !has_copy => self.refresh(),
+                Some(question) = forwarded.recv(), if tasks.len() < SERVED_MAX => {
+                    let acl = Arc::clone(&self);
+                    tasks.spawn(async move { acl.serve(question).await });
+                }
+                Some(_) = tasks.join_next() => {}
+                _ = self.node.stopped() => return,
+            }
+        }
+    }
+
+    /// Takes the changes under the lock, so that two callers cannot apply them out of order.
+    fn refresh(&self) {
+        let mut state = self.state_mut();
+        // This is read first, because the changes then include all that the first sync has brought.
+        let is_first_copy = !state.has_copy && self.replica.has_copy();
+        let has_changed = state.apply(self.replica.take());
+        state.has_copy |= is_first_copy;
+        drop(state);
+        if has_changed || is_first_copy {
+            self.changes.send_modify(|count| *count += 1);
+        }
+    }
+
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().expect(POISONED)
+    }
+
+    fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().expect(POISONED)
+    }
+}
+
+/// Further forwarded changes wait.
+const SERVED_MAX: usize = 64;
+const POISONED: &str = "a panic has left the policies half changed, so they decide nothing";

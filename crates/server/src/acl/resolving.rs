@@ -1,0 +1,157 @@
+//! Finds out whose a secret is, and which rights it has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::rules::{Level, Rule};
+use super::state::State;
+use super::table::Tables;
+use super::{ANONYMOUS, Acl, AclToken, Grants, Kind, Resource, Rights};
+use crate::config::tokens::{Access, Token};
+
+#[derive(Clone, Debug)]
+pub struct Caller {
+    pub rights: Arc<Rights>,
+    /// For a line of the file, `file:` and its kind.
+    pub accessor: Arc<str>,
+    pub file: Option<Access>,
+    pub expires_ms: Option<u64>,
+}
+
+impl Acl {
+    /// Without a token, the caller is that of the line `default`, or else the anonymous one.
+    pub fn resolve(&self, token: Option<Token>) -> Option<Caller> {
+        let state = self.state();
+        self.unexpired(state.caller(token.or_else(|| state.file.as_ref()?.default)))
+    }
+
+    /// An unknown token may have been created on another agent a moment ago.
+    pub async fn resolve_or_sync(&self, token: Option<Token>) -> Option<Caller> {
+        let is_deleted = token.is_some_and(|it| self.state().deleted_secrets.contains(&it));
+        if !is_deleted && self.resolve(token).is_none() {
+            self.sync().await;
+        }
+        self.resolve(token)
+    }
+
+    /// The rights of DNS queries.
+    pub fn dns(&self) -> Arc<Rights> {
+        let token = self.state().file.as_ref().and_then(|file| file.dns);
+        self.resolve(token).map_or_else(Rights::none, |caller| caller.rights)
+    }
+
+    /// Waits until a token no longer has these rights.
+    pub async fn changed(&self, token: Option<Token>, rights: &Rights) {
+        let mut changes = self.changes();
+        while let Some(caller) = self.resolve(token).filter(|caller| *caller.rights == *rights) {
+            let left = caller.expires_ms.map(|at| at.saturating_sub(self.now_ms()));
+            // Timers do not follow a clock that is set.
+            let pause = Duration::from_millis(left.unwrap_or(0)).min(CLOCK_PERIOD);
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = async { sleep(pause).await }, if left.is_some() => {}
+            }
+        }
+    }
+
+    pub(super) fn unexpired(&self, caller: Option<Caller>) -> Option<Caller> {
+        caller.filter(|caller| caller.expires_ms.is_none_or(|at| at > self.now_ms()))
+    }
+
+    /// Fetches what a peer has, or waits for the fetch that is under way. Anybody can cause this, so
+    /// it begins at most once a second.
+    pub(super) async fn sync(&self) {
+        let Ok(mut last) = timeout(SYNC_TIME, self.synced_at.lock()).await else { return };
+        if last.is_none_or(|at| at.elapsed() >= SYNC_PAUSE) {
+            let began = *last.insert(Instant::now());
+            if let Ok(Some(peer)) = self.replica.peers().await.map(|it| it.into_iter().next()) {
+                // Gossip gets a moment too, because this peer may lack the write as well.
+                let both = async { tokio::join!(self.replica.sync(peer.id), sleep(GOSSIP_TIME)) };
+                // Without an answer, the agent decides by what it has.
+                let _ = timeout_at(began + SYNC_TIME, both).await;
+            }
+            *last = Some(Instant::now());
+            self.refresh();
+        }
+    }
+}
+
+impl State {
+    /// `None` stands for the anonymous token. This does not look at the expiry.
+    pub(super) fn caller(&self, token: Option<Token>) -> Option<Caller> {
+        let Some(token) = token else {
+            return self.caller_of(ANONYMOUS).or_else(|| {
+                let (rights, accessor) = (Rights::none(), ANONYMOUS.into());
+                Some(Caller { rights, accessor, file: None, expires_ms: None })
+            });
+        };
+        if let Some(access) = self.file.as_ref().and_then(|file| file.access_of(token)) {
+            let (rights, accessor) = (Rights::of_access(access), format!("file:{access}").into());
+            return Some(Caller { rights, accessor, file: Some(access), expires_ms: None });
+        }
+        if self.deleted_secrets.contains(&token) {
+            return None;
+        }
+        self.caller_of(self.accessors.get(&token)?.first()?)
+    }
+
+    fn caller_of(&self, accessor: &str) -> Option<Caller> {
+        let known = self.tokens.get(accessor).filter(|_| self.has_copy)?;
+        let caller = known.caller.get_or_init(|| {
+            let (rights, expires_ms) = (self.rights_of(&known.token)?, known.token.expires_ms);
+            Some(Caller { rights, accessor: accessor.into(), file: None, expires_ms })
+        });
+        caller.clone()
+    }
+
+    /// `None` if a policy or a role is missing without being deleted, because it may deny something.
+    fn rights_of(&self, token: &AclToken) -> Option<Arc<Rights>> {
+        let mut grants = vec![&token.grants];
+        for link in token.roles.iter().filter(|it| !self.is_deleted(Kind::Role, &it.id)) {
+            grants.push(&self.roles.get(&link.id)?.grants);
+        }
+        let (links, mut policies) = (grants.iter().flat_map(|it| &it.policies), BTreeMap::new());
+        for link in links.filter(|it| !self.is_deleted(Kind::Policy, &it.id)) {
+            let (policy, tables) = self.policies.get(&link.id)?;
+            if self.is_in(&policy.datacenters) {
+                policies.insert(&link.id, Arc::clone(tables));
+            }
+        }
+        let rules: Vec<Rule> = grants.iter().flat_map(|it| self.rules_of_identities(it)).collect();
+        let identities = (!rules.is_empty()).then(|| Arc::new(Tables::of(&rules)));
+        let tables = policies.into_values().chain(identities).collect();
+        Some(Rights::of_tables(tables, self.options.allows_by_default))
+    }
+
+    fn rules_of_identities(&self, grants: &Grants) -> Vec<Rule> {
+        use Resource::{Node, Service};
+        let mut rules = Vec::new();
+        for service in grants.services.iter().filter(|it| self.is_in(&it.datacenters)) {
+            rules.extend([
+                Rule::exact(Service, &service.name, Level::Write),
+                Rule::exact(Service, &format!("{}-sidecar-proxy", service.name), Level::Write),
+                Rule::all(Service, Level::Read),
+                Rule::all(Node, Level::Read),
+            ]);
+        }
+        for node in grants.nodes.iter().filter(|it| it.datacenter == self.options.datacenter) {
+            rules.extend([
+                Rule::exact(Node, &node.name, Level::Write),
+                Rule::all(Service, Level::Read),
+            ]);
+        }
+        rules
+    }
+
+    fn is_in(&self, datacenters: &[String]) -> bool {
+        datacenters.is_empty() || datacenters.contains(&self.options.datacenter)
+    }
+}
+
+const SYNC_PAUSE: Duration = Duration::from_secs(1);
+const SYNC_TIME: Duration = Duration::from_secs(1);
+const GOSSIP_TIME: Duration = Duration::from_millis(50);
+const CLOCK_PERIOD: Duration = Duration::from_secs(10);

@@ -1,0 +1,214 @@
+//! Makes a change on this agent, after the caller's right was checked.
+
+use std::time::Duration;
+
+use tidings::acl::Inquiry;
+use tidings::errors::CommandError;
+use tidings::{Error, NodeId};
+use tidings_proto::limits::{VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::changing::{Change, Changed};
+use super::records::{Stored, encode};
+use super::state::is_built_in;
+use super::validating::{checked_id, invalid};
+use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules};
+use crate::config::tokens::Token;
+
+type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+impl Acl {
+    pub(super) async fn make(&self, change: Change) -> Result<Changed, AclError> {
+        self.check_ready().await?;
+        let records = match change {
+            Change::Put(put, new) => vec![self.put(put, *new).await?],
+            Change::Delete(kind, id) => return self.remove(kind, checked_id(kind, &id)?).await,
+            Change::Restore(records) => self.write_back(records).await?,
+            Change::Bootstrap(hash) => vec![self.create_first_token(hash).await?],
+        };
+        Ok(Changed { records, warning: None })
+    }
+
+    pub(super) async fn check_ready(&self) -> Result<(), AclError> {
+        let obstacle = self.node.query(|view, _| {
+            let unsynced = view.why_not_synced();
+            let refusal = unsynced.or(view.writes_refused().then_some(CommandError::DiskFailed));
+            refusal.map(|it| it.to_string()).or_else(|| view.acl_obstacle())
+        });
+        obstacle.await?.map_or(Ok(()), |why| Err(AclError::Unavailable(why)))
+    }
+
+    pub(super) async fn put(&self, put: Put, mut new: Stored) -> Result<Stored, AclError> {
+        match &mut new {
+            Stored::Policy { policy, parsed } => *parsed = parse(policy.rules.clone()).await?,
+            Stored::Token { token, .. } if token.expires_ms.is_some() => self.collect().await?,
+            _ => {}
+        }
+        let complete = || self.state().complete(put, new.clone(), self.now_ms());
+        if matches!(complete(), Err(AclError::NotFound | AclError::Invalid(_))) {
+            self.sync().await; // what it names may have been created on another agent just now
+        }
+        let _turn = self.writing.lock().await;
+        self.refresh();
+        let record = complete()?;
+        self.write_within_limits(writes_of(&record)).await?;
+        Ok(record)
+    }
+
+    async fn remove(&self, kind: Kind, id: String) -> Result<Changed, AclError> {
+        if is_built_in(kind, &id) {
+            return invalid(format!("the {kind} {id} is built in, and cannot be deleted"));
+        }
+        if self.state().stamp(kind, &id).is_none() {
+            self.sync().await;
+        }
+        // The id is written to every disk, and the delete would have no effect.
+        if self.resolve(Some(Token::of(id.as_bytes()))).is_some()
+            && self.state().stamp(kind, &id).is_none()
+        {
+            return invalid("this is the secret of a token: expected its accessor");
+        }
+        let hash =
+            self.state().tokens.get(&id).filter(|_| kind == Kind::Token).and_then(|it| it.hash);
+        let record = Stored::Deleted { kind, id, hash };
+        let key = record.key().into_bytes();
+        if !self.state().values.contains_key(&key[..]) {
+            self.write(writes_of(&record)).await?;
+        }
+        let peers = self.replica.peers().await?.into_iter().map(|peer| peer.id);
+        let members = [self.node.id()].into_iter().chain(peers).take(ASKED_MAX).collect();
+        let is_safe = self.count(members, Inquiry::HasStored(key), true, 2).await >= 2;
+        if !is_safe {
+            tracing::warn!("acl: {}: {UNSAFE}", record.key());
+        }
+        Ok(Changed { records: vec![record], warning: (!is_safe).then(|| UNSAFE.to_owned()) })
+    }
+
+    /// Returns the records that are in effect afterwards.
+    async fn write_back(&self, mut records: Vec<Stored>) -> Result<Vec<Stored>, AclError> {
+        let _turn = self.writing.lock().await;
+        records.retain(|record| {
+            let (kind, id) = record.subject();
+            matches!(record, Stored::Deleted { .. }) || !self.state().is_deleted(kind, id)
+        });
+        let mut writes: Writes = records.iter().flat_map(writes_of).collect();
+        writes.retain(|(key, new)| {
+            self.state().values.get(&key[..]).map(|it| &it[..]) != new.as_deref()
+        });
+        if !writes.is_empty() {
+            self.write_within_limits(writes).await?;
+        }
+        Ok(records)
+    }
+
+    /// Removes tokens that have expired long ago. They need no final delete, because they would not
+    /// work if they came back. A second clock has to agree, since that of this agent may be ahead.
+    async fn collect(&self) -> Result<(), AclError> {
+        let before_ms = self.now_ms().saturating_sub(EXPIRED_KEPT_MS);
+        let removals: Writes = (self.state().tokens.values())
+            .filter(|known| known.token.has_expired(before_ms))
+            .map(|known| (Kind::Token.key(&known.token.accessor).into_bytes(), None))
+            .take(WRITES_PER_COMMAND_MAX)
+            .collect();
+        if removals.is_empty() {
+            return Ok(());
+        }
+        let agrees = match self.replica.peers().await?.pop() {
+            Some(peer) => {
+                self.replica.inquire(peer.id, Inquiry::HasPassed(before_ms)).await == Some(true)
+            }
+            None => self.node.members().len() == 1,
+        };
+        if agrees { self.write(removals).await } else { Ok(()) }
+    }
+
+    /// Asks a few members at a time, until `enough` have given this answer. Returns how many have.
+    pub(super) async fn count(
+        &self,
+        members: Vec<NodeId>,
+        inquiry: Inquiry,
+        answer: bool,
+        enough: usize,
+    ) -> usize {
+        let (mut members, mut asked, mut count) = (members.into_iter(), JoinSet::new(), 0);
+        let deadline = Instant::now() + PATIENCE;
+        while count < enough {
+            for member in members.by_ref().take(ASKED_AT_ONCE - asked.len()) {
+                let (replica, inquiry) = (self.replica.clone(), inquiry.clone());
+                asked.spawn(async move { replica.inquire(member, inquiry).await });
+            }
+            let Ok(Some(given)) = timeout_at(deadline, asked.join_next()).await else { break };
+            count += usize::from(given.is_ok_and(|given| given == Some(answer)));
+        }
+        count
+    }
+
+    async fn write_within_limits(&self, writes: Writes) -> Result<(), AclError> {
+        let is_signed = self.node.query(|view, _| view.is_signed(KEYSPACE)).await?;
+        let (records_max, bytes_max) = if is_signed { SIGNED_LIMITS } else { LIMITS };
+        for (key, value) in &writes {
+            let (state, bytes) = (self.state(), value.as_ref().map_or(0, Vec::len));
+            if bytes > VALUE_BYTES_MAX {
+                return invalid(format!(
+                    "a record of {bytes} bytes: expected at most {VALUE_BYTES_MAX}"
+                ));
+            }
+            let old = state.values.get(&key[..]).map(|old| old.len());
+            let grows = bytes > old.unwrap_or(0);
+            if grows
+                && (state.bytes + bytes > bytes_max
+                    || old.is_none() && state.values.len() >= records_max)
+            {
+                return Err(AclError::Unavailable(format!(
+                    "the keyspace {KEYSPACE} is full: expected at most {records_max} records, \
+                     deleted ones included, and {bytes_max} bytes"
+                )));
+            }
+        }
+        self.write(writes).await
+    }
+
+    async fn write(&self, writes: Writes) -> Result<(), AclError> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.replica.write(writes.clone()).await {
+                Err(Error::Refused(CommandError::Overloaded { retry_after, .. }))
+                    if Instant::now() + retry_after < deadline =>
+                {
+                    sleep(retry_after).await;
+                }
+                result => {
+                    self.refresh();
+                    return Ok(result?);
+                }
+            }
+        }
+    }
+}
+
+/// A delete also removes the record, so that either of its two keys is enough to refuse a token.
+fn writes_of(record: &Stored) -> Writes {
+    let mut writes = vec![(record.key().into_bytes(), Some(encode(record)))];
+    if let Stored::Deleted { kind, id, .. } = record {
+        writes.push((kind.key(id).into_bytes(), None));
+    }
+    writes
+}
+
+/// Long rules must not delay the probes of the node.
+async fn parse(text: String) -> Result<Rules, AclError> {
+    let parsed = tokio::task::spawn_blocking(move || Rules::parse(&text)).await;
+    let parsed = parsed.map_err(|error| AclError::Unavailable(error.to_string()))?;
+    parsed.or_else(|error| invalid(format!("rules: {error}")))
+}
+
+const UNSAFE: &str = "fewer than two members have confirmed that this delete is on their disk, so \
+    the loss of one host could undo it: repeat it when two members with a data directory are in reach";
+/// Records and bytes beyond which only deletes are accepted. A signed document has room for those.
+const LIMITS: (usize, usize) = (1_000_000, 256 << 20);
+const SIGNED_LIMITS: (usize, usize) = (45_000, 12 << 20);
+const EXPIRED_KEPT_MS: u64 = 3_600_000;
+const PATIENCE: Duration = Duration::from_secs(3);
+const ASKED_AT_ONCE: usize = 5;
+const ASKED_MAX: usize = 256;
