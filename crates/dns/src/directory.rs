@@ -8,12 +8,15 @@ use std::time::{Duration, Instant};
 use ipnet::IpNet;
 use tidings::services::{Catalog, Health, Host, PackedInstance};
 use tidings::{Member, Node, NodeId, Status};
+use tidings_server::acl::{Acl, Resource, Rights};
+use tidings_server::config::tokens::Access;
 
 use super::addresses::Addresses;
 use super::names::below;
 
 pub(super) struct Directory {
     pub(super) node: Node,
+    pub(super) acl: Option<Arc<Acl>>,
     catalog: Arc<Catalog>,
     /// The worst health of an instance that is found.
     health_max: Health,
@@ -40,6 +43,8 @@ struct Distances {
 #[derive(Default)]
 struct Owners {
     index: Option<u64>,
+    /// The fingerprints of the rules that were applied.
+    rules: [u128; 2],
     by_address: BTreeMap<IpAddr, Owner>,
 }
 
@@ -48,10 +53,16 @@ impl Directory {
         Directory {
             catalog: node.catalog(),
             node,
+            acl: None,
             health_max: if only_passing { Health::Passing } else { Health::Warning },
             distances: Mutex::new(Distances { since: Instant::now(), known: HashMap::new() }),
             owners: Mutex::default(),
         }
+    }
+
+    /// Those of every client, because a query has no token.
+    pub(super) fn rights(&self) -> Arc<Rights> {
+        self.acl.as_ref().map_or_else(|| Rights::of_access(Access::Read), |acl| acl.dns())
     }
 
     /// The healthy instances. The nearest come first, in random order.
@@ -65,6 +76,9 @@ impl Directory {
         let usable = |i: &&Arc<PackedInstance>| i.health <= self.health_max && has_tag(i);
         let listing = self.catalog.packed(service);
         let mut instances: Vec<_> = listing.instances.iter().filter(usable).cloned().collect();
+        if let Some(rights) = self.acl.as_ref().map(|acl| acl.dns()) {
+            instances.retain(|i| sees(&rights, i.service.name(), &i.host.name));
+        }
         PackedInstance::avoid_suspects(&mut instances);
         fastrand::shuffle(&mut instances);
         if instances.windows(2).any(|pair| pair[0].host.id != pair[1].host.id) {
@@ -80,6 +94,7 @@ impl Directory {
 
     /// The node with this name, or else with this id as Consul's API shows it.
     pub(super) fn machine(&self, name: &str) -> Option<Machine> {
+        let rights = self.rights();
         let members = self.node.members();
         let exact = members.get(name).filter(is_present);
         let others = members.iter().filter(|m| is_present(m) && same(&m.name, name));
@@ -88,12 +103,14 @@ impl Directory {
         let with_id = || members.iter().filter(is_present).find(|m| Some(m.id.as_u128()) == id);
         if let Some(member) = named.or_else(with_id) {
             let addresses = Some(Addresses::of_ip(member.addr.ip()));
-            return Some(Machine { addresses, tags: member.tags.clone() });
+            let machine = Machine { addresses, tags: member.tags.clone() };
+            return rights.may_read(Resource::Node, &member.name).then_some(machine);
         }
         let has_id = |host: &Arc<Host>| host.external.as_ref().is_some_and(|n| same(&n.id, name));
         let with_id = || id.and_then(|_| self.catalog.external_hosts().into_iter().find(has_id));
         let host = self.catalog.external_host(name).or_else(with_id)?;
-        Some(Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() })
+        let machine = Machine { addresses: Addresses::of_host(&host), tags: host.tags.clone() };
+        rights.may_read(Resource::Node, &host.name).then_some(machine)
     }
 
     /// The nodes of these instances whose names can lead to another node.
@@ -118,8 +135,10 @@ impl Directory {
     /// The owner of the first known address in a network. A node comes before a service.
     pub(super) fn owner(&self, network: IpNet) -> Option<Owner> {
         let (mut owners, index) = (locked(&self.owners), *self.catalog.latest().borrow());
-        if owners.index != Some(index) {
-            *owners = Owners { index: Some(index), by_address: self.all_owners() };
+        let rights = self.rights();
+        let rules = [Resource::Node, Resource::Service].map(|it| rights.fingerprint(it));
+        if owners.index != Some(index) || owners.rules != rules {
+            *owners = Owners { index: Some(index), rules, by_address: self.all_owners(&rights) };
         }
         let mut inside = owners.by_address.range(network.network()..=network.broadcast());
         inside.next().map(|(_, owner)| owner.clone())
@@ -128,38 +147,49 @@ impl Directory {
     /// Whether the name of a service, with or without a tag, ends with these labels.
     pub(super) fn has_services_below(&self, labels: &str) -> bool {
         let names = self.catalog.names().borrow().clone();
-        names.tags.iter().any(|(name, tags)| {
-            let is_end_of_a_tag = |end| tags.iter().any(|tag| below(tag, end).is_some());
-            below(name, labels).is_some() || below(labels, name).is_some_and(is_end_of_a_tag)
-        })
+        let rights = self.rights();
+        names.tags.iter().filter(|it| rights.may_read(Resource::Service, &**it.0)).any(
+            |(name, tags)| {
+                let is_end_of_a_tag = |end| tags.iter().any(|tag| below(tag, end).is_some());
+                below(name, labels).is_some() || below(labels, name).is_some_and(is_end_of_a_tag)
+            },
+        )
     }
 
     pub(super) fn has_tag(&self, tag: &str) -> bool {
         let names = self.catalog.names().borrow().clone();
-        names.tags.values().flatten().any(|known| same(known, tag))
+        let rights = self.rights();
+        let visible = names.tags.iter().filter(|it| rights.may_read(Resource::Service, &**it.0));
+        visible.flat_map(|(_, tags)| tags).any(|known| same(known, tag))
     }
 
     pub(super) fn has_machines_below(&self, labels: &str) -> bool {
-        self.node.members().iter().any(|m| is_present(&m) && below(&m.name, labels).is_some())
-            || self.catalog.external_hosts().iter().any(|h| below(&h.name, labels).is_some())
+        let rights = self.rights();
+        let fits =
+            |name: &str| below(name, labels).is_some() && rights.may_read(Resource::Node, name);
+        self.node.members().iter().any(|m| is_present(&m) && fits(&m.name))
+            || self.catalog.external_hosts().iter().any(|h| fits(&h.name))
     }
 
-    fn all_owners(&self) -> BTreeMap<IpAddr, Owner> {
+    fn all_owners(&self, rights: &Rights) -> BTreeMap<IpAddr, Owner> {
         let mut owners = BTreeMap::new();
         let mut add = |ip: IpAddr, name: &str, kind| {
             owners.entry(ip.to_canonical()).or_insert_with(|| (name.to_owned(), kind));
         };
         let members = self.node.members();
-        for member in members.healthy().chain(members.iter().filter(is_present)) {
+        let is_visible = |node: &str| rights.may_read(Resource::Node, node);
+        let present = members.healthy().chain(members.iter().filter(is_present));
+        for member in present.filter(|it| is_visible(&it.name)) {
             add(member.addr.ip(), &member.name, "node");
         }
-        for host in self.catalog.external_hosts() {
+        for host in self.catalog.external_hosts().into_iter().filter(|it| is_visible(&it.name)) {
             let addresses = Addresses::of_host(&host);
             addresses.iter().flat_map(Addresses::ips).for_each(|ip| add(ip, &host.name, "node"));
         }
         let names = self.catalog.names().borrow().clone();
         for name in names.tags.keys() {
-            for instance in self.catalog.packed(name).named(name) {
+            let listing = self.catalog.packed(name);
+            for instance in listing.named(name).filter(|it| sees(rights, name, &it.host.name)) {
                 Addresses::ips_of_service(&instance.service.endpoint())
                     .for_each(|ip| add(ip, name, "service"));
             }
@@ -193,6 +223,10 @@ impl Directory {
 /// Instances whose round trip is at most this much longer than the shortest are equally near.
 const EQUALLY_NEAR: Duration = Duration::from_millis(2);
 const DISTANCES_KEPT: Duration = Duration::from_secs(1);
+
+pub(super) fn sees(rights: &Rights, service: &str, node: &str) -> bool {
+    rights.may_read(Resource::Service, service) && rights.may_read(Resource::Node, node)
+}
 
 fn is_present(member: &&Member) -> bool {
     member.status != Status::Left

@@ -30,6 +30,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
 use tidings::Node;
+use tidings_server::acl::Acl;
 use tidings_server::config::Loaded;
 use tidings_server::config::dns::DnsAnswers;
 use tidings_server::failure::{Failure, bind_reason};
@@ -87,14 +88,14 @@ impl Dns {
 
     /// Answers queries until the process ends, on a separate thread. `files_max` is how many files
     /// the connections of clients may take.
-    pub fn start(self, node: Node, files_max: usize) -> io::Result<()> {
+    pub fn start(self, node: Node, acl: Option<Arc<Acl>>, files_max: usize) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (datagrams, streams) = {
             let _inside = runtime.enter();
             (Socket::new(self.datagrams)?, tokio::net::TcpListener::from_std(self.streams)?)
         };
         let recursors = Recursors::new(&self.answers);
-        let zone = Zone::new(node, &self.datacenter, self.answers)?;
+        let zone = Zone::new(node, &self.datacenter, self.answers)?.under(acl);
         let responder = Arc::new(Responder::new(zone, recursors));
         let answer = async move {
             tokio::join!(

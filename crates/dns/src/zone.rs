@@ -1,6 +1,7 @@
 //! The records of the agent's domains, and the reverse names of the cluster's addresses.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Query, ResponseCode};
@@ -8,10 +9,11 @@ use hickory_proto::rr::rdata::name::{NS, PTR};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::Node;
+use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
 
 use super::addresses::Addresses;
-use super::directory::Directory;
+use super::directory::{Directory, sees};
 use super::names::{Domain, Subject, readings};
 use super::records::{Found, Question, address, seconds, text};
 use super::reply::{Answer, leads_to_address};
@@ -39,6 +41,12 @@ impl Zone {
         let names = [&settings.domain].into_iter().chain(&settings.alt_domain);
         let domains = names.map(domain).collect::<io::Result<_>>()?;
         Ok(Zone { directory: Directory::new(node, settings.only_passing), domains, settings })
+    }
+
+    /// With ACLs, a name exists only if the token for DNS may read it.
+    pub fn under(mut self, acl: Option<Arc<Acl>>) -> Zone {
+        self.directory.acl = acl;
+        self
     }
 
     pub(super) fn node_name(&self) -> &str {
@@ -167,6 +175,8 @@ impl Zone {
     /// Each agent is the name server of its own view.
     fn apex(&self, question: Question<'_>) -> Found {
         let server = question.domain.name_of(self.node_name(), "node");
+        let server =
+            server.filter(|_| self.directory.rights().may_read(Resource::Node, self.node_name()));
         let mut found =
             question.found(server.clone().map(NS).map(RData::NS), self.settings.node_ttl);
         let soa = question.found(self.soa(question.domain), self.settings.negative_ttl);
@@ -196,6 +206,9 @@ impl Zone {
 
     /// The service `consul` names Consul's servers. Here, every agent can answer in their place.
     fn this_agent(&self, asked: Question<'_>, ttl: Duration) -> Option<Found> {
+        if !sees(&self.directory.rights(), "consul", self.node_name()) {
+            return None;
+        }
         let addr = self.directory.node.members().get(self.node_name())?.addr;
         let target = asked.domain.name_of(self.node_name(), "node");
         let target = target.filter(|_| asked.kind == RecordType::SRV);

@@ -3,6 +3,7 @@
 mod client;
 mod records;
 mod recursors;
+mod rights;
 #[cfg(target_os = "linux")]
 mod sockets;
 
